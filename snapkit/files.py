@@ -144,15 +144,27 @@ def temporary_folder(parent: Path | None = None) -> Iterator[Path]:
         directory = Path(tempfile.mkdtemp(prefix=".snapkit-", dir=parent))
     except OSError as error:
         raise SourceError(f"The directory is not writable ({error.strerror}).", str(parent), "Use another.") from error
+    with folder_in_use(directory):
+        try:
+            directory = directory.rename(f"{directory}.tmp")  # cleanup matches this name, so lock first
+            with full_disk_errors(parent.absolute(), directory):
+                yield directory
+        finally:
+            shutil.rmtree(directory, ignore_errors=True)
+
+
+@contextmanager
+def folder_in_use(directory: Path) -> Iterator[int]:
+    """Hold a shared lock, so that no process deletes a temporary directory as abandoned.
+
+    Yield the file descriptor. A child process that inherits it holds the lock until it exits.
+    """
     handle = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
     try:
         with suppress(OSError):  # a file system without locks
-            lock(handle)
-        directory = directory.rename(f"{directory}.tmp")  # cleanup matches this name, so lock first
-        with full_disk_errors(parent.absolute(), directory):
-            yield directory
+            fcntl.flock(handle, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        yield handle
     finally:
-        shutil.rmtree(directory, ignore_errors=True)
         os.close(handle)
 
 

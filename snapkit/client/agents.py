@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from snapkit.errors import SnapshotError
+from snapkit.files import folder_in_use
 
 LOOPBACK = "127.0.0.1"
 GUARD = Path(__file__).with_name("guard.py")
@@ -147,13 +148,15 @@ class Agents:
     def __enter__(self) -> Self:
         (self._closed_port,) = self.reserve_ports(1)
         arguments = [f"{MARK}={self._mark}", self.folder.resolve(), *self._delete]
-        guard = subprocess.Popen(
-            [sys.executable, "-I", "-S", GUARD, *map(str, arguments)],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-            start_new_session=True,  # a signal to this process group must not kill the guard
-        )
+        with folder_in_use(self.folder) as folder_lock:
+            guard = subprocess.Popen(
+                [sys.executable, "-I", "-S", GUARD, *map(str, arguments)],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                pass_fds=[folder_lock],  # the guard still needs the folder after this process is killed
+                start_new_session=True,  # a signal to this process group must not kill the guard
+            )
         self._stack.callback(guard.communicate, b".")
         return self
 

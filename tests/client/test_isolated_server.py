@@ -9,24 +9,23 @@ import socket
 import ssl
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import TypeVar
 
+import psutil
 import pytest
 import requests
 
 import snapkit
-from snapkit.client.agents import INHERITED, MARK
+from snapkit.client.agents import GUARD, INHERITED, MARK
 from snapkit.client.isolated_server import IsolatedServer, find_nomad
+from snapkit.files import temporary_folder
 from tests.client.raw import Raw, http
 from tests.conftest import path_of
-from tests.support.agents import binary
+from tests.support.agents import binary, until
 
 NOBODY = 65534
-T = TypeVar("T")
 
 
 def test_a_missing_binary_is_explained(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -77,8 +76,9 @@ def test_an_enterprise_server_gets_its_license(fake: Path, monkeypatch: pytest.M
         assert {"NOMAD_LICENSE=02MV4UU43BK5", "NOMAD_LICENSE_PATH=/etc/nomad.hclic"} <= set(server.log.splitlines())
 
 
-def test_a_kill_leaves_no_server_and_no_files(tmp_path: Path) -> None:
-    """Until then, the folder has the cluster's whole state."""
+@pytest.fixture
+def owner(tmp_path):
+    """Yield a process that runs a server, with the directories `data` and `temporary`."""
     endless = tmp_path / "nomad"
     endless.write_text("#!/bin/sh\necho $$ > $TMPDIR/started\nexec sleep 600\n")
     endless.chmod(0o700)
@@ -88,28 +88,40 @@ def test_a_kill_leaves_no_server_and_no_files(tmp_path: Path) -> None:
         with IsolatedServer(sys.argv[1], data_dir=sys.argv[2]):
             time.sleep(600)
     """
-    data = tmp_path / "data"
-    data.mkdir()
+    (tmp_path / "data").mkdir()
+    (tmp_path / "temporary").mkdir()
+    environment = os.environ | {"TMPDIR": str(tmp_path / "temporary")}
+    with subprocess.Popen([sys.executable, "-c", code, endless, tmp_path / "data"], env=environment) as process:
+        yield process
+        process.kill()
+
+
+def test_a_kill_leaves_no_server_and_no_files(owner, tmp_path):
+    """Until then, the folder has the cluster's whole state."""
     temporary = tmp_path / "temporary"
-    temporary.mkdir()
-    environment = os.environ | {"TMPDIR": str(temporary)}
-    process = subprocess.Popen([sys.executable, "-c", code, endless, data], env=environment)
-    pid = int(soon(lambda: "".join(path.read_text() for path in temporary.glob("*/started"))))
+    pid = int(until(lambda: "".join(path.read_text() for path in temporary.glob("*/started"))))
     os.kill(pid, 0)
-    process.kill()
-    process.wait()
-    assert soon(lambda: not data.exists() and not any(temporary.iterdir()))
-    with suppress(FileNotFoundError):
+    owner.kill()
+    until(lambda: not (tmp_path / "data").exists() and not any(temporary.iterdir()))
+    with suppress(FileNotFoundError, ProcessLookupError):
         assert Path(f"/proc/{pid}/cmdline").read_bytes() == b""  # a zombie, until init reaps it
 
 
-def soon(condition: Callable[[], T]) -> T:
-    """Wait until a condition is true, and return its value."""
-    for _ in range(600):
-        if value := condition():
-            return value
-        time.sleep(0.05)
-    raise AssertionError("it never became true")
+@pytest.mark.essential
+def test_after_a_kill_no_other_process_deletes_the_folder_before_the_guard(owner, tmp_path):
+    """The agents still use the folder, and the guard finds their cgroups by the names in it."""
+    temporary = tmp_path / "temporary"
+    (started,) = until(lambda: list(temporary.glob("*/started")))
+    (guard,) = [child for child in psutil.Process(owner.pid).children() if str(GUARD) in child.cmdline()]
+    guard.suspend()
+    try:
+        owner.kill()
+        owner.wait()
+        with temporary_folder(temporary):
+            assert started.exists()
+    finally:
+        guard.resume()
+    until(lambda: not any(temporary.iterdir()))
 
 
 @pytest.fixture(scope="module")
