@@ -150,7 +150,13 @@ def _server_settings(all_ports: Sequence[dict[str, int]]) -> dict[str, Any]:
         "encrypt": gossip_key(),
         "heartbeat_grace": "1m",  # A busy laptop must not lose its clients.
     }
-    return {"server": server, "autopilot": {"server_stabilization_time": "2s"}}
+    if len(all_ports) > 1:
+        server["raft_multiplier"] = 2  # By default, a stall of half a second ends the leadership.
+    autopilot = {
+        "server_stabilization_time": "2s",
+        "last_contact_threshold": "2s",  # By default, a delay of 200 ms keeps a new server from becoming a voter.
+    }
+    return {"server": server, "autopilot": autopilot}
 
 
 def server_directory(server: Agent) -> Path:
