@@ -23,6 +23,7 @@ MAX_NAMES = 4  # in one step
 MIN_SHARING = 3  # jobs with one problem, which is then the place to start
 #: Listing the secrets decodes every version of every job, which would double the time of a large report.
 MAX_BYTES_FOR_SECRETS = 50_000_000  # of all states together
+NO_LIMIT = "--limit 0 (in Python: rows=None)"
 TOKEN_FILE = "incident-token.txt"
 #: It appends to the file, so that a second attempt can't destroy the only token. Nomad 1.4 has no `-json` here.
 SWITCH_TOKEN = (
@@ -184,7 +185,7 @@ def _inquiries(story: Story, limit: int | None) -> list[Step]:
         commands = [finding.advice] if finding.advice else []
         steps.append(Step(f"{number}. {capitalized(finding.subject)}", finding.why, commands))
     if unlisted := len(story.to_review) - len(steps):
-        steps.append(Step(f"{counted(unlisted, 'more change')} to review", "To see all, use the option --limit 0."))
+        steps.append(Step(f"{counted(unlisted, 'more change')} to review", f"To see all, use {NO_LIMIT}."))
     return steps
 
 
