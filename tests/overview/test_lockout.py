@@ -6,8 +6,9 @@ import re
 import pytest
 
 import snapkit
+from tests.histories.operations import PUBLIC_KEY
 from tests.runbooks.running import shell
-from tests.support.agents import binary, bootstrap, servers, wait_for_key
+from tests.support.agents import binary, bootstrap, release, servers, wait_for_key
 
 
 @pytest.mark.nomad
@@ -18,6 +19,13 @@ def test_the_steps_lock_out_the_intruder_and_not_the_reader(tmp_path, each_relea
         client = snapkit.Client(server.address, token=secret)
         before = client.save(tmp_path / "before.snap").path
         client.put("/v1/acl/token", {"Name": "intruder", "Type": "management"})
+        has_logins = release() >= (1, 6)
+        if has_logins:
+            method = {"Name": "sso", "Type": "JWT", "TokenLocality": "local", "MaxTokenTTL": "1h"}
+            client.put("/v1/acl/auth-method", method | {"Config": {"JWTValidationPubKeys": [PUBLIC_KEY]}})
+            client.put("/v1/acl/binding-rule", {"AuthMethod": "sso", "BindType": "management"})
+        client.put("/v1/acl/policy/wide", {"Name": "wide", "Rules": 'operator { policy = "write" }'})
+        client.put("/v1/acl/role", {"Name": "ops", "Policies": [{"Name": "wide"}]})
         after = client.save(tmp_path / "after.snap").path
 
         page = snapkit.handout(before, after).to_html()
@@ -31,3 +39,5 @@ def test_the_steps_lock_out_the_intruder_and_not_the_reader(tmp_path, each_relea
         reader = client.with_token(re.search(r"Secret ID += (\S+)", saved.read_text())[1])
         assert [token["Name"] for token in reader.get("/v1/acl/tokens").value] == ["incident"]
         assert len(reader.get("/v1/operator/keyring/keys").value) == 2
+        for kind in ["policies", "roles", *(["auth-methods", "binding-rules"] if has_logins else [])]:
+            assert reader.get(f"/v1/acl/{kind}").value == []

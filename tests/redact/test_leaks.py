@@ -199,22 +199,18 @@ UNITS = (
 def test_regular_expressions_take_linear_time(name: str) -> None:
     """With quadratic time, double the text would take four times as long."""
 
-    def seconds(text: str) -> float:
-        taken = []
-        for _ in range(3):
-            started = time.process_time()
-            for _ in EXPRESSIONS[name].finditer(text):
-                pass
-            taken.append(time.process_time() - started)
-        return min(taken)
+    def seconds(text):
+        started = time.thread_time()  # without the threads that other tests have left
+        for _ in EXPRESSIONS[name].finditer(text):
+            pass
+        return time.thread_time() - started
 
-    slow = {}
-    for unit in UNITS:
+    def is_linear(unit):
         short, long = (unit * (size // len(unit)) for size in (8_000, 64_000))
-        ratio = seconds(long) / max(seconds(short), 1e-4)
-        if ratio > 24:  # 8 is linear, 64 quadratic.
-            slow[unit] = ratio
-    assert slow == {}
+        limit = 24 * max(min(seconds(short) for _ in range(3)), 1e-4)  # 8 is linear, 64 quadratic.
+        return any(seconds(long) <= limit for _ in range(20))  # Noise only adds time, so one fast run is proof.
+
+    assert [unit for unit in UNITS if not is_linear(unit)] == []
 
 
 @pytest.mark.slow

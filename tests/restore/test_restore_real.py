@@ -5,7 +5,6 @@ from __future__ import annotations
 import http.server
 import os
 import threading
-import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
@@ -189,27 +188,47 @@ def test_a_quick_rollback_restarts_what_the_restore_has_stopped(cluster: Cluster
     until(lambda: len(cluster.processes()) == len(before))
 
 
+def raft_snapshots(server):
+    return server.data / "server" / "raft" / "snapshots"
+
+
+@contextmanager
+def refusing_snapshots(server):
+    """Keep a server from installing its leader's snapshot. Permissions would not stop root, but a file does."""
+    directory = raft_snapshots(server)
+    aside = directory.rename(directory.with_name("aside"))
+    directory.touch()
+    try:
+        yield
+    finally:
+        directory.unlink()
+        aside.rename(directory)
+
+
 def test_a_leader_that_dies_at_the_end_of_an_upload_gets_the_common_state(cluster: Cluster) -> None:
     """It has the backup on its disk, and the other servers have the old state."""
     leader = next(each for each in cluster.servers if _is_leader(cluster.client.at(each.address)))
     others = [each for each in cluster.servers if each is not leader]
     client = cluster.client.at(others[0].address)
-    snapshots = leader.data / "server" / "raft" / "snapshots"
     cluster.write("third")
     planned = plan(client, cluster.folder / "first.snap")
 
-    def kill(before: set[Path]) -> None:
-        """Kill the leader as soon as it has the backup on its disk."""
-        deadline = time.monotonic() + 60  # If the upload fails early, the backup never arrives.
-        while time.monotonic() < deadline:  # no pause, because the replication follows within milliseconds
-            if any(path.suffix != ".tmp" for path in set(snapshots.iterdir()) - before):
-                leader.stop()
-                return
+    def on_disk():
+        return {path for path in raft_snapshots(leader).iterdir() if path.suffix != ".tmp"}
 
-    killers: list[threading.Thread] = []
+    refusals = ExitStack()
+    killers = []
 
-    def watch() -> None:
-        killers.append(threading.Thread(target=kill, args=[set(snapshots.iterdir())], daemon=True))
+    def kill(before):
+        """Kill the leader when it has the backup on its disk."""
+        with refusals:
+            until(lambda: on_disk() - before)
+            leader.stop()
+
+    def watch():
+        for follower in others:  # Otherwise they have the backup within milliseconds.
+            refusals.enter_context(refusing_snapshots(follower))
+        killers.append(threading.Thread(target=kill, args=[on_disk()], daemon=True))
         killers[0].start()
 
     journal = cluster.folder / "killed.jsonl"

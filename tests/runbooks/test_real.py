@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import shutil
-from contextlib import suppress
 from pathlib import Path
 
 import pyrage
@@ -18,12 +17,6 @@ from tests.support.agents import binary, bootstrap, installed, servers, until, w
 
 pytestmark = pytest.mark.nomad
 PASSWORD = "kelp-7f3a-forest"
-
-
-def attempt(request):
-    with suppress(snapkit.SnapshotError):
-        return request()
-    return None
 
 
 @pytest.fixture(scope="module")
@@ -72,7 +65,7 @@ def test_a_restore_into_a_newer_release_raises_no_false_alarm(old_backup: Path, 
     shutil.copytree(old_backup / "keystore", tmp_path / "data0" / "server" / "keystore")
     with servers(tmp_path, 1) as (server,):
         client = Client(server.address, token=token)
-        until(lambda: attempt(lambda: Client(server.address).put("/v1/acl/bootstrap", {"BootstrapSecret": token})))
+        until(lambda: Client(server.address).put("/v1/acl/bootstrap", {"BootstrapSecret": token}))
         wait_for_key(server.address, token)
         planned = plan(client, backup, keystore=old_backup / "keystore")
         assert planned.errors() == []

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
@@ -56,7 +55,7 @@ def test_the_nomad_command_does_not_reach_a_real_client(tmp_path: Path) -> None:
                 "node": ["node", "status", "-stats", node["ID"]],
             }
             try:
-                time.sleep(2)  # time for something to be logged
+                until(lambda: "from production" in nomad(server.address, token, tmp_path, *commands["logs"]).stdout)
                 with snapkit.serve(production.save(tmp_path / "backup.snap").path) as backup:
                     data = {name: nomad(backup.address, token, tmp_path, *args) for name, args in commands.items()}
                 assert not written.exists()

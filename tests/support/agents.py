@@ -18,6 +18,7 @@ import pytest
 import requests
 
 from snapkit.client.agents import Agent, Agents, merged
+from snapkit.client.cluster_errors import ClusterError
 from tests.support.ports import free_port
 
 #: The releases that `make nomad` installs, the default first.
@@ -117,14 +118,22 @@ def real_client(folder: Path, server: str, name: str = "client9", **settings: An
 
 
 def until(condition: Callable[[], Any], seconds: float = 90) -> Any:
-    """Wait for a condition, and return its value."""
+    """Wait for a condition, and return its value.
+
+    An error of the cluster counts as "not yet". For example, a follower denies a token that it has not received yet.
+    """
+    code = getattr(condition, "__code__", None)
+    awaited = f"the condition at {code.co_filename}:{code.co_firstlineno}" if code else repr(condition)
     ends = time.monotonic() + seconds
-    while not (value := condition()):
-        code = getattr(condition, "__code__", None)
-        awaited = f"the condition at {code.co_filename}:{code.co_firstlineno}" if code else repr(condition)
-        assert time.monotonic() < ends, f"After {seconds:g} seconds, {awaited} still returns {value!r}."
+    while True:
+        try:
+            result = condition()
+            if result:
+                return result
+        except ClusterError as error:
+            result = error
+        assert time.monotonic() < ends, f"After {seconds:g} seconds, {awaited} still gives {result!r}."
         time.sleep(0.2)
-    return value
 
 
 def wait_for_leader(address: str, seconds: float = 60) -> None:

@@ -191,6 +191,8 @@ def write_everything(address: str, root: str) -> Iterator[Expected]:
     bob.put("/v1/jobs", report)
     child = alice.put("/v1/job/report/dispatch", {})["DispatchedJobID"]
     yield Expected("alice", "jobs", ("default", child), f"registered default/{child}, version 0")
+    # A batch job keeps running until the deadline, so the drain can't end by itself.
+    until(lambda: [a for a in alice.get(f"/v1/job/{child}/allocations") if a["ClientStatus"] == "running"])
     bob.put(f"/v1/node/{node}/eligibility", {"NodeID": node, "Eligibility": "ineligible"})
     yield Expected("bob", "nodes", (node,), "made ineligible node node1")
     alice.put(f"/v1/node/{node}/drain", {"NodeID": node, "DrainSpec": {"Deadline": 60_000_000_000}})

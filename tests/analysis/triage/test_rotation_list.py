@@ -131,7 +131,7 @@ def test_the_commands_work_on_a_real_server(tmp_path, each_release):
         wanted = listed[(listed["Step"] == "review") | (listed["Kind"] == "root key")]
         assert wanted["Kind"].tolist() == kinds
         environment = {"NOMAD_ADDR": server.address, "NOMAD_TOKEN": secret}
-        for command in wanted["Command"][::-1]:  # Deleting an auth method also deletes its binding rules.
+        for command in wanted["Command"]:
             subprocess.run([binary(), *shlex.split(command)[1:]], env=environment, check=True, timeout=60)
         rotated = client.save(tmp_path / "rotated.snap").path
     remaining = snapkit.rotation_list(before, rotated)
