@@ -8,7 +8,7 @@ from snapkit.analysis.triage.display import MAX_OPEN, finding_rows, fold_title, 
 from snapkit.overview.evidence_files import EvidenceFile
 from snapkit.overview.headline import answers, headline
 from snapkit.overview.job_rows import job_rows
-from snapkit.overview.next_steps import plans, rotation_of, what_to_do
+from snapkit.overview.next_steps import NO_LIMIT, plans, rotation_of, what_to_do
 from snapkit.overview.sections import Section
 from snapkit.overview.story import Story
 from snapkit.report.html import as_ascii, page_style, render, style_sheet
@@ -39,6 +39,7 @@ def page_html(
         plans=plans(story, files, rotation, limit),
         rotation=rotation.rows,
         limit=limit,
+        no_limit=NO_LIMIT,
         files=files,
         story=story,
         explained=[job for job in story.jobs if job.explanation is not None],
