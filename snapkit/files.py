@@ -67,12 +67,13 @@ def read_errors(path: str | os.PathLike[str], what: str = "file") -> Iterator[No
         raise SourceError(message, os.fspath(path), "Check the path and its permissions.") from error
 
 
-def lock(handle: int, timeout: float = 0) -> bool:
+def lock(handle: int, timeout: float = 0, *, shared: bool = False) -> bool:
     """Lock an open file until it is closed or the process ends. Return False if another process holds the lock."""
+    kind = fcntl.LOCK_SH if shared else fcntl.LOCK_EX
     deadline = time.monotonic() + timeout
     while True:
         try:
-            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(handle, kind | fcntl.LOCK_NB)
             return True
         except BlockingIOError:
             if time.monotonic() >= deadline:
@@ -162,7 +163,7 @@ def folder_in_use(directory: Path) -> Iterator[int]:
     handle = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
     try:
         with suppress(OSError):  # a file system without locks
-            fcntl.flock(handle, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            lock(handle, shared=True)
         yield handle
     finally:
         os.close(handle)

@@ -101,6 +101,8 @@ def test_a_person_finds_who_opened_the_cluster_and_exports_the_finding(lab: Lab,
         viewer.get_by_role("button", name="Export case").click()
         viewer.get_by_role("link", name="Open case.html").click()
         expect(page.get_by_role("tab", name="case.html")).to_be_visible()
+        exported = page.frame_locator(".jp-HTMLViewer iframe")  # The tab appears before the file is loaded.
+        expect(exported.locator("body")).to_contain_text("Anonymous requests were granted write access")
     assert "Anonymous requests were granted write access" in (lab.folder / "case.html").read_text(encoding="ascii")
     for path in lab.folder.glob("case.*"):  # other tests begin a case there
         path.unlink()

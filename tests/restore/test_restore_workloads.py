@@ -118,7 +118,10 @@ def test_lost_jobs_are_reported_and_restarted(cluster: Cluster, tmp_path: Path) 
 
     def check_again() -> Outcome | None:
         """Return None while the client has received the allocations again, and has not reported that yet."""
-        outcome = resume(client, tmp_path / "first.jsonl", timeout=5)
+        try:
+            outcome = resume(client, tmp_path / "first.jsonl", timeout=5)
+        except snapkit.SnapshotError as error:  # until() would wait through it
+            pytest.fail(str(error))
         return outcome if {states(outcome)[job] for job in gone} == {"lost"} else None
 
     restore(tmp_path / "first.jsonl")
