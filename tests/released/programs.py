@@ -126,6 +126,19 @@ snapkit.open("week/friday.snap").ports.head(5)
 snapkit.open("week/friday.snap").task_states.groupby("JobID").Restarts.sum().to_frame()
 [[part["title"], part["columns"], part["count"]] for part in cli("week/thursday.snap --json")["json"]["parts"]]
 [row["cells"][:2] for part in cli("week/thursday.snap --json")["json"]["parts"] for row in part["rows"]]
+columns(snapkit.open("week/friday.snap"))
+columns(snapkit.verify("week/friday.snap"))
+columns(snapkit.compare("week/tuesday.snap", "week/wednesday.snap"))
+columns(snapkit.actions("week/tuesday.snap", "week/wednesday.snap"))
+columns(snapkit.triage("week/tuesday.snap", "week/wednesday.snap"))
+columns(snapkit.timeline("week/tuesday.snap", "week/wednesday.snap"))
+columns(snapkit.rotation_list("week/tuesday.snap", "week/wednesday.snap"))
+columns(snapkit.history("jobs/shop/web", "week/monday.snap", "week/tuesday.snap"))
+columns(snapkit.health("week/friday.snap"))
+columns(snapkit.permissions("week/friday.snap"))
+columns(snapkit.sizes("week/friday.snap"))
+columns(snapkit.open_log(DATA / "who-did-it/server"))
+columns(week())
 """.strip().splitlines()
 #: Keys whose values are sentences, or depend on the machine or the version. Only their presence is recorded.
 UNSTABLE = {
@@ -228,7 +241,20 @@ def helpers(run: Callable[..., tuple[Any, ...]]) -> dict[str, Any]:
     week = cache(lambda: snapkit.Catalog("week/*.snap", store="week-store"))
     nightly = cache(lambda: snapkit.Catalog("nightly/*.snap", store="nightly-store"))
     functions = {each.__name__: each for each in (status, metrics, exported, stored, after_history, pruned, distinct)}
+    functions |= {"columns": columns, "DATA": DATA}
     return functions | {"cli": command, "week": week, "nightly": nightly, "snapkit": snapkit, "datetime": datetime}
+
+
+def columns(result: Any) -> dict[str, Any]:
+    """Return an empty row of a DataFrame, or of each DataFrame among the attributes of a result."""
+    if isinstance(result, pd.DataFrame):
+        return {"row": [dict.fromkeys(result.columns, ANY)]}
+    rows = {}
+    for name in dir(result):
+        value = None if name.startswith("_") else getattr(result, name)
+        if isinstance(value, pd.DataFrame):
+            rows[f"row of {name}"] = [dict.fromkeys(value.columns, ANY)]
+    return rows
 
 
 def plain(value: Any) -> Any:

@@ -43,6 +43,11 @@ RESULTS = {
     "4979528b/06-fleet": {"len(catalog.backups)": 3, "check.errors": []},
     "4979528b/07-who-did-it": {"len(suspect.places) > 0": True, "len(rotate) > 0": True},
     "4979528b/08-why-is-it-down": {"len(health) > 0": True, "len(answer.changes) > 0": True},
+    "ab110b6b/02-explore-state": {"len(snap.jobs) > 0": True, "len(unhealthy) > 0": True},
+    "ab110b6b/03-compare-snapshots": {"len(changes.objects) > 0": True, "len(candidates) > 0": True},
+    "ab110b6b/04-restore-runbook": {"outcome.status": "restored"},
+    "ab110b6b/05-forensics": {"len(snaps)": 5, "len(focus.places) > 0": True, "os.path.exists(report)": True},
+    "ab110b6b/08-why-is-it-down": {"len(health) > 0": True, "len(answer.changes) > 0": True},
 }
 PARAMETERS = {"06-fleet": {"backups": "../data/v2.0.5/[tw]*.snap"}}  # its sample takes long to write
 

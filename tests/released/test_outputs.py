@@ -16,6 +16,8 @@ from .programs import ANY, helpers, plain, workspace
 
 HERE = Path(__file__).parent
 RELEASED = {file.stem.removeprefix("outputs-"): json.loads(file.read_bytes()) for file in HERE.glob("outputs-*.json")}
+#: The order of columns is fixed since ab110b6b, which differs from these releases in some places.
+BEFORE_FIXED_ORDER = {"53659a2", "95bb9fe", "826a51f9", "4b05164d", "943e0e47", "4979528b"}
 CORRECTED = tomllib.loads((HERE / "corrected.toml").read_text(encoding="utf-8"))["change"]
 
 
@@ -32,6 +34,19 @@ def differences(old: Any, new: Any, path: str = "") -> Iterator[str]:
             yield from differences(before, now, f"{path}[]")
     elif old != ANY and (old != new or isinstance(old, bool) != isinstance(new, bool)):
         yield f"{path}: was {old!r:.200}, and is {new!r:.200}"
+
+
+def moved_columns(old: Any, new: Any, path: str = "") -> Iterator[str]:
+    """Yield the path of each list of rows whose columns no longer begin with the old ones, in their order."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        is_row = path.endswith("[]")
+        if is_row and list(new)[: len(old)] != list(old):
+            yield f"{path}: had {list(old)}, and has {list(new)}"
+        for key in old.keys() & new.keys():
+            yield from moved_columns(old[key], new[key], f"{path}.{key}")
+    elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        for before, now in zip(old, new, strict=True):
+            yield from moved_columns(before, now, f"{path}[]")
 
 
 @pytest.fixture(scope="module")
@@ -61,6 +76,21 @@ def test_the_output_contains_that_of_a_release(release, today):
                 unexplained.append(f"{program}\n    {difference}")
     assert not unexplained, "\n".join(unexplained)
     assert [change["reason"] for change in changes if change not in used] == [], "remove these from corrected.toml"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", sorted(RELEASED.keys() - BEFORE_FIXED_ORDER))
+def test_new_columns_are_last(release, today):
+    moved = set()
+    for program, old in RELEASED[release].items():
+        moved.update(moved_columns(old, today[program], program))
+    assert not moved, "\n".join(sorted(moved))
+
+
+def test_an_inserted_column_is_noticed():
+    old = {"rows": [{"a": 1, "b": 2}]}
+    assert list(moved_columns(old, {"new": 0, "rows": [{"a": 1, "b": 2, "c": 3}]})) == []
+    assert len(list(moved_columns(old, {"rows": [{"a": 1, "c": 3, "b": 2}]}))) == 1
 
 
 def test_additions_are_no_difference():
