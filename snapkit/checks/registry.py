@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from importlib.resources import files
 from typing import TYPE_CHECKING, TypeAlias
 
+from snapkit.manual import with_manual_paths
 from snapkit.remedies import with_remedies
 from snapkit.report.findings import LEVELS as LEVELS
 from snapkit.report.findings import Finding, Severity
@@ -45,7 +46,7 @@ class Check:
 
     def finding(self, place: str, message: str, advice: str = "", severity: Severity | None = None) -> Finding:
         """Return a finding, with the advice and severity of the check unless others are given."""
-        return Finding(self.id, severity or self.severity, place, message, advice or self.advice)
+        return Finding(self.id, severity or self.severity, place, message, advice or with_manual_paths(self.advice))
 
 
 def read_checks(package: str) -> dict[str, Check]:

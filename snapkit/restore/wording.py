@@ -6,6 +6,7 @@ import shlex
 from dataclasses import replace
 
 from snapkit.checks.registry import read_checks
+from snapkit.manual import manual_page
 
 #: The checks before and after a restore, by ID. Their advice loses its final period, because stored plans have none
 #: there.
@@ -16,9 +17,9 @@ CHECKS = {
 
 
 #: The sections of the manual that the advice points to.
-SAVE_THE_DATA = "docs/on-call.md#save-the-sticky-data"
-PUT_THE_DATA_BACK = "docs/on-call.md#put-the-sticky-data-back"
-CLIENT_DOES_NOT_CONNECT = "docs/on-call.md#a-client-does-not-connect"
+SAVE_THE_DATA = manual_page("sticky-data.md#save-the-sticky-data")
+PUT_THE_DATA_BACK = manual_page("sticky-data.md#put-the-sticky-data-back")
+CLIENT_DOES_NOT_CONNECT = manual_page("on-call.md#a-client-does-not-connect")
 
 FOLLOW_STEPS = "Follow the numbered steps"
 SET_DIRECTORIES = "Set DATA_DIR to the agent's data_dir, and SAVE_DIR to an absolute path outside it."

@@ -14,6 +14,7 @@ from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError, TLSError
 from snapkit.client.result import grew_from
 from snapkit.errors import SnapshotError
+from snapkit.manual import manual_page
 from snapkit.parameters import as_list, as_path
 from snapkit.report.server_status import current_peers
 from snapkit.report.text import counted
@@ -217,7 +218,7 @@ class LostQuorum(Runbook):
             return self._not_saved(f"{newest.name} can't save its state. {reason}")
         report = verify(path)
         if not report.ok:
-            advice = "Copy the data directory of each survivor, and follow docs/broken-server.md."
+            advice = f"Copy the data directory of each survivor, and follow {manual_page('broken-server.md')}."
             self.fail(f"The state of {newest.name} is damaged.", advice, self.findings("Findings", report.finding_list))
         self._saved = path
         with open_snapshot(path) as saved:

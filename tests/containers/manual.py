@@ -5,16 +5,17 @@ import re
 from tests.conftest import ROOT
 from tests.support.snippets import blocks
 
-PAGE = ROOT / "docs" / "on-call.md"
+PAGES = (ROOT / "docs" / "on-call.md", ROOT / "docs" / "sticky-data.md")
 
 
 def section(anchor):
     """Return the text under a heading, up to the next heading."""
-    _, *parts = re.split(r"^#+ (.*)\n", PAGE.read_text(encoding="utf-8"), flags=re.M)
+    pages = "".join(page.read_text(encoding="utf-8") for page in PAGES)
+    _, *parts = re.split(r"^#+ (.*)\n", pages, flags=re.M)
     for title, text in zip(parts[::2], parts[1::2], strict=True):
         if re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") == anchor:
             return text
-    raise AssertionError(f"{PAGE.name} has no section #{anchor}")
+    raise AssertionError(f"the manual has no section #{anchor}")
 
 
 def pastes(anchor):

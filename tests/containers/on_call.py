@@ -108,7 +108,7 @@ class OnCall:
 
     def _follow_references(self, text):
         """Paste the parts of the recipe that a text refers to, each only once. Return whether it refers to any."""
-        anchors = re.findall(r"on-call\.md#([\w-]+)", text)
+        anchors = re.findall(r"sticky-data\.md#([\w-]+)", text)
         # A plan also announces the second part, whose time has not come.
         anchor = next((anchor for anchor in anchors if anchor in (SAVE, PUT_BACK)), None)
         if anchor and anchor not in self._done:

@@ -14,6 +14,7 @@ from snapkit.restore.planning.node_effects import DATA_LOST, about_possible_loss
 from snapkit.restore.planning.plan import prompt_lines
 from snapkit.restore.restore import ConfirmationError, PreflightError
 from snapkit.runbooks.verdict import StepFailedError
+from tests.conftest import ROOT
 from tests.restore.restoring import CONFIRM, THURSDAY, client_of
 from tests.support import samples
 
@@ -148,7 +149,7 @@ def test_new_servers_warn_of_all_sticky_groups_and_static_ports():
     assert list(of_check(findings, "preflight.needs-agent-restart")) == ["ingress"]
     assert "job default/db, group g" in about_possible_loss(findings)
     (advice,) = [finding.advice for finding in findings if finding.check == DATA_LOST]
-    assert advice == "Save this data before the restore: docs/on-call.md#save-the-sticky-data"
+    assert advice == f"Save this data before the restore: {ROOT}/docs/sticky-data.md#save-the-sticky-data"
 
 
 def test_only_a_ghost_that_its_client_remembers_needs_a_restart_for_its_static_port():

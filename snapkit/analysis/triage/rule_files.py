@@ -28,6 +28,7 @@ from snapkit.analysis.triage.rule_conditions import check_condition
 from snapkit.compat import rule_words
 from snapkit.errors import SnapshotError
 from snapkit.files import open_regular
+from snapkit.manual import manual_page
 from snapkit.parameters import as_path
 from snapkit.report.findings import SEVERITIES, Severity
 from snapkit.report.text import key_text
@@ -95,7 +96,7 @@ _FILE_NAME = re.compile(r"(?i)([^.].*?)\.toml(?:\.txt)?")
 FIELDS = ("title", "named_title", "level", "when", "why", "innocent", "next", "needs_baseline", "at_most", "weight")
 #: The accepted spellings of booleans.
 BOOLEANS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
-EXAMPLE = "docs/triage.md has an example."
+EXAMPLE = f"There is an example in {manual_page('triage.md')}."
 #: The name of a next step -> its `command`, and the same in `python`.
 NEXT_STEPS: dict[str, dict[str, str]] = tomllib.loads(Path(__file__).with_name("next_steps.toml").read_text("utf-8"))
 

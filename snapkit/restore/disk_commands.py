@@ -1,0 +1,81 @@
+"""The commands that keep sticky data, as lines to paste, and their file beside a plan or a journal.
+
+Each line is a whole command, a part of a block of the recipe, or a comment.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from importlib.resources import files
+from itertools import count
+from pathlib import Path
+from typing import NamedTuple
+
+from snapkit.errors import SnapshotError
+from snapkit.files import atomic, open_regular
+from snapkit.manual import manual_page
+from snapkit.report.shell import shell_line
+
+#: The first line of each file. snapkit replaces no file that lacks it.
+HEADER = "# Commands for sticky data, written by snapkit. Paste one block at a time."
+WORKSTATION = "your machine"
+
+
+class NodeCommand(NamedTuple):
+    node: str  # its name, or `WORKSTATION`
+    command: str
+
+
+def node_blocks(*stages: Iterable[NodeCommand]) -> list[str]:
+    """Return the commands of each stage in turn, with a block for each node."""
+    lines = [
+        "# In each shell, set DATA_DIR to the data_dir of the agent, and SAVE_DIR to the absolute path",
+        "# of a directory outside it that each node has. Be root on the nodes. Stop at the first error.",
+    ]
+    for stage in stages:
+        by_node = defaultdict(list)
+        for node, command in stage:
+            by_node[node].append(command)
+        for node, commands in sorted(by_node.items()):
+            # An interactive zsh runs comments, so a name is quoted there too.
+            name = node if node == WORKSTATION else shell_line([node])
+            lines += ["", f"# On {name}:", *commands]
+    return lines
+
+
+def sticky_recipe(backup: str, nodes: Iterable[str]) -> list[str]:
+    """Return the recipe for new servers, for a backup's path or URL and the names of the clients."""
+    settings = f"BACKUP={shell_line([backup])} NODES={shell_line([' '.join(sorted(nodes))])} DATA_DIR=/var/lib/nomad"
+    filled_in = {"{settings}": settings, "{limits}": f"# Its limits: {manual_page('sticky-data.md')}"}
+    template = files(__package__).joinpath("sticky_recipe.txt").read_text(encoding="utf-8")
+    return [filled_in.get(line, line) for line in template.splitlines()]
+
+
+def write_beside(plan_or_journal: str | os.PathLike[str], lines: Sequence[str]) -> Path | None:
+    """Write commands to `NAME.disks.txt`, and return its path. If that fails, return None: the caller shows them."""
+    path = next(filter(_is_replaceable, _file_names(Path(plan_or_journal))))
+    text = "".join(f"{line}\n" for line in (HEADER, *lines))
+    try:
+        with atomic(path, overwrite=True) as file:
+            file.write(text.encode(errors="replace"))
+    except (SnapshotError, OSError):
+        return None
+    return path
+
+
+def _file_names(beside: Path) -> Iterator[Path]:
+    yield beside.with_name(f"{beside.stem}.disks.txt")
+    for number in count(2):
+        yield beside.with_name(f"{beside.stem}-{number}.disks.txt")
+
+
+def _is_replaceable(path: Path) -> bool:
+    if not os.path.lexists(path):
+        return True
+    try:
+        with open_regular(path) as file:
+            return file.read(len(HEADER)) == HEADER.encode()
+    except (SnapshotError, OSError):
+        return False
