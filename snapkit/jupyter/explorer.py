@@ -374,7 +374,7 @@ class SnapshotBrowser(Browser):
             case {"ask": "recover"} if (record := self.place.record) is not None:
                 self.answer(partial(recovered_files, self._snapshot, record.table, record.key))
             case {"ask": "why"} if (record := self.place.record) is not None and record.table == "jobs":
-                self.go(Place(why=record.key, record=record))
+                self.go(Place(why=record.key))
             case {"ask": "close"}:
                 self.go(replace(self.place, record=None, path="", trail=()))
 
@@ -412,6 +412,8 @@ class SnapshotBrowser(Browser):
         place = self.place
         if place.record is not None and place.record.key:
             return "/".join([place.record.table, *place.record.key])
+        if place.why:
+            return "/".join(["jobs", *place.why])
         if place.table in self._counts or place.table in FLAT_TABLES:
             return place.table
         return ""
@@ -421,10 +423,10 @@ class SnapshotBrowser(Browser):
         return self._rows.code(self.place, list(map(str, self.grid.frame)))
 
     def mark(self) -> Mark | None:
-        """Return the open record. If none is open, return the visible rows."""
+        """Return the open record or the explained job. Otherwise, return the visible rows."""
         place = self.place
-        if place.record is not None:
-            record = place.record
+        if place.record is not None or place.why:
+            record = place.record or self._find("jobs", place.why)
             return mark_object(self._snapshot, record.table, record.key, record.position)
         if not place.table:
             return None

@@ -14,7 +14,6 @@ function render({ model, el }) {
   const title = element("div", "snapkit-title", head, { tabindex: "-1", role: "heading", "aria-level": "3" });
   const add = (text, title, act) => button(text, head, act, { title });
   const copy = add("Copy as code", "Copy the Python code for this record", () => send(model, { ask: "text" }));
-  const explain = () => showBeside({ ask: "why" });
   const why = add("Why?", "When this job last worked, and the changes that can explain its state", explain);
   const writeFiles = () => send(model, { ask: "recover" });
   const recover = add("Recover", "Write the files that recover this object", writeFiles);
@@ -34,6 +33,14 @@ function render({ model, el }) {
   function follow(message) {
     followed = true;
     send(model, message);
+  }
+
+  // The answer replaces the record, so the focus can't stay on the button.
+  function explain() {
+    send(model, { ask: "why" });
+    const panes = root.closest(".snapkit-panes");
+    panes?.setAttribute("tabindex", "-1");
+    panes?.focus({ preventScroll: true });
   }
 
   // Ask for something in the pane of the rows. A narrow page shows either that pane or a record.

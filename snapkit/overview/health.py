@@ -35,8 +35,9 @@ TONES: Mapping[str, Tone] = {
     **{state: _OF_THEME[tone_of(state, is_down=False)[0]] for state in STATES},
     **dict.fromkeys(("lost", "down", "disconnected", "error"), "bad"),
     **dict.fromkeys(("pending", "blocked", "draining", "ineligible", "paused", "warning"), "warn"),
-    **dict.fromkeys(("running", "ready", "successful", "eligible"), "good"),
-    **dict.fromkeys(("complete", "dead", "cancelled", "canceled"), "quiet"),
+    **dict.fromkeys(("running", "ready", "eligible"), "good"),
+    # A deployment that was successful says nothing about the job now.
+    **dict.fromkeys(("successful", "complete", "dead", "cancelled", "canceled"), "quiet"),
 }
 TERMINAL = ("complete", "failed", "lost")  # terminal client statuses
 #: A job state -> its name in the first release, the worst first.

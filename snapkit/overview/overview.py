@@ -26,9 +26,9 @@ from snapkit.analysis.health.workload import NOT_FINE, ClusterHealth, headline, 
 from snapkit.errors import SnapshotError
 from snapkit.overview.health import LEGACY_STATES, TONES, Tone, failed_allocs, why_failed
 from snapkit.report.headline import cluster_headline
-from snapkit.report.html import AMBER, GREEN, RED, brief, plain, render
+from snapkit.report.html import AMBER, RED, brief, plain, render
 from snapkit.report.text import aligned, counted, duration_text, format_time, listed
-from snapkit.report.theme import SIZES, tone_of
+from snapkit.report.theme import SIZES, text_colour, tone_of
 from snapkit.schema.types import format_version_range
 from snapkit.snapshot import Snapshot, opens_snapshots
 
@@ -40,7 +40,7 @@ MAX_WIDTH = 60  # characters of a column in text
 COLOURS: dict[Tone, str] = {
     "bad": f"var(--sk-down,{RED})",
     "warn": f"var(--sk-impaired-text,{AMBER})",
-    "good": f"var(--sk-good,{GREEN})",
+    "good": f"var(--sk-on-healthy,{text_colour('on-healthy')})",
     "quiet": "",
 }
 

@@ -141,6 +141,8 @@ def test_a_job_leads_to_its_explanation() -> None:
     week = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday")]
     without_links = re.sub("</?button[^>]*>", "", browser.explanation.value)
     assert without_links == snapkit.why("payments/payments", *week)._repr_html_()
+    assert (browser.place.record, browser.at) == (None, "jobs/payments/payments")
+    assert "payments/payments" in browser.mark().title
     browser.back()
     assert (browser.explanation.value, browser.place.table) == ("", "jobs")
 
