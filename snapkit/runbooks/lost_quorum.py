@@ -117,7 +117,7 @@ class LostQuorum(Runbook):
             return self.ok(f"{text}.", "No server was queried. Make sure that the others are off.", table, warn=True)
         if unlisted := self.wait_until_empty(self._unlisted_servers, GOSSIP_TIMEOUT):
             advice = "Add their HTTP addresses to `servers`. If they have only just failed, run this cell again."
-            self.fail(f"Nomad lists more servers as alive: {', '.join(unlisted)}.", advice, table)
+            self._pause(f"Nomad lists more servers as alive: {', '.join(unlisted)}.", advice, table)
         return self.ok(f"{text}.", table)
 
     def _query_servers(self, addresses: Sequence[str]) -> tuple[list[dict[str, Any]], list[Survivor]]:
@@ -127,7 +127,7 @@ class LostQuorum(Runbook):
         except StepFailedError as error:
             if self._has_leader:
                 raise
-            self.fail(error.message, f"Check NOMAD_TOKEN. {_UNKNOWN_TOKEN} {_NO_SURVIVOR}")
+            self._pause(error.message, f"Check NOMAD_TOKEN. {_UNKNOWN_TOKEN} {_NO_SURVIVOR}")
         peers = self.client.get("/v1/operator/raft/configuration", stale=True).value["Servers"]
         survivors = self._query_server(self.client, peers or [])
         if not survivors:
@@ -286,7 +286,7 @@ class LostQuorum(Runbook):
             return self.not_tried("A served snapshot can't be restarted with a peers.json.")
         if self.wait_until_empty(lambda: [] if self._leader() else ["no leader"]):
             advice = f"Install {self.work / 'peers.json'} as described in the previous step. Then run this cell again."
-            self.fail(f"There is no leader after {self.timeout:g} seconds.", advice)
+            self._pause(f"There is no leader after {self.timeout:g} seconds.", advice)
         self.client = self.log_in()
         missing = self.wait_until_empty(self._not_voting)
         peers = self._peers()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, NoReturn
 
 import pandas as pd
 
@@ -23,8 +23,9 @@ from snapkit.restore.planning.impact import effects
 from snapkit.restore.recover import RecoverError, Recovery, recover
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.runbook import Runbook, step
+from snapkit.runbooks.suggestion import objects_line
 from snapkit.runbooks.summary import Goal
-from snapkit.runbooks.verdict import Table, Verdict
+from snapkit.runbooks.verdict import Code, Table, Verdict
 from snapkit.snapshot import Snapshot
 
 MAX_OLDER = 30  # backups that are searched for objects that the chosen one lacks
@@ -50,6 +51,8 @@ class RecoverObjects(Runbook):
     recovery: Recovery  #: The dry run of the plan
     _objects: Sequence[str] = ()
     _overwrite = False
+    _deleted: Sequence[tuple[str, ...]] = ()  # the objects of the backup that the cluster lacks
+    _doubts: Sequence[str] = ()  # the reasons why this may be the wrong backup
     _renamed: Collection[tuple[str, ...]] = ()  # written objects that got new IDs, so they still look missing
     _staged: Sequence[tuple[str, ...]] | None = None  # the objects that a practice run has deleted
 
@@ -101,6 +104,8 @@ class RecoverObjects(Runbook):
         is_too_new = not changes.keys() & set(selected) if as_list(objects) else not counts["deleted"]
         if is_too_new and (older := self._older_backup(as_list(objects))):
             notes.append(older)
+        self._deleted = sorted(key for key, effect in changes.items() if effect.happens == "goes away")
+        self._doubts = notes
         table = Table("Objects", ("Since the backup", "Object", "Name", "Fields"), rows)
         if not counts["deleted"] and not notes:
             advice = "If something is missing, it was deleted before this backup. Set `backup` to an older file."
@@ -132,7 +137,7 @@ class RecoverObjects(Runbook):
             except NotInSnapshotError as error:
                 problem = str(SnapshotError(error.message, error.place))
                 if older := self._older_backup(self._objects):
-                    self.fail(problem, older)
+                    self._pause(problem, older)
                 if_deleted = "If the name in `objects` is right, set `backup` to a file from before the deletion."
                 self.fail(str(error), if_deleted)
 
@@ -147,13 +152,12 @@ class RecoverObjects(Runbook):
         self._overwrite = as_flag("overwrite", overwrite)
         self._objects = as_list(objects) or [key_text(each) for each in self._staged or ()]
         if not self._objects:
-            advice = 'Set it to names from the table above, or to `["*/NAMESPACE/*"]`. Then run all cells again.'
-            self.fail("The parameter `objects` is empty.", advice)
+            self._ask_for_objects()
         self.recovery = self._recover(self._objects, dry_run=True)
         steps = self.recovery.steps
         details = [_steps_table(self.recovery), _fields_table(self.recovery)]
         if (steps["Action"] == "keep").any():
-            self.fail(self.recovery.summary, "To replace the live objects, set `overwrite = True`.", *details)
+            self._pause(self.recovery.summary, "To replace the live objects, set `overwrite = True`.", *details)
         if (steps["Action"] == "blocked").any():
             self.fail(
                 self.recovery.summary, "See the notes. Add the dependencies to `objects`, or narrow it.", *details
@@ -161,6 +165,27 @@ class RecoverObjects(Runbook):
         if (steps["Action"] == "skip").any():
             return self.ok(self.recovery.summary, _OVERWRITE, *details, warn=True)
         return self.ok(self.recovery.summary, *details)
+
+    def _ask_for_objects(self) -> NoReturn:
+        """Stop with the line to paste, if the backup shows what was deleted."""
+        message = "The parameter `objects` is empty."
+        by_name = "Set it to names from the table above. Then run all cells again."
+        if self._doubts:
+            self._pause(message, "First check that this is the right backup.", *self._doubts)
+        if not self._deleted:
+            advice = "Nothing was deleted since this backup. If something is missing, set `backup` to an older file."
+            to_revert = "To revert a changed object, put its name into `objects`, and set `overwrite = True`."
+            self._pause(message, advice, to_revert)
+        tokens = ""
+        if any(key[0] == "acl_tokens" for key in self._deleted):
+            tokens = "Deleted tokens are not suggested, because they may have been revoked. Add those that you need."
+        line = objects_line(self._deleted)
+        if not line:
+            self._pause(message, by_name, tokens)
+        names = listed(list(map(key_text, self._deleted)), 10)
+        advice = "Replace its line in the first cell with this one. Then run all cells again."
+        deleted = f"Deleted since the backup: {names}. Leave out what was deleted on purpose."
+        self._pause(message, advice, Code(line), deleted, tokens)
 
     @step("Recover", after="Plan")
     def recover(self) -> Verdict:

@@ -45,7 +45,7 @@ from snapkit.runbooks.mode import REAL_PARAMETERS, papermill_parameters, refuse_
 from snapkit.runbooks.next_runbook import NO_LEADER
 from snapkit.runbooks.practice import sample
 from snapkit.runbooks.screen import clear_cell, scroll_here, show
-from snapkit.runbooks.step_runner import OutOfOrderError, StepRunner, step_failure
+from snapkit.runbooks.step_runner import DeclinedError, OutOfOrderError, StepRunner, step_failure
 from snapkit.runbooks.summary import Goal, summarize
 from snapkit.runbooks.timeline import CONFIRMED, FILE_NAME, Entry
 from snapkit.runbooks.tokens import has_management_rights
@@ -269,6 +269,8 @@ class Runbook(StepRunner):
             if entered is None:
                 advice = f'To confirm, set the parameter `confirm` to "{expected}".'
                 raise ConfirmationError(f"{question} This was not confirmed, so nothing was written.", "", advice)
+            if not entered:
+                raise DeclinedError("You have not confirmed this change, so it was not made.")
             given = entered
         if not any(confirms(given, cluster_id) for cluster_id in cluster_ids):
             clear_cell()  # The input may be a secret that was meant for another prompt.

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import sys
+
 from snapkit.runbooks.inputs import in_notebook
-from snapkit.runbooks.verdict import Verdict
+from snapkit.runbooks.verdict import StepFailedError, Verdict
 
 #: Jupyter runs this with the output as `element`. The delay lets it lay out the rest of the cell.
 _SCROLL = """
@@ -12,6 +14,22 @@ queueMicrotask(() => {
   setTimeout(() => cell?.scrollIntoView({ block: "start" }), 300);
 });
 """
+
+
+class RunStoppedError(StepFailedError):
+    """Ends Run All at a cell that has displayed the reason."""
+
+    def _render_traceback_(self) -> list[str]:
+        return ["The run has stopped. The reason is above."]
+
+
+def quiet_stop(message: str, place: str = "") -> RunStoppedError:
+    """Return an error that the notebook does not display. Only an error keeps the queued cells from running."""
+    if in_notebook():
+        shell = sys.modules["IPython"].get_ipython()
+        if not shell.custom_exceptions:  # IPython has room for one handler, which may be the user's.
+            shell.set_custom_exc((RunStoppedError,), lambda *_, **__: None)
+    return RunStoppedError(message, place)
 
 
 def scroll_here() -> None:

@@ -323,7 +323,7 @@ class ServerWillNotStart(Runbook):
         if self.practice:
             return self.not_tried("A practice run starts no server.")
         if not self.address:
-            self.fail("The result can't be checked without `address`.", "Set it to this server's HTTP address.")
+            self._pause("The result can't be checked without `address`.", "Set it to this server's HTTP address.")
         if self._instructions:
             show(Verdict("warning", "This step waits for you to repair the server.", tuple(self._instructions)))
         if self.wait_until_empty(lambda: [] if self._leader() else ["no leader"]):
@@ -331,7 +331,7 @@ class ServerWillNotStart(Runbook):
                 "Follow the previous steps, and start Nomad. Then run this cell again. "
                 "If this server runs, and the others are lost, use the runbook lost-quorum."
             )
-            self.fail(f"There is no leader after {self.timeout:g} seconds.", advice)
+            self._pause(f"There is no leader after {self.timeout:g} seconds.", advice)
         self.client = self.log_in()
         name = self._wait_for_vote()
         clear_cell()
@@ -400,5 +400,5 @@ class ServerWillNotStart(Runbook):
 
         if poll(is_missing, max(self.timeout, HEALTH_TIMEOUT), pause=1):
             advice = "Follow the previous steps, start Nomad, and read its log. Then run this cell again."
-            self.fail("The cluster has a leader, but this server has not joined it as a voter.", advice)
+            self._pause("The cluster has a leader, but this server has not joined it as a voter.", advice)
         return joined

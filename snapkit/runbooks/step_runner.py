@@ -16,9 +16,10 @@ from snapkit.parameters import as_text
 from snapkit.progress import phase
 from snapkit.remedies import advice_for
 from snapkit.report.text import format_time
+from snapkit.restore.planning.plan import ConfirmationError
 from snapkit.runbooks.inputs import is_attended
 from snapkit.runbooks.next_runbook import with_next_runbook
-from snapkit.runbooks.screen import show
+from snapkit.runbooks.screen import quiet_stop, show
 from snapkit.runbooks.timeline import CONFIRMED, WRITTEN, Entry, Timeline
 from snapkit.runbooks.verdict import Detail, StepFailedError, Verdict
 
@@ -27,13 +28,16 @@ class OutOfOrderError(SnapshotError):
     """A step was called although an earlier one has not passed."""
 
 
+class DeclinedError(ConfirmationError):
+    """The operator has pressed Enter at a confirmation."""
+
+
 def step_failure(title: str, verdict: Verdict, *, is_shown: bool = False) -> StepFailedError:
     """Return the error that stops Run All and papermill. `is_shown`: the cell has displayed the verdict."""
-    error = StepFailedError(verdict.text, title)
-    error.verdict = verdict
     # papermill prints only the traceback, so there it has to repeat the reason.
-    if is_shown and is_attended():
-        vars(error)["_render_traceback_"] = lambda: ["StepFailedError: The reason is above."]
+    is_quiet = is_shown and is_attended()
+    error = quiet_stop(verdict.text, title) if is_quiet else StepFailedError(verdict.text, title)
+    error.verdict = verdict
     return error
 
 
@@ -75,7 +79,8 @@ class StepRunner:
                 result = function()
         except SnapshotError as error:
             failed = error.verdict if isinstance(error, StepFailedError) else None
-            verdict = record(failed or Verdict("failed", with_next_runbook(error)))
+            is_declined = isinstance(error, DeclinedError)
+            verdict = record(failed or Verdict("failed", with_next_runbook(error), needs_action=is_declined))
             is_shown = not isinstance(error, OutOfOrderError)  # Otherwise the earlier step stays on the screen.
             if is_shown:
                 self._show_stop(verdict)
@@ -114,7 +119,9 @@ class StepRunner:
         if not self._may_have_written:
             sentences.append(self._about_writes() or "This step has written nothing.")
         sentences.append("To continue, run this cell and those below it. If you change a parameter, run all cells.")
-        show(replace(verdict, details=(" ".join(filter(None, sentences)), *verdict.details)))
+        state = " ".join(filter(None, sentences))
+        details = (*verdict.details, state) if verdict.needs_action else (state, *verdict.details)
+        show(replace(verdict, details=details))
 
     def _begin_writing(self) -> None:
         self._may_have_written = self._has_written = True
@@ -168,6 +175,12 @@ class StepRunner:
         """End a step with an error, which stops Run All and papermill."""
         error = StepFailedError(message, "", advice)
         error.verdict = Verdict("failed", str(error), details)
+        raise error
+
+    def _pause(self, message: str, advice: str = "", *details: Detail) -> NoReturn:
+        """End a step at which the procedure needs the operator. If nobody attends the run, this is a failure."""
+        error = StepFailedError(message, "", advice)
+        error.verdict = Verdict("failed", str(error), details, needs_action=is_attended())
         raise error
 
     def _for_display(self, verdict: Verdict) -> Verdict:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from snapkit.report.text import counted
-from snapkit.runbooks.verdict import Detail, Status, Table, Verdict
+from snapkit.runbooks.verdict import FOLLOW_UP, STILL_TO_DO, Detail, Status, Table, Verdict
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,11 +23,16 @@ class _Summary(Verdict):
     """A verdict whose first sentence is the answer. A notebook shows the other sentences below the open tasks."""
 
     _headline: str = field(default="", kw_only=True)  # the beginning of `text`
+    _heading: str = field(default=STILL_TO_DO, kw_only=True)  # of `todo`
+
+    @property
+    def _todo_heading(self) -> str:
+        return self._heading
 
     def _repr_html_(self) -> str:
         account = self.text.removeprefix(self._headline).strip()
-        shown = Verdict(self.status, self._headline, (account, *self.details), self.practice, todo=self.todo)
-        return shown._repr_html_()
+        shown = replace(self, text=self._headline, details=(account, *self.details))
+        return Verdict._repr_html_(shown)
 
 
 def summarize(
@@ -66,14 +71,33 @@ def summarize(
 
     headline = _headline(goal, verdicts, not_run, has_open_tasks=bool(open_tasks), practice=practice)
     text = " ".join([headline, *_account(goal, verdicts, writes)])
-    return _Summary(status, text, tuple(instructions), practice, todo=tuple(dict.fromkeys(todo)), _headline=headline)
+    heading = STILL_TO_DO if not_run or open_tasks else FOLLOW_UP
+    if practice and not failed and not not_run:
+        heading = "A real run would leave these tasks to you"
+    return _Summary(
+        status,
+        text,
+        tuple(instructions),
+        practice,
+        todo=tuple(dict.fromkeys(todo)),
+        needs_action=_needs_action(verdicts),
+        _headline=headline,
+        _heading=heading,
+    )
+
+
+def _needs_action(verdicts: Mapping[str, Verdict]) -> bool:
+    """Whether the run has stopped, and only for the operator."""
+    stopped = _titles(verdicts, "failed")
+    return bool(stopped) and all(verdicts[title].needs_action for title in stopped)
 
 
 def _tasks_that_keep_it_open(goal: Goal, verdicts: Mapping[str, Verdict]) -> list[str]:
     """Return the tasks that follow from failed steps, and then those from warnings."""
     tasks = []
     for title in _titles(verdicts, "failed"):
-        tasks.append(f'Repeat the step "{title}", which failed: {verdicts[title].text}')
+        state = "waits for you" if verdicts[title].needs_action else "failed"
+        tasks.append(f'Repeat the step "{title}", which {state}: {verdicts[title].text}')
     for title in _titles(verdicts, "warning"):
         verdict = verdicts[title]
         if verdict.todo:
@@ -88,6 +112,8 @@ def _headline(
 ) -> str:
     missed = "The practice run is not complete" if practice else goal.missed
     if failed := _titles(verdicts, "failed"):
+        if _needs_action(verdicts):
+            return f"{missed}: the run waits for you at {_quoted(failed)}."
         return f"{missed}: {_quoted(failed)} failed."
     if not verdicts:
         return f"{missed}: no step has run."

@@ -12,6 +12,8 @@ from snapkit.report.html import AMBER, BLUE, GREEN, RED, plain, render
 
 Status: TypeAlias = Literal["ok", "warning", "not tried", "failed"]
 _COLORS = {"ok": GREEN, "warning": AMBER, "not tried": BLUE, "failed": RED}
+STILL_TO_DO = "Still to do"  # the heading of tasks that keep an incident open
+FOLLOW_UP = "Follow-up"  # the heading of other tasks
 OPEN_ROWS = 25  # A longer table starts collapsed.
 MAX_FINDINGS = 5  # rows for one check
 UNKNOWN_SERVER_DIRECTORY = '"${DATA_DIR:?}"/server'  # for commands; the shell stops if the variable is not set
@@ -61,6 +63,8 @@ class Verdict:
     practice: bool = False  #: Whether the step ran in practice mode
     outcome: str = field(default="", kw_only=True)  #: What the step has achieved, for the summary
     todo: tuple[str, ...] = field(default=(), kw_only=True)  #: The tasks that are left to the operator
+    #: Whether a step with the status `failed` only waits for the person who runs the notebook
+    needs_action: bool = field(default=False, kw_only=True)
 
     def reworded(self, reword: Callable[[str], str]) -> Verdict:
         """Return a copy with the function applied to every string."""
@@ -81,7 +85,12 @@ class Verdict:
     @property
     def label(self) -> str:
         """The status as it is shown, such as `OK (practice)`."""
-        return f"{self.status.upper()} (practice)" if self.practice else self.status.upper()
+        label = "ACTION NEEDED" if self.needs_action else self.status.upper()
+        return f"{label} (practice)" if self.practice else label
+
+    @property
+    def _todo_heading(self) -> str:
+        return FOLLOW_UP if self.status == "ok" else STILL_TO_DO
 
     def __repr__(self) -> str:
         return "\n".join(map(plain, self._lines()))
@@ -89,7 +98,7 @@ class Verdict:
     def _lines(self) -> Iterator[str]:
         yield f"{self.label}: {self.text}"
         if self.todo:
-            yield "Still to do:"
+            yield f"{self._todo_heading}:"
         yield from (f"  - {task}" for task in self.todo)
         for detail in self.details:
             if isinstance(detail, Code):
@@ -99,12 +108,14 @@ class Verdict:
                     yield f"{detail.title}:"
                 yield from (f"  {' | '.join(map(str, row))}" for row in detail.rows)
             elif isinstance(detail, Links):
-                yield from (f"  {url}: {description}" for _, url, description in detail.links)
+                yield from (f"  {url}: {text}" if text else f"  {url}" for _, url, text in detail.links)
             elif detail:
                 yield detail
 
     def _repr_html_(self) -> str:
-        return render("runbook_step.html", verdict=self, colour=_COLORS[self.status], open_rows=OPEN_ROWS)
+        colour = AMBER if self.needs_action else _COLORS[self.status]
+        heading = self._todo_heading
+        return render("runbook_step.html", verdict=self, colour=colour, todo_heading=heading, open_rows=OPEN_ROWS)
 
 
 class StepFailedError(SnapshotError):

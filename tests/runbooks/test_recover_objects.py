@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,7 +11,8 @@ import pytest
 
 import snapkit
 from snapkit import Client
-from snapkit.runbooks.verdict import StepFailedError
+from snapkit.runbooks.suggestion import objects_line
+from snapkit.runbooks.verdict import Code, StepFailedError
 from tests.conftest import path_of
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
 from tests.runbooks.running import run_cells
@@ -62,3 +64,40 @@ def test_objects_come_from_a_backup_that_the_release_could_not_restore(
         run.release = "1.7.7"
         assert not snapkit.verify(THURSDAY, target=run.release).ok
         assert run.choose_backup().status == "ok"
+
+
+def pasted(line):
+    return ast.literal_eval(line.removeprefix("objects = "))
+
+
+@pytest.mark.parametrize(("is_attended", "label"), [(True, "ACTION NEEDED"), (False, "FAILED")])
+def test_without_objects_the_plan_stops_with_a_line_that_recovers_them(client, is_attended, label, monkeypatch):
+    monkeypatch.setattr("snapkit.runbooks.step_runner.is_attended", lambda: is_attended)
+    client.delete("/v1/job/web", namespace="shop", purge="true")
+    run = chosen(client, FRIDAY)
+    run.list_missing()
+    for call in (run.plan, run.finish):
+        with pytest.raises(StepFailedError) as stop:
+            call()
+        assert (stop.value.verdict.status, stop.value.verdict.label) == ("failed", label)
+    (line,) = (detail.text for detail in stop.value.verdict.details if isinstance(detail, Code))
+    assert pasted(line) == ["jobs/shop/web"]
+    run.plan(pasted(line))
+    run.recover()
+    assert client.find("/v1/job/web", namespace="shop")
+
+
+def test_there_is_no_line_if_nothing_was_deleted(client):
+    run = chosen(client, FRIDAY)
+    run.list_missing()
+    with pytest.raises(StepFailedError, match="older file") as stop:
+        run.plan()
+    assert "objects = " not in repr(stop.value.verdict)
+
+
+def test_the_line_has_patterns_for_whole_namespaces_and_no_tokens():
+    odd = 'a"\\\n\N{GRINNING FACE}'
+    deleted = [("namespaces", "shop"), ("jobs", "shop", "web"), ("acl_policies", "shop"), ("jobs", "x", odd)]
+    deleted += [("variables", "many", str(number)) for number in range(11)]
+    assert pasted(objects_line(deleted)) == ["*/many/*", "*/shop/*", "acl_policies/shop", f"jobs/x/{odd}"]
+    assert objects_line([("acl_tokens", "1234")]) == ""

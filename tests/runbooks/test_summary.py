@@ -127,6 +127,17 @@ def test_the_incident_is_over_only_after_all_steps_and_open_tasks(verdicts, task
         is_over,
         todo,
     )
+    for shown in (repr(summary), summary._repr_html_()):
+        assert ("Still to do" in shown) != is_over
+        assert ("Follow-up" in shown) == bool(is_over and todo)
+
+
+def test_enter_at_a_confirmation_is_no_mistake(cluster: ServedCluster, shown: list[Verdict], monkeypatch) -> None:
+    monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda _: "")
+    with pytest.raises(StepFailedError):
+        planned(cluster).recover()
+    assert shown[0].label == "ACTION NEEDED"
+    assert "snapkit has changed nothing." in repr(shown[0])
 
 
 def test_a_notebook_shows_only_the_answer_in_bold() -> None:
