@@ -3,30 +3,32 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import numpy as np
+import pandas as pd
 
 from snapkit.charts.canvas import CHIP, GAP, LABEL, LEFT, PAINT, RIGHT, ROW, Canvas
 from snapkit.charts.chart import Chart, canvas_chart, empty_chart
 from snapkit.charts.labels import number_text, short
-
-if TYPE_CHECKING:
-    import pandas as pd
+from snapkit.errors import SnapshotError
 
 
 def bar_chart(values: pd.Series[Any], title: str = "") -> Chart:
     """Return a chart with horizontal bars. The first one is on top, and the longest is highlighted.
 
     Args:
-        values: The numbers, by label.
+        values: The numbers, by label. Without a title, their name is the subtitle.
         title: The title, with the unit of the numbers. The finding is then the subtitle. Default: the finding.
     """
+    if not isinstance(values, pd.Series):
+        message = f"bar_chart() does not support the type {type(values).__name__}."
+        raise SnapshotError(message, advice="Pass a Series of numbers, such as snap.tables.Bytes.")
     data = values.to_frame("Value" if values.name is None else values.name)
     if values.empty:
         return empty_chart(title or "No bars", "There is no data.", data)
     labels = [label_text(label) for label in values.index]
-    numbers = values.to_numpy(dtype=float, na_value=np.nan)
+    numbers = as_numbers(values)
     lengths = np.where(np.isfinite(numbers), numbers, 0)
     is_longest = np.abs(lengths) == np.abs(lengths).max()
     is_longest &= np.isfinite(numbers)
@@ -55,10 +57,17 @@ def bar_chart(values: pd.Series[Any], title: str = "") -> Chart:
     return canvas_chart(draw, finding, "" if values.name is None else label_text(values.name), data)
 
 
+def as_numbers(values: pd.Series[Any]) -> Any:
+    """Return an array of floats, with NaN for a missing value."""
+    try:
+        return values.to_numpy(dtype=float, na_value=np.nan)
+    except (TypeError, ValueError) as error:
+        message = f"A chart needs numbers, but the values have the type {values.dtype}."
+        raise SnapshotError(message, advice="Select numeric columns, or count with value_counts().") from error
+
+
 def label_text(label: Any) -> str:
     """Return a label as text. The parts of a tuple are joined. A missing value becomes `no job`."""
-    import pandas as pd
-
     parts: Sequence[Any] = label if isinstance(label, tuple) else (label,)
     known = [str(part) for part in parts if pd.isna(part) is not True]
     return short("/".join(known), 60) or "no job"

@@ -3,24 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
+import pandas as pd
 
-from snapkit.charts.bars import label_text
+from snapkit.charts.bars import as_numbers, label_text
 from snapkit.charts.canvas import LABEL, LEFT, PAINT, POINT, RIGHT, SMALL, Canvas
 from snapkit.charts.chart import Chart, canvas_chart, empty_chart
 from snapkit.charts.labels import number_text
 from snapkit.charts.time_axis import AXIS_HEIGHT, TimePlot, days
+from snapkit.errors import SnapshotError
 from snapkit.report.text import counted
-
-if TYPE_CHECKING:
-    import pandas as pd
 
 HEIGHT = 260  # pixels of the plot
 LABEL_HEIGHT = 17
 MAX_LABELS = 15  # as many as fit beside the plot
 MAX_DOTS = 15  # on a line. With more points and no gap, it has none
+_ADVICE = "Pass a DataFrame with times as its index, and a column of numbers for each line."
 
 
 class Line(NamedTuple):
@@ -43,9 +43,12 @@ def growth_chart(values: pd.DataFrame, title: str = "") -> Chart:
     """Return a chart with a line for each column. The line that changed most is highlighted.
 
     Args:
-        values: The numbers. The index has their times.
+        values: The numbers. The index has their times. Without a title, `values.columns.name` is the subtitle.
         title: The title, with the unit of the numbers. The finding is then the subtitle. Default: the finding.
     """
+    if not isinstance(values, pd.DataFrame):
+        message = f"growth_chart() does not support the type {type(values).__name__}."
+        raise SnapshotError(message, advice=_ADVICE)
     times, lines = _lines(values)
     if not lines:
         return empty_chart(title or "No lines", "There is no data.", values)
@@ -74,6 +77,8 @@ def growth_chart(values: pd.DataFrame, title: str = "") -> Chart:
 
     finding = _finding(lines, len(times))
     notes = [finding] if title else []
+    if not title and values.columns.name is not None:
+        notes.append(label_text(values.columns.name))
     if len(lines) > len(labelled):
         notes.append(f"No label: {counted(len(lines) - len(labelled), 'line')} with less change")
     return canvas_chart(draw, title or finding, ". ".join(notes), values)
@@ -81,16 +86,17 @@ def growth_chart(values: pd.DataFrame, title: str = "") -> Chart:
 
 def _lines(values: pd.DataFrame) -> tuple[Any, list[Line]]:
     """Return the times in order, and a line for each column that has a number. The largest change is first."""
-    import pandas as pd
-
     if values.empty:
         return [], []
-    index = pd.to_datetime(values.index, utc=True).as_unit("ns")
+    try:
+        index = pd.to_datetime(values.index, utc=True).as_unit("ns")
+    except (TypeError, ValueError) as error:
+        raise SnapshotError("The index of the values has no times.", advice=_ADVICE) from error
     dated = values.set_axis(index)[index.notna()].sort_index(kind="stable")
     times = dated.index.astype("int64").to_numpy()
     lines = []
     for name, column in dated.items():
-        numbers = column.to_numpy(dtype=float, na_value=np.nan)
+        numbers = as_numbers(column)
         is_known = np.isfinite(numbers)
         known = numbers[is_known]
         if len(known):

@@ -13,14 +13,13 @@ from snapkit.analysis.actions import BY_NOMAD, Action, ActionTimes, find_actions
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.triage import triage
 from snapkit.analysis.triage.findings import Triage
-from snapkit.archive import Source
 from snapkit.charts.canvas import GAP, LABEL, LEFT, RIGHT, ROW, SMALL, Canvas, Key
 from snapkit.charts.chart import Chart, canvas_chart, empty_chart, require_rows
 from snapkit.charts.labels import short, snapshot_name
 from snapkit.charts.time_axis import AXIS_HEIGHT, NAMES_HEIGHT, TimePlot
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.text import counted, told_apart
-from snapkit.snapshot import Snapshot, enter_snapshot
+from snapkit.snapshot import Snapshot, Snapshots, enter_series
 
 TITLE = "Who did what, by token"
 UNKNOWN = "token not recorded"
@@ -54,7 +53,7 @@ class Row(NamedTuple):
 
 
 def token_chart(
-    *snapshots: Source | Snapshot, log: LogSource | None = None, most: int = 16, found: Triage | None = None
+    *snapshots: Snapshots, log: LogSource | None = None, most: int = 16, found: Triage | None = None
 ) -> Chart:
     """Return a chart of user actions, with a lane for each token. The most suspicious token is first.
 
@@ -62,8 +61,9 @@ def token_chart(
     coloured, and have their numbers. Without a log, only job registrations and node drains have a known token.
 
     Args:
-        snapshots: Snapshots of a cluster. With several, the chart starts after the earliest. With a log,
-            none are needed, but then the chart has no findings.
+        snapshots: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
+            With several, the chart starts after the earliest. With a log, none are needed, but then the chart
+            has no findings.
         log: The Raft log of one of its servers, as a path or from `snapkit.open_log()`. It adds exact times and
             tokens.
         most: The maximum number of actions to show individually. Above it, only findings get a row.
@@ -74,7 +74,7 @@ def token_chart(
     """
     require_rows(most)
     with ExitStack() as stack:
-        opened = [enter_snapshot(stack, snapshot) for snapshot in snapshots]
+        opened = enter_series(stack, snapshots)
         opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
         marks, undated = _marks(opened, enter_log(stack, log, opened), found)
         metas = [snapshot.meta for snapshot in opened]

@@ -8,7 +8,6 @@ import shlex
 import sys
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -20,9 +19,6 @@ if TYPE_CHECKING:
     import pandas as pd
 
     from snapkit.analysis.log import Log
-    from snapkit.archive.finding import Found
-    from snapkit.archive.locations import Location
-    from snapkit.report.findings import UnreadableSource
     from snapkit.snapshot import Snapshot
     from snapkit.snapshot.conditions import Condition
 
@@ -36,88 +32,11 @@ def source_of(file: str, identity: str | None = None) -> Any:
     """Return the source for `snapkit.open()`: standard input for `-`, and the newest snapshot in a directory."""
     if file == "-":
         return sys.stdin.buffer
-    files = _snapshots_in(file, identity)
-    if not files:
+    if os.path.isfile(file):  # noqa: PTH113 - the usual case, which saves the import
         return file
-    return newest_of(files, identity)
+    from snapkit.archive.choosing import one_file_of
 
-
-def newest_of(files: Sequence[str], identity: str | None, advice: str = "") -> str:
-    """Return the newest of a directory's backups. If it has several, say so in a note that ends with the advice."""
-    newest = max(files, key=lambda path: time_taken(path, identity))
-    if len(files) > 1:
-        note(f"{newest} is the newest of {len(files)} snapshots in the directory. {advice}".rstrip())
-    return newest
-
-
-def _snapshots_in(directory: str, identity: str | None) -> list[str]:
-    """Return the backups in a directory, without its subdirectories. A file and a URL have none."""
-    if "://" in directory:
-        return []
-    return [file.address for file in backups_below(directory, identity, to_verify=False)]
-
-
-def backups_below(directory: str, identity: str | None = None, *, to_verify: bool = True) -> list[Location]:
-    """Return the backups in a directory or a bucket, and note the other files. A server's directory is not searched.
-
-    Files that are only to be verified include copies, and those in subdirectories.
-    """
-    if not directory:
-        advice = "If it comes from a variable, such as $NOMAD_ADDR, set this variable."
-        raise SnapshotError("The file name is empty.", advice=advice)
-    is_remote = "://" in directory
-    if not is_remote and not Path(directory).is_dir():
-        return []
-    from snapkit.archive.finding import choose_backups, find_backups, is_server_directory
-    from snapkit.archive.locations import BackupAccess
-
-    access = BackupAccess(b"", identity)
-    if not is_remote and is_server_directory(Path(directory)):
-        found = find_backups([directory], access, recursive=False)
-        return [file for file in found.backups if file.found_by == "suffix"]
-    if to_verify:
-        found = find_backups([directory], access)
-    else:
-        found = choose_backups([directory], access, recursive=False)
-        _note_copies(found)
-    # Opening a pipe would block. A broken symlink is included, so that it causes an error.
-    backups = [file for file in found.backups if file.remote or not Path(file.address).is_fifo()]
-    if not to_verify:  # the caller opens them all, so a doubtful file would stop it
-        doubtful = [file for file in backups if file.found_by == "content" and found.headers[file.path].kind != "nomad"]
-        backups = [file for file in backups if file not in doubtful]
-        found = replace(found, others=[*doubtful, *found.others] if doubtful or not backups else [])
-    if found.others:
-        note(found.note)
-    return backups
-
-
-def _note_copies(found: Found) -> None:
-    if found.copies:
-        note(f"{found.copies_note} To use one, specify this file.")
-
-
-def _without_copies(pattern: str, paths: list[str], identity: str | None) -> list[str]:
-    """Return the paths that a pattern matches, without the copies that don't count as backups."""
-    from snapkit.archive.finding import choose_backups
-    from snapkit.archive.locations import BackupAccess, shown
-
-    if len(paths) < 2:
-        return paths
-    found = choose_backups([pattern], BackupAccess(b"", identity))
-    _note_copies(found)
-    return [path for path in paths if shown(path) not in found.copies]
-
-
-def time_taken(file: str, identity: str | None) -> int:
-    """Return when a snapshot was taken, in Unix milliseconds."""
-    from snapkit.archive import created_milliseconds, open_decrypted
-    from snapkit.archive.reading import read_meta
-
-    try:
-        with open_decrypted(file, identity) as stream:
-            return created_milliseconds(str(read_meta(stream).get("ID", "")))
-    except (OSError, SnapshotError) as error:
-        raise SnapshotError("The time of this snapshot can't be read.", file, "Specify one file.") from error
+    return one_file_of(file, identity, note)
 
 
 @contextmanager
@@ -153,7 +72,7 @@ def opened_pair(file: str, earlier: str | None, identity: str | None) -> Iterato
 @contextmanager
 def opened_all(patterns: list[str], identity: str | None = None) -> Iterator[list[Snapshot]]:
     """Open all files that the patterns match, as snapshots of one cluster."""
-    from snapkit.snapshot.series import SeriesOpener
+    from snapkit.snapshot.series import SeriesOpener, notes_on_copies
 
     series = SeriesOpener()
     with ExitStack() as stack:
@@ -161,20 +80,8 @@ def opened_all(patterns: list[str], identity: str | None = None) -> Iterator[lis
         for file in matching(patterns, identity):
             snapshot = stack.enter_context(opened(file, identity))
             snapshots.append(series.add(snapshot))
-        note_named_copies(snapshots)
+        note(*notes_on_copies(snapshots))
         yield snapshots
-
-
-def note_named_copies(snapshots: Sequence[Snapshot]) -> None:
-    """Note the copies among originals. A pattern that the shell expands names them without the user's notice."""
-    from snapkit.archive.copy_marks import describe_copy
-
-    descriptions = [describe_copy(snapshot.archive.meta) for snapshot in snapshots]
-    if all(descriptions):
-        return
-    for snapshot, description in zip(snapshots, descriptions, strict=True):
-        if description:
-            note(f"{snapshot.meta.source} is {description}. So it differs from the backups in ways that nobody caused.")
 
 
 def opened_log(source: str | None, snapshots: Sequence[Snapshot] = ()) -> AbstractContextManager[Log | None]:
@@ -235,42 +142,12 @@ def _local_files(name: str) -> list[Path]:
     return [path for path in paths if path.exists()]
 
 
-def expanded(
-    patterns: list[str], identity: str | None = None, *, to_verify: bool = False
-) -> tuple[list[str], list[UnreadableSource]]:
-    """Expand glob patterns and directories. Return the unique files, and the patterns that match nothing.
-
-    Copies are left out, unless they are named, or are only to be verified.
-    """
-    import glob
-
-    from snapkit.archive.walking import matching_paths
-    from snapkit.report.findings import UnreadableSource
-
-    sources: list[str] = []
-    unread: list[UnreadableSource] = []
-    for pattern in patterns:
-        paths: list[str] = []
-        is_name = os.path.lexists(pattern) or not glob.has_magic(pattern)  # a file can have the name `a[1].snap`
-        if is_name or "://" in pattern:
-            paths = _snapshots_in(pattern, identity) or [pattern]
-        else:
-            with suppress(FileNotFoundError):
-                paths = matching_paths(pattern)
-            if not to_verify:
-                paths = _without_copies(pattern, paths, identity)
-        sources += paths
-        if not paths:
-            unread.append(UnreadableSource(pattern, f"{pattern}: matches no file; check the pattern"))
-    return list(dict.fromkeys(sources)), unread
-
-
 def matching(patterns: list[str], identity: str | None = None) -> list[str]:
-    """Return the files as `expanded()` does. Raise SnapshotError if a pattern matches nothing."""
-    files, unread = expanded(patterns, identity)
-    if unread:
-        raise SnapshotError(f"No file matches {unread[0].source!r}.", "", "Check the pattern.")
-    return files
+    """Return the files that some arguments stand for, each once, and note those that are left out."""
+    from snapkit.archive.choosing import files_of
+
+    files = [file for pattern in patterns for file in files_of(pattern, identity, note)]
+    return list(dict.fromkeys(files))
 
 
 def end_of(text: str | None) -> datetime | None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import typer
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import matching, note_named_copies, opened, opened_all, opened_log, require_free
+from snapkit.cli.inputs import matching, opened, opened_all, opened_log, require_free
 from snapkit.cli.options import FILE, Identity, Json, Output, Overwrite, RaftLog, Reveal, Tables, argument, option
 from snapkit.cli.output import echo, json_text, note, output_format, print_prose, write_document
 from snapkit.cli.tables import draw_actions, show_frame
@@ -109,7 +109,7 @@ def diff(
 
 def _enter_sides(stack: ExitStack, files: list[str], live: bool, stale: bool, identity: str | None) -> list[Snapshot]:
     """Open the snapshots of `diff`, the oldest first. Two arguments keep their order, to compare backwards."""
-    from snapkit.snapshot.series import SeriesOpener
+    from snapkit.snapshot.series import SeriesOpener, notes_on_copies
 
     names = []
     for file in files:
@@ -120,7 +120,7 @@ def _enter_sides(stack: ExitStack, files: list[str], live: bool, stale: bool, id
     _require_two(names, live, stale)
     series = SeriesOpener()
     snapshots = [series.add(stack.enter_context(opened(name, identity))) for name in names]
-    note_named_copies(snapshots)
+    note(*notes_on_copies(snapshots))
     is_pair_of_arguments = len(files) + live == len(names) + live == 2
     if not is_pair_of_arguments and _is_one_cluster(snapshots):
         snapshots = _oldest_first(snapshots)

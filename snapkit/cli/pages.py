@@ -12,7 +12,7 @@ from typing import Annotated, Any
 import typer
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import matching, moment_of, newest_of, opened, opened_log, require_free, time_taken
+from snapkit.cli.inputs import matching, moment_of, opened, opened_log, require_free
 from snapkit.cli.options import FILE, Identity, Json, Now, Output, Overwrite, RaftLog, argument, option
 from snapkit.cli.output import echo, note, print_json, print_prose, print_text
 from snapkit.errors import SnapshotError
@@ -82,6 +82,8 @@ def report(
 
 def _sources_of(file: str, identity: str | None) -> list[Any]:
     """Return the files of a pattern, the oldest first. A directory stands for its newest backup."""
+    from snapkit.archive.choosing import newest_of
+
     if file == "-":
         return [sys.stdin.buffer]
     matches = matching([file], identity)
@@ -92,10 +94,12 @@ def _sources_of(file: str, identity: str | None) -> list[Any]:
     suffixes = sorted({Path(path).suffix for path in matches})
     pattern = shlex.join(str(Path(glob.escape(file), f"*{suffix}")) for suffix in suffixes)
     # Scheduled reports rely on this: an old file changes neither their exit status nor their duration.
-    return [newest_of(matches, identity, f"To report on all, pass {pattern}.")]
+    return [newest_of(matches, identity, note, f"To report on all, pass {pattern}.")]
 
 
 def _time_or_zero(file: str, identity: str | None) -> int:
+    from snapkit.archive.choosing import time_taken
+
     try:
         return time_taken(file, identity)
     except SnapshotError:  # The report says what is wrong with the file.

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import expanded, moment_of, note_gaps, opened, require_free, time_taken
+from snapkit.cli.inputs import moment_of, note_gaps, opened, require_free
 from snapkit.cli.options import File, Identity, Json, Keystore, Overwrite, argument, as_tables, option
 from snapkit.cli.output import echo, note, print_json, print_result, printable, prompt
 from snapkit.errors import NotInSnapshotError, SnapshotError
@@ -141,11 +141,12 @@ def recover(
 @contextmanager
 def _last_with(file: str, requested: list[tuple[str, ...]], identity: str | None) -> Iterator[Snapshot]:
     """Open a snapshot. For a directory, use the latest one that has all the objects, or else the newest."""
+    from snapkit.archive.choosing import files_of, time_taken
     from snapkit.restore.objects.sources import open_first_with
 
     files: list[str] = []
     if requested and Path(file).is_dir():
-        files, _ = expanded([file], identity)
+        files = files_of(file, identity, note)
     if len(files) < 2:
         with opened(files[0] if files else file, identity) as snapshot:
             yield snapshot

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 import typer
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import NOTHING_TO_SALVAGE, backups_below, expanded, moment_of, require_free, source_of
+from snapkit.cli.inputs import NOTHING_TO_SALVAGE, moment_of, require_free, source_of
 from snapkit.cli.options import FILE, Identity, Json, Keystore, Now, Output, Overwrite, Target, argument, option
 from snapkit.cli.output import (
     echo,
@@ -183,6 +183,7 @@ class _Sources(NamedTuple):
 
 def _sources(files: list[str], identity: str | None) -> _Sources:
     from snapkit.archive import describe
+    from snapkit.archive.choosing import backups_below, is_pattern, paths_matching
     from snapkit.archive.finding import why_not_decrypted
     from snapkit.archive.locations import has_backup_suffix
     from snapkit.report.findings import UnreadableSource
@@ -195,14 +196,17 @@ def _sources(files: list[str], identity: str | None) -> _Sources:
         # The URL of a file needs no permission to list the bucket.
         is_remote_file = "://" in name and (name.startswith("http") or has_backup_suffix(name.partition("?")[0]))
         try:
-            found = [] if is_remote_file and "*" not in name else backups_below(name, identity)
+            found = [] if is_remote_file and "*" not in name else backups_below(name, identity, note, to_verify=True)
         except SourceError as error:
+            if not name:  # a usage error, and no file to report on
+                raise
             unread.append(UnreadableSource(describe(name), str(error)))
             continue
         if not found:
-            matches, unmatched = ([name], []) if Path(name).is_dir() else expanded([name], identity, to_verify=True)
+            matches = paths_matching(name) if is_pattern(name) else [name]
             sources += matches
-            unread += unmatched
+            if not matches:
+                unread.append(UnreadableSource(name, f"{name}: matches no file; check the pattern"))
         not_decrypted = []
         for file in found:
             if file.found_by != "name":

@@ -46,6 +46,7 @@ from snapkit.snapshot.conditions import parse_condition
 from snapkit.snapshot.extract import EXTRACTED
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 from snapkit.snapshot.ids import split_object
+from snapkit.snapshot.series_sources import Snapshots, list_names
 from snapkit.workers import Workers
 
 if TYPE_CHECKING:
@@ -78,7 +79,7 @@ class Catalog:
     @normalize_arguments
     def __init__(
         self,
-        sources: str | os.PathLike[str] | Sequence[str | os.PathLike[str]],
+        sources: Snapshots,
         *,
         store: str | os.PathLike[str] | None = None,
         workers: Workers = 1,
@@ -93,7 +94,7 @@ class Catalog:
         """Configure the catalog. Nothing is read yet.
 
         Args:
-            sources: Paths, globs such as `backups/*/*.snap`, directories, and fsspec URLs of all these.
+            sources: Paths, globs such as `backups/*/*.snap`, directories, fsspec URLs of all these, or a `Backups`.
             store: A directory that caches the metadata and records of the backups.
             workers: The number of processes; or a Dask cluster: the address of its scheduler, or a client.
             target: The release to verify for, such as `1.6.2`. By default the one that wrote each backup.
@@ -107,10 +108,8 @@ class Catalog:
         Raises:
             SnapshotError: An argument is invalid, or the store can't be used.
         """
-        if isinstance(sources, str | os.PathLike):
-            sources = [sources]
-        self._sources = [os.fspath(source) for source in sources]
-        if not self._sources or not all(self._sources):
+        self._sources = list_names(sources)
+        if not all(self._sources):
             raise SnapshotError("No backups were specified", "", "Example: 'backups/*/*.snap'")
         parse_target(target)  # raises an error if there is no such release
         self._target = target or ""

@@ -23,12 +23,13 @@ from snapkit.fleet.unread import read_errors
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.report.findings import Severity
+from snapkit.snapshot import Snapshots
 
 
 @with_progress("Checking backups")
 @normalize_arguments
 def check(
-    catalog: Catalog,
+    catalog: Catalog | Snapshots,
     *,
     keep: Keep | None = None,
     prune: bool = False,
@@ -43,7 +44,7 @@ def check(
     """Verify new backups, and evaluate all backups. Errors are returned in the result.
 
     Args:
-        catalog: The backups.
+        catalog: The backups: a `Catalog`, or what it takes, such as a directory.
         keep: The retention rule.
         prune: Remove the backups that the rule does not keep.
         max_age: The maximum age of the newest good backup. The default depends on the usual interval between backups.
@@ -55,6 +56,8 @@ def check(
             variables need a root key that neither it nor the directory has. Without it, the result only has a note.
         progress: See `Catalog.refresh()`.
     """
+    if not isinstance(catalog, Catalog):
+        catalog = Catalog(catalog)
     reported = reported_problems(catalog.folder / REPORTED)  # before any write: a newer snapkit may have written it
     keys = None if keystore is None else keys_in(keystore)
     now = now or datetime.now(UTC)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 
 import pandas as pd
@@ -13,13 +14,14 @@ from snapkit.client.client import Client
 from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
 from snapkit.fleet.catalog import Catalog
-from snapkit.jupyter.browser import Browser, TableBrowser, snapshot_of
+from snapkit.jupyter.browser import Browser, TableBrowser, by_index, snapshot_of
 from snapkit.overview.case import DEFAULT as CASE_FILE
 from snapkit.overview.case import Case
 from snapkit.parameters import normalize_arguments
 from snapkit.report.findings import Report
 from snapkit.restore.restore import Plan
-from snapkit.snapshot import Snapshot
+from snapkit.snapshot import Snapshot, enter_snapshot
+from snapkit.snapshot.series_sources import is_collection, list_series
 
 if TYPE_CHECKING:
     from snapkit.analysis.log import LogSource
@@ -61,8 +63,8 @@ def browse(
 
     Args:
         x: One of these: a Snapshot, its path or its URL; the result of `compare()`, `timeline()` or `verify()`; a table
-            such as `snap.jobs`; a list of snapshots, for their timeline; a Catalog or a pattern such as
-            `backups/*.snap`, for a calendar of backups; a Client, for the current state of its cluster.
+            such as `snap.jobs`; a list, a directory or a `Backups`, for their timeline; a Catalog or a pattern such
+            as `backups/*.snap`, for a calendar of backups; a Client, for the current state of its cluster.
         others: Later snapshots to compare it with. Each is a Snapshot, its path or URL, or a Client. After a
             timeline: its snapshots, which have the details of each event.
         log: The Raft log of a server: its path, or an open log. It adds exact times and authors to the actions.
@@ -90,11 +92,14 @@ def _browser(
         from snapkit.jupyter.events import TimelineBrowser, is_timeline
 
         if is_timeline(x):
-            return TimelineBrowser(x, list(map(snapshot_of, others)))
+            return TimelineBrowser(x, _opened(others))
     if others:
-        return browse_changes([x, *others], log, reveal)
+        return browse_changes(_sides([x, *others]), log, reveal)
     if isinstance(x, str) and "*" in x:
         x = Catalog(x)
+    elif isinstance(x, str | os.PathLike):
+        files = list_series([x])
+        x = files if len(files) > 1 else files[0]
     match x:
         case Catalog():
             from snapkit.fleet.retention import parse_rule
@@ -119,17 +124,36 @@ def _browser(
             from snapkit.jupyter.events import TimelineBrowser, is_timeline
 
             return TimelineBrowser(x) if is_timeline(x) else TableBrowser(x)
-        case [*sides] if sides and all(isinstance(each, Snapshot | str | os.PathLike) for each in sides):
+        case _ if is_collection(x):
             from snapkit.analysis.timeline import timeline
             from snapkit.jupyter.events import TimelineBrowser
 
-            snapshots = list(map(snapshot_of, sides))
+            snapshots = _opened([x])
             return TimelineBrowser(timeline(*snapshots), snapshots)
         case Plan():
             advice = "Use snapkit.jupyter.wizard.RestoreWizard(client, archive), which restores step by step."
             message = "browse() can't show a plan, because it needs the client and the archive."
             raise SnapshotError(message, "", advice)
     raise SnapshotError(f"browse() does not support the type {type(x).__name__}.", "", f"It takes {ACCEPTED}.")
+
+
+def _sides(arguments: Sequence[Any]) -> list[Any]:
+    """Replace each argument that stands for several snapshots with these, the oldest first."""
+    sides: list[Any] = []
+    for argument in arguments:
+        if is_collection(argument) or isinstance(argument, str | os.PathLike):
+            sources = list_series([argument])
+            if len(sources) > 1:
+                sides += by_index(enter_snapshot(ExitStack(), source) for source in sources)  # open for the widget
+            else:
+                sides += sources
+        else:
+            sides.append(argument)
+    return sides
+
+
+def _opened(arguments: Sequence[Any]) -> list[Snapshot]:
+    return [snapshot_of(side) for side in _sides(arguments)]
 
 
 def browse_changes(sides: Sequence[Any], log: LogSource | None = None, reveal: bool = False) -> ChangesBrowser:

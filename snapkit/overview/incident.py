@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterable
 from contextlib import ExitStack
 from functools import cached_property
@@ -34,6 +33,7 @@ from snapkit.report.text import counted, key_text
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.series import SeriesOpener
+from snapkit.snapshot.series_sources import OpenSeries, Snapshots, list_names
 
 
 class Focus(NamedTuple):
@@ -51,8 +51,14 @@ class Suspect(NamedTuple):
     places: list[str]  #: The objects that it wrote, for `history()`: those of findings first, then the latest
 
 
-class Backups:
+class Backups(OpenSeries):
     """The newest intact backups of one cluster. They stay open until `close()`.
+
+    Use it to ask several questions without reading the files again. It works like a list of snapshots::
+
+        backups = snapkit.Backups("backups/")
+        snapkit.why("shop/web", backups)
+        backups[-1].jobs  # of the newest
 
     Attributes:
         snapshots: The backups, oldest first.
@@ -61,11 +67,11 @@ class Backups:
     """
 
     @normalize_arguments
-    def __init__(self, source: str | os.PathLike[str], newest: object = 14) -> None:
+    def __init__(self, source: Snapshots, newest: object = 14) -> None:
         """Verify and open the newest backups, and skip damaged ones.
 
         Args:
-            source: A directory, a pattern or a URL.
+            source: A directory with its subdirectories, a pattern, a URL, or a list of these or of files.
             newest: The number of backups to open.
 
         Raises:
@@ -79,7 +85,8 @@ class Backups:
         self._notes: list[str] = []  # on the files that do not count as backups
         self._series = SeriesOpener()
         rows: list[tuple[str, str, bool, str]] = []
-        listed = backups_of_one_cluster(as_text(source), self._notes.append)
+        names = list_names("" if source is None else source)
+        listed = backups_of_one_cluster(names, self._notes.append)
         self._file_count = len(listed)
         with ExitStack() as stack:
             for file in listed:
@@ -96,8 +103,9 @@ class Backups:
                 if len(self.snapshots) == count:
                     break
             if not self.snapshots:
-                raise SourceError("No backup is intact.", describe(source), "Run `snapkit verify` on them.")
+                raise SourceError("No backup is intact.", describe(names[0]), "Run `snapkit verify` on them.")
             self._stack = stack.pop_all()
+        self._addresses = [file.address for file in reversed(listed[: len(rows)])]
         columns = {"File": "str", "Verdict": "str", "Examined": "boolean", "SHA256": "str"}
         self.files = typed_frame(columns, rows).set_index("File")
 

@@ -14,7 +14,7 @@ from datetime import datetime
 from typing import Any
 
 from snapkit.analysis.log import Log, LogSource, enter_log
-from snapkit.archive import DEFAULT_LIMITS, Limits, Progress, RereadableSource, Source
+from snapkit.archive import DEFAULT_LIMITS, Limits, Progress, RereadableSource, Source, created_milliseconds
 from snapkit.archive.age import Identity
 from snapkit.checks import verify
 from snapkit.compat import with_old_arguments
@@ -31,6 +31,7 @@ from snapkit.report.html import brief, plain
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.secrets import masker
 from snapkit.snapshot.series import SeriesOpener
+from snapkit.snapshot.series_sources import Snapshots, list_files
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,8 +112,8 @@ class Handout:
 @with_old_arguments
 @normalize_arguments
 def handout(
-    a: Source,
-    *later: Source | None,
+    a: Snapshots,
+    *later: Snapshots | None,
     log: LogSource | None = None,
     now: datetime | None = None,
     key: bytes | str | None = None,
@@ -132,7 +133,7 @@ def handout(
     notice. The same sources, `now` and `key` produce identical output.
 
     Args:
-        a: Any source that `snapkit.open()` accepts; the earliest of several.
+        a: A directory, a pattern, a list or a `Backups`. Or one file, the earliest of several.
         later: The later snapshots. Three or more snapshots can be in any order. None is ignored.
         log: The Raft log of a server, as a path or from `snapkit.open_log()`. It adds exact times and authors.
         now: The reference time for token expiry and snapshot age. Default: the time of each snapshot.
@@ -149,14 +150,18 @@ def handout(
     if rows is not None and rows < 1:
         raise SnapshotError(f"The number of rows is {rows}.", "", "Use 1 or more, or None for all.")
     masker(key)  # raises if the key is not valid, which would look like damage below
+    arguments = [each for each in (a, *later) if each is not None] or [a]
+    sources = list_files(arguments, identity)
     with ExitStack() as stack:
         options: dict[str, Any] = {"key": key, "limits": limits, "progress": progress, "identity": identity}
         series = SeriesOpener()
         checked = []
-        for source in (each for each in (a, *later) if each is not None):
+        for source in sources:
             checked.append(check_source(stack, source, now, **options))
             if checked[-1].snapshot is not None:
                 series.add(checked[-1].snapshot)
+        if len(sources) > len(arguments):  # Separate arguments keep their order, to compare backwards.
+            checked.sort(key=lambda source: created_milliseconds(source.report.snapshot_id))
         return write_handout(SectionWriter(checked, now, key, rows, _entered_log(stack, log, checked)))
 
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from itertools import chain, count
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from snapkit import archive
 from snapkit.analysis.log import open_log
@@ -196,15 +196,6 @@ class Days:
             {"Entry": int(entry), "Time": format_time(time), "Who": token, "What": summary}
             for entry, time, token, summary in columns.itertuples(index=False, name=None)
         ]
-
-
-def list_sources(source: Source | Sequence[Source]) -> list[Source]:
-    """Return one or several sources as a list."""
-    if not isinstance(source, list | tuple):
-        return [cast("Source", source)]
-    if not source:
-        raise SnapshotError("There is no snapshot to serve", "", "specify at least one")
-    return list(source)
 
 
 def log_of(source: Source) -> Path | None:

@@ -14,14 +14,14 @@ import ssl
 import threading
 import time
 import uuid
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
-from snapkit.archive import Source, age
+from snapkit.archive import age
 from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError, requires
 from snapkit.files import closed_on_error
@@ -30,8 +30,9 @@ from snapkit.progress import paused
 from snapkit.report.text import format_time
 from snapkit.server.api.core import Server, Session
 from snapkit.server.cluster import NO_FAULTS, Faults, SimulatedCluster
-from snapkit.server.days import Days, list_sources, log_of
+from snapkit.server.days import Days, log_of
 from snapkit.server.web_ui import WebUI, WebUILink
+from snapkit.snapshot.series_sources import Snapshots, list_files
 
 with requires("A served snapshot", "starlette", "uvicorn"):
     import uvicorn
@@ -69,7 +70,7 @@ class ServedCluster(Site):
     @normalize_arguments
     def __init__(
         self,
-        source: Source | Sequence[Source],
+        source: Snapshots,
         *,
         host: str = "127.0.0.1",
         port: int = 0,
@@ -98,7 +99,7 @@ class ServedCluster(Site):
         self.days = None
         if allow_anonymous:
             log.warning(ANONYMOUS_WARNING)
-        sources = list_sources(source)
+        sources = list_files([source], identity)
         tls: dict[str, Any] = {"ssl_certfile": tls_cert, "ssl_keyfile": tls_key}
         if tls_client_ca:
             tls |= {"ssl_ca_certs": os.fspath(tls_client_ca), "ssl_cert_reqs": ssl.CERT_REQUIRED}
@@ -224,7 +225,7 @@ class ServedCluster(Site):
 
 
 @check_arguments(ServedCluster)
-def serve(source: Source | Sequence[Source], **options: Any) -> ServedCluster:
+def serve(source: Snapshots, **options: Any) -> ServedCluster:
     """Serve a snapshot, or several, with Nomad's HTTP API on loopback, in this process.
 
     `with snapkit.serve(source) as cluster:` provides `cluster.address` and `cluster.token`.

@@ -3,12 +3,14 @@
 from snapkit.snapshot.arguments import opens_snapshots
 from snapkit.snapshot.opening import enter_snapshot, open_snapshot
 from snapkit.snapshot.series import enter_series
+from snapkit.snapshot.series_sources import Snapshots
 from snapkit.snapshot.snapshot import SAMPLES, Meta, Snapshot, refuse_flat_table
 
 __all__ = [
     "SAMPLES",
     "Meta",
     "Snapshot",
+    "Snapshots",
     "enter_series",
     "enter_snapshot",
     "open_snapshot",

@@ -2,30 +2,50 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from contextlib import ExitStack
 from typing import Any
 
-from snapkit.archive import Source
+from snapkit.archive.copy_marks import describe_copy
 from snapkit.parameters import check_arguments
 from snapkit.snapshot.compressed import RecentTables
 from snapkit.snapshot.opening import open_snapshot
+from snapkit.snapshot.series_sources import Snapshots, is_collection, list_series, warn
 from snapkit.snapshot.snapshot import Snapshot
 
 MAX_WHOLE_BYTES = 512 << 20  # of all states of a series. A larger series keeps only its last state uncompressed
 
 
 @check_arguments(open_snapshot)
-def enter_series(stack: ExitStack, sources: Iterable[Source | Snapshot], **options: Any) -> list[Snapshot]:
-    """Open sources until the stack closes, each as `enter_snapshot()` does.
+def enter_series(stack: ExitStack, arguments: Sequence[Snapshots], **options: Any) -> list[Snapshot]:
+    """Open the snapshots of `list_series()` until the stack closes. Those that are open already stay open.
 
     In a large series, reading a table decompresses it, and only the most recent tables stay in memory. So go through
     the snapshots once for each question, and do not keep the tables of all of them.
     """
     series = SeriesOpener()
+    snapshots = []
+    for source in list_series(arguments, options.get("identity")):
+        if isinstance(source, Snapshot):
+            snapshots.append(source)
+        else:
+            snapshot = stack.enter_context(open_snapshot(source, **options))
+            snapshots.append(series.add(snapshot))
+    if any(map(is_collection, arguments)):
+        for note in notes_on_copies(snapshots):
+            warn(note)
+    return snapshots
+
+
+def notes_on_copies(snapshots: Sequence[Snapshot]) -> list[str]:
+    """Return a note for each copy among originals. A shell or `glob()` names them without the user's notice."""
+    descriptions = [describe_copy(snapshot.archive.meta) for snapshot in snapshots]
+    if all(descriptions):
+        return []
     return [
-        source if isinstance(source, Snapshot) else series.add(stack.enter_context(open_snapshot(source, **options)))
-        for source in sources
+        f"{snapshot.meta.source} is {description}. So it differs from the backups in ways that nobody caused."
+        for snapshot, description in zip(snapshots, descriptions, strict=True)
+        if description
     ]
 
 

@@ -103,8 +103,8 @@ def test_a_comparison_of_two_archives_can_not_be_repeated(week: tuple[snapkit.Sn
     [
         (42, r"does not support the type int. It takes a snapshot"),
         (None, r"does not support the type NoneType"),
-        ([], r"does not support the type list"),
-        ([1, 2], r"does not support the type list"),
+        ([], r"the list is empty"),
+        ([1, 2], r"type int is not a readable source"),
         (Path("there-is-no-such.snap"), r"there-is-no-such\.snap"),
     ],
 )

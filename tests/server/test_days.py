@@ -180,7 +180,7 @@ def test_a_damaged_backup_is_an_error_only_for_those_who_choose_it(tmp_path: Pat
 def test_sources_that_can_not_be_switched_are_refused(tmp_path: Path) -> None:
     with WEEK[0].open("rb") as stream, pytest.raises(SnapshotError, match="A stream can be read only once"):
         snapkit.serve([WEEK[1], stream])
-    with pytest.raises(SnapshotError, match="There is no snapshot to serve"):
+    with pytest.raises(SnapshotError, match="the list is empty"):
         snapkit.serve([])
 
 

@@ -15,21 +15,20 @@ from snapkit.analysis.actions.summaries import author_of, names_of_tokens, summa
 from snapkit.analysis.actions.times import ActionTimes
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
-from snapkit.archive import Source
 from snapkit.parameters import normalize_arguments
 from snapkit.report.frames import TIME, typed_frame
-from snapkit.snapshot import Snapshot, enter_series
+from snapkit.snapshot import Snapshot, Snapshots, enter_series
 
 if TYPE_CHECKING:
     import pandas as pd
 
 
 @normalize_arguments
-def actions(*snapshots: Source | Snapshot, log: LogSource | None = None, reveal: bool = False) -> pd.DataFrame:
+def actions(*snapshots: Snapshots, log: LogSource | None = None, reveal: bool = False) -> pd.DataFrame:
     """Return the user actions, one row each.
 
     Args:
-        snapshots: One or more snapshots of a cluster, in any order.
+        snapshots: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
         log: The Raft log of one of its servers: its path, or an open log. It adds exact times and authors.
         reveal: Show secrets in the summaries.
 

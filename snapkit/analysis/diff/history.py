@@ -26,7 +26,6 @@ from snapkit.analysis.records.changed_fields import changes_of, task_settings
 from snapkit.analysis.records.names import names_in
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import Key
-from snapkit.archive import Source
 from snapkit.archive.locations import shown
 from snapkit.errors import NotInSnapshotError, SnapshotError, suggest
 from snapkit.parameters import normalize_arguments
@@ -35,15 +34,13 @@ from snapkit.report.frames import own_frame
 from snapkit.report.html import escaped, plain, table
 from snapkit.schema.codec import Mask
 from snapkit.schema.types import BY_TABLE, table_name
-from snapkit.snapshot import Snapshot, enter_series, refuse_flat_table
+from snapkit.snapshot import Snapshot, Snapshots, enter_series, refuse_flat_table
 from snapkit.snapshot.ids import job_of_run, key_named, split_key
 from snapkit.snapshot.keyring import VariableReader
 
 
 @normalize_arguments
-def history(
-    name: str, *snapshots: Source | Snapshot, log: LogSource | None = None, reveal: bool = False
-) -> ActionTable:
+def history(name: str, *snapshots: Snapshots, log: LogSource | None = None, reveal: bool = False) -> ActionTable:
     """Return every version of an object, with its time, its author and all changed fields.
 
     The history of a parameterized or periodic job includes its child jobs.
@@ -51,7 +48,8 @@ def history(
     Args:
         name: The table and the key of the object, such as `jobs/shop/web`. Short IDs and names work, as in
             `Snapshot.find()`.
-        snapshots: Snapshots of a cluster, in any order. Optional if there is a log.
+        snapshots: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
+            Optional if there is a log.
         log: The Raft log of one of its servers: its path, or an open log. It adds exact times and authors.
         reveal: Show secrets.
 

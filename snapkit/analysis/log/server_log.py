@@ -16,7 +16,7 @@ from snapkit.analysis.log.summaries import describe_write
 from snapkit.analysis.log.versions import DELETIONS, REJECTED, ObjectVersions, ObjectWrite, objects_of, request_json
 from snapkit.analysis.records.names import names_in
 from snapkit.analysis.records.one_cluster import require_one_cluster
-from snapkit.archive import Source, copies
+from snapkit.archive import copies
 from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError, SourceError, suggest
 from snapkit.parameters import as_text, normalize_arguments
 from snapkit.progress import with_progress
@@ -28,9 +28,10 @@ from snapkit.report.html import plain
 from snapkit.report.text import counted
 from snapkit.schema.codec import to_json, unpack
 from snapkit.schema.types import ANY, BY_TABLE, Type
-from snapkit.snapshot import Snapshot, open_snapshot
+from snapkit.snapshot import Snapshot, Snapshots, open_snapshot
 from snapkit.snapshot.ids import key_named
 from snapkit.snapshot.secrets import masker
+from snapkit.snapshot.series_sources import list_series
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -49,7 +50,7 @@ COLLECTION_WINDOW = 60 * 10**9  # nanoseconds in which all deletions belong to o
 @normalize_arguments
 def open_log(
     source: str | os.PathLike[str],
-    *snapshots: Source | Snapshot,
+    *snapshots: Snapshots,
     recovered: bool = False,
     key: bytes | str | None = None,
     progress: Any = None,
@@ -58,7 +59,7 @@ def open_log(
 
     Args:
         source: The server's data directory, its raft directory, a raft.db, or a wal directory.
-        snapshots: Snapshots of the same cluster. They have the names of tokens that were deleted since.
+        snapshots: Backups of the same cluster, as `why()` takes them. They have the names of deleted tokens.
         recovered: Include deleted entries that are still in the files. They may be damaged.
         key: The key for the fingerprints that replace secrets. The default is a new key for each process.
         progress: Called with the bytes read so far and the total, while snapshots are opened.
@@ -67,6 +68,7 @@ def open_log(
         SnapshotError: There is no log, none of it can be read, or a snapshot can't be opened or is from another
             cluster.
     """
+    sources = list_series(snapshots)
     entries = read_entries(Path(source), recovered=recovered)
     states, notes, directory = [], list(entries.damage), entries.source.parent
     if entries.lost_end is not None:
@@ -81,10 +83,10 @@ def open_log(
     log = Log(entries, states, notes, key=key, recovered=recovered)
     # A snapshot from before a restore can be from another cluster.
     states = [state for state in states if state.meta.cluster_id == log.cluster_id]
-    given = [s if isinstance(s, Snapshot) else open_snapshot(s, key=key, progress=progress) for s in snapshots]
+    given = [s if isinstance(s, Snapshot) else open_snapshot(s, key=key, progress=progress) for s in sources]
     require_one_cluster(given, log)
     log = Log(entries, [*states, *given], notes, key=key, recovered=recovered)
-    log._borrowed = [snapshot for snapshot in snapshots if isinstance(snapshot, Snapshot)]
+    log._borrowed = [snapshot for snapshot in sources if isinstance(snapshot, Snapshot)]
     return log
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Protocol
 
@@ -48,17 +48,19 @@ def _require_one(sources: Mapping[str, str], advice: str) -> None:
         raise SnapshotError(message, "", advice)
 
 
-def backups_of_one_cluster(source: str, on_note: Callable[[str], object] = lambda note: None) -> list[Location]:
-    """Return the backups in a directory, pattern or URL, the newest first. Raise if they are from several clusters.
+def backups_of_one_cluster(
+    sources: Sequence[str], on_note: Callable[[str], object] = lambda note: None
+) -> list[Location]:
+    """Return the backups in directories, patterns or URLs, the newest first. Raise unless they are of one cluster.
 
     A header has the servers, but no cluster ID. So if the servers differ, one backup of each set is opened.
     `on_note` receives a sentence about the copies that were left out, if there are any.
     """
-    if not source:
+    if not all(sources):
         raise SourceError("No backups are specified.", "", _CHECK_PARAMETER)
-    found = choose_backups([source], BackupAccess(os.urandom(32)))
+    found = choose_backups(sources, BackupAccess(os.urandom(32)))
     if not found.backups:
-        raise SourceError(f"There is no backup. {found.note}".strip(), describe(source), _CHECK_PARAMETER)
+        raise SourceError(f"There is no backup. {found.note}".strip(), describe(sources[0]), _CHECK_PARAMETER)
     if found.copies:
         on_note(found.copies_note)
     backups = sorted(found.backups, key=found.time_of, reverse=True)

@@ -15,14 +15,14 @@ from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.timeline.action_events import with_actions
 from snapkit.analysis.timeline.events import Event, events_of
-from snapkit.archive import Progress, Source
+from snapkit.archive import Progress
 from snapkit.errors import SnapshotError
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.report.dataframe import STR
 from snapkit.report.frames import own_frame
 from snapkit.report.text import told_apart
-from snapkit.snapshot import Snapshot, enter_series
+from snapkit.snapshot import Snapshot, Snapshots, enter_series
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 @with_progress("Building the timeline")
 @normalize_arguments
 def timeline(
-    *sources: Source | Snapshot,
+    *sources: Snapshots,
     log: LogSource | None = None,
     clock: Clock | None = None,
     progress: Progress | None = None,
@@ -42,7 +42,7 @@ def timeline(
     For a salvaged snapshot no deletions are reported, because its missing records may have been in the damaged parts.
 
     Args:
-        sources: Anything that `snapkit.open()` takes, or open snapshots, in any order.
+        sources: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
         log: The Raft log of one of its servers: its path, or an open log. It adds writes, exact times and authors.
         clock: The clock that estimates the times of Raft indexes. By default it is built from all given snapshots.
         progress: Called with the bytes read so far and the total while files are opened, then with steps of the work.

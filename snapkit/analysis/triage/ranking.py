@@ -30,14 +30,13 @@ from snapkit.analysis.triage.scoring import (
 )
 from snapkit.analysis.triage.trails import Trails
 from snapkit.analysis.triage.traits import RoutineActions
-from snapkit.archive import Source
 from snapkit.errors import SnapshotError
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import phase
 from snapkit.raftlog.verbs import Verb
 from snapkit.report.text import counted, listed
 from snapkit.schema.codec import pack
-from snapkit.snapshot import Snapshot, enter_series
+from snapkit.snapshot import Snapshot, Snapshots, enter_series
 
 MAX_RULES = 4  # that a sentence names
 MANY_ACTIONS = 20  # a shorter list is read faster than more snapshots are found
@@ -47,7 +46,7 @@ _IDENTITY = (b"ID", b"Name", b"Namespace", b"AccessorID", b"SecretID", b"Hash") 
 @phase("Ranking suspicious actions")
 @normalize_arguments
 def triage(
-    *snapshots: Source | Snapshot,
+    *snapshots: Snapshots,
     log: LogSource | None = None,
     rules: Sequence[Rule] | None = None,
     reveal: bool = False,
@@ -55,9 +54,9 @@ def triage(
     """Return the suspicious actions, the most urgent first, and list all others that are not routine.
 
     Args:
-        snapshots: One or more snapshots of a cluster, in any order. The earliest is the baseline. Rules that need a
-            baseline are skipped if there is no later snapshot. The other rules also examine the baseline, but what
-            they find there does not affect `ok`.
+        snapshots: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
+            The earliest is the baseline. Rules that need a baseline are skipped if there is no later snapshot. The
+            other rules also examine the baseline, but what they find there does not affect `ok`.
         log: The Raft log of a server, as a path or from `snapkit.open_log()`. It adds exact times and authors.
         rules: The rules to apply. Default: the built-in rules.
         reveal: Show secrets in the messages.

@@ -21,7 +21,6 @@ from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.packed import Key, index_of, time_of
 from snapkit.analysis.triage.deciding_values import binding_of
-from snapkit.archive import Source
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.raftlog.verbs import Verb
 from snapkit.report.frames import typed_frame
@@ -29,7 +28,7 @@ from snapkit.report.text import counted, format_time, key_text
 from snapkit.schema.codec import pick, to_json, unpack
 from snapkit.schema.credentials import mask_credentials, names_credential
 from snapkit.schema.types import BY_TABLE
-from snapkit.snapshot import Snapshot, enter_series
+from snapkit.snapshot import Snapshot, Snapshots, enter_series
 
 #: The kind of each ACL object, and the subcommand of `nomad acl` and the argument that delete it. Logins come first,
 #: because they create new tokens.
@@ -65,7 +64,7 @@ class RotationRow(NamedTuple):
 
 
 def rotation_list(
-    *snapshots: Source | Snapshot, log: LogSource | None = None, token: str | None = None, now: datetime | None = None
+    *snapshots: Snapshots, log: LogSource | None = None, token: str | None = None, now: datetime | None = None
 ) -> pd.DataFrame:
     """List what locks an intruder out, in order. No secret is shown.
 

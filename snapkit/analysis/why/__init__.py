@@ -27,12 +27,11 @@ from snapkit.analysis.why.observations import Observation
 from snapkit.analysis.why.outage import Outage
 from snapkit.analysis.why.series import SnapshotSeries, is_off
 from snapkit.analysis.why.suspects import Rank
-from snapkit.archive import Source
 from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError
 from snapkit.parameters import as_text, normalize_arguments
 from snapkit.progress import phase
 from snapkit.report.text import key_text, listed
-from snapkit.snapshot import Snapshot, enter_series
+from snapkit.snapshot import Snapshots, enter_series
 from snapkit.snapshot.ids import job_of_run, key_named, split_key
 
 MAX_CHANGES = 5
@@ -42,7 +41,7 @@ MAX_CHANGES = 5
 @normalize_arguments
 def why(
     job: str | tuple[str, str] | None,
-    *snapshots: Source | Snapshot,
+    *snapshots: Snapshots,
     log: LogSource | None = None,
     reveal: bool = False,
 ) -> Explanation:
@@ -50,7 +49,8 @@ def why(
 
     Args:
         job: `namespace/ID`, or the ID alone if it is unique. None or "": the worst job in the last snapshot.
-        snapshots: One or more snapshots of a cluster, in any order. Include one from before the outage.
+        snapshots: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
+            Include one from before the outage.
         log: The Raft log of one of its servers: a data directory, or the result of `snapkit.open_log()`. It adds exact
             times and authors.
         reveal: Show secrets in the summaries.

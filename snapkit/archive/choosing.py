@@ -1,0 +1,154 @@
+"""Decides which snapshot files a directory, a pattern or a URL stands for, in commands and in Python."""
+
+from __future__ import annotations
+
+import glob
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import TypeAlias
+
+from snapkit.archive.age import Identity
+from snapkit.archive.finding import Found, choose_backups, find_backups, is_server_directory
+from snapkit.archive.locations import BackupAccess, Location, has_backup_suffix, shown
+from snapkit.archive.model import created_milliseconds
+from snapkit.archive.reading import read_meta
+from snapkit.archive.source import open_decrypted
+from snapkit.archive.storage import describe
+from snapkit.archive.walking import matching_paths
+from snapkit.errors import SnapshotError, SourceError
+from snapkit.files import read_errors
+
+#: Receives a sentence about files that were left out.
+OnNote: TypeAlias = Callable[[str], object]
+
+
+def files_of(name: str, identity: Identity | None, on_note: OnNote) -> list[str]:
+    """Return the snapshots that a name stands for, without copies and without those in subdirectories.
+
+    A directory without backups stands for itself, as a file does. Opening it says what is wrong.
+
+    Raises:
+        SourceError: A pattern matches nothing, or a directory can't be listed.
+    """
+    if "://" in name:
+        files = _remote_files(name, identity, on_note)
+    elif is_pattern(name):
+        files = _matching_files(name, identity, on_note)
+    else:
+        files = _addresses(name, identity, on_note) or [name]
+    if not files:
+        raise SourceError(f"No file matches {describe(name)!r}.", "", "Check the pattern.")
+    return files
+
+
+def is_pattern(name: str) -> bool:
+    """Whether a name is a local pattern. A file can have the name `a[1].snap`."""
+    return glob.has_magic(name) and "://" not in name and not os.path.lexists(name)
+
+
+def paths_matching(pattern: str) -> list[str]:
+    """Return all paths that a local pattern matches. A missing directory has none."""
+    with read_errors(pattern):
+        try:
+            return matching_paths(pattern)
+        except (FileNotFoundError, ValueError):  # no path has a null byte
+            return []
+
+
+def _matching_files(pattern: str, identity: Identity | None, on_note: OnNote) -> list[str]:
+    paths = paths_matching(pattern)
+    if len(paths) > 1:
+        found = choose_backups([pattern], BackupAccess(b"", identity))
+        _note_copies(found, on_note)
+        paths = [path for path in paths if shown(path) not in found.copies]
+    return [one_file_of(path, identity, on_note) for path in paths]
+
+
+def _remote_files(url: str, identity: Identity | None, on_note: OnNote) -> list[str]:
+    if url.startswith(("http://", "https://", "unix://")) or "::" in url:  # fsspec chains URLs with `::`
+        return [url]
+    path = describe(url)
+    if "*" in path:
+        return _addresses(url, identity, on_note)
+    if path.endswith("/"):
+        files = _addresses(url, identity, on_note)
+        if not files:
+            raise SourceError("There is no backup with this prefix.", path, "Check the URL.")
+        return files
+    if has_backup_suffix(path) and "[" not in path:
+        return [url]
+    try:
+        return _addresses(url, identity, on_note) or [url]
+    except SourceError:  # It may be a file, which needs no permission to list the bucket.
+        return [url]
+
+
+def _addresses(directory: str, identity: Identity | None, on_note: OnNote) -> list[str]:
+    return [file.address for file in backups_below(directory, identity, on_note)]
+
+
+def backups_below(
+    directory: str, identity: Identity | None, on_note: OnNote, *, to_verify: bool = False
+) -> list[Location]:
+    """Return the backups in a directory or a bucket, and note the other files. A server's directory is not searched.
+
+    Files that are only to be verified include copies, and those in subdirectories.
+    """
+    if not directory:
+        advice = "If it comes from a variable, such as $NOMAD_ADDR, set this variable."
+        raise SourceError("The file name is empty.", advice=advice)
+    is_remote = "://" in directory
+    if not is_remote and not os.path.isdir(directory):  # noqa: PTH112 - no error for an impossible name
+        return []
+    access = BackupAccess(b"", identity)
+    if not is_remote and is_server_directory(Path(directory)):
+        found = find_backups([directory], access, recursive=False)
+        return [file for file in found.backups if file.found_by == "suffix"]
+    if to_verify:
+        found = find_backups([directory], access)
+    else:
+        found = choose_backups([directory], access, recursive=False)
+        _note_copies(found, on_note)
+    # Opening a pipe would block. A broken symlink is included, so that it causes an error.
+    backups = [file for file in found.backups if file.remote or not Path(file.address).is_fifo()]
+    if not to_verify:  # the caller opens them all, so a doubtful file would stop it
+        doubtful = [file for file in backups if file.found_by == "content" and found.headers[file.path].kind != "nomad"]
+        backups = [file for file in backups if file not in doubtful]
+        found = replace(found, others=[*doubtful, *found.others] if doubtful or not backups else [])
+    if found.others:
+        on_note(found.note)
+    return backups
+
+
+def _note_copies(found: Found, on_note: OnNote) -> None:
+    if found.copies:
+        on_note(f"{found.copies_note} To use one, specify this file.")
+
+
+def one_file_of(name: str, identity: Identity | None, on_note: OnNote) -> str:
+    """Return the newest backup in a local directory. Any other name stands for itself."""
+    if "://" in name:
+        return name
+    files = _addresses(name, identity, on_note)
+    if not files:
+        return name
+    return newest_of(files, identity, on_note)
+
+
+def newest_of(files: Sequence[str], identity: Identity | None, on_note: OnNote, advice: str = "") -> str:
+    """Return the newest of a directory's backups. If it has several, say so in a note that ends with the advice."""
+    newest = max(files, key=lambda path: time_taken(path, identity))
+    if len(files) > 1:
+        on_note(f"{newest} is the newest of {len(files)} snapshots in the directory. {advice}".rstrip())
+    return newest
+
+
+def time_taken(file: str, identity: Identity | None) -> int:
+    """Return when a snapshot was taken, in Unix milliseconds."""
+    try:
+        with open_decrypted(file, identity) as stream:
+            return created_milliseconds(str(read_meta(stream).get("ID", "")))
+    except (OSError, SnapshotError) as error:
+        raise SnapshotError("The time of this snapshot can't be read.", file, "Specify one file.") from error

@@ -1,0 +1,149 @@
+"""Reads the forms in which Python callers pass several snapshots: lists, directories, patterns, URLs and `Backups`."""
+
+from __future__ import annotations
+
+import os
+import warnings
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, TypeAlias, TypeGuard, overload
+
+from snapkit.archive import Source
+from snapkit.archive.age import Identity
+from snapkit.archive.choosing import files_of
+from snapkit.archive.raft import find_raft_snapshot
+from snapkit.errors import SnapshotError, SourceError
+from snapkit.parameters import expand_home
+from snapkit.report.html import plain
+from snapkit.snapshot.snapshot import Snapshot
+
+#: One snapshot or several. A string or a path can also be a directory, a pattern or a remote prefix.
+Snapshots: TypeAlias = Source | Snapshot | Iterable[Source | Snapshot]
+
+_FORMS = "Pass a file, a directory, a pattern, a URL, a list of these, or a `snapkit.Backups`."
+
+
+class SeriesWarning(UserWarning):
+    """A note on the files that were chosen, as the commands print it."""
+
+
+class OpenSeries:
+    """Open snapshots that can be used like a list, the oldest first."""
+
+    snapshots: list[Snapshot]
+    _addresses: list[str]  # of all files that were read, also the damaged ones. A URL may have credentials
+
+    def __iter__(self) -> Iterator[Snapshot]:
+        return iter(self.snapshots)
+
+    def __len__(self) -> int:
+        return len(self.snapshots)
+
+    @overload
+    def __getitem__(self, position: int) -> Snapshot: ...
+    @overload
+    def __getitem__(self, position: slice) -> list[Snapshot]: ...
+    def __getitem__(self, position: int | slice) -> Snapshot | list[Snapshot]:
+        return self.snapshots[position]
+
+
+def list_series(arguments: Iterable[Snapshots], identity: Identity | None = None) -> list[Source | Snapshot]:
+    """Return the single snapshots that some arguments stand for. A `SeriesWarning` names what is left out.
+
+    Raises:
+        SourceError: An argument has the wrong type, is an empty list, or is a pattern that matches nothing.
+    """
+    items = [item for argument in arguments for item in _items_of(argument)]
+    listed = {expand_home(item) for item in items if _is_name(item)}
+    sources: list[Source | Snapshot] = []
+    for item in items:
+        if not _is_name(item):
+            sources.append(item)
+            continue
+        name = expand_home(item)
+        files = _files_of(name, identity)
+        if files == [os.fspath(item)]:
+            sources.append(item)
+        else:
+            sources += [file for file in files if file == name or file not in listed]
+            listed.update(files)
+    return sources
+
+
+def list_files(arguments: Iterable[Snapshots], identity: Identity | None = None) -> list[Source]:
+    """Return the same as `list_series()`, for callers that read the files themselves."""
+    files: list[Source] = []
+    for source in list_series(map(_unopened, arguments), identity):
+        if isinstance(source, Snapshot):
+            raise SourceError("This needs the snapshot's file, and not an open Snapshot.", "", _FORMS)
+        files.append(source)
+    return files
+
+
+def list_names(argument: Snapshots) -> list[str]:
+    """Return the paths, patterns and URLs in an argument, for callers that search subdirectories too."""
+    names = []
+    for item in _items_of(_unopened(argument)):
+        if not _is_name(item):
+            raise SourceError(f"An object of type {type(item).__name__} is not a path or a URL.", "", _FORMS)
+        names.append(expand_home(item))
+    return names
+
+
+def is_collection(argument: object) -> TypeGuard[Iterable[Any]]:
+    """Whether an argument is an iterable of sources. A dict or a DataFrame would yield only its keys."""
+    if _is_single(argument) or isinstance(argument, Mapping):
+        return False
+    return isinstance(argument, Iterable) and getattr(argument, "ndim", 1) == 1
+
+
+def warn(note: str) -> None:
+    """Show a note on each call, and without the temporary path of a notebook's cell."""
+    warnings.warn_explicit(plain(note), SeriesWarning, "snapkit", 0)
+
+
+def _is_name(item: object) -> TypeGuard[str | os.PathLike[str]]:
+    return isinstance(item, str | os.PathLike)
+
+
+def _is_single(item: object) -> bool:
+    if isinstance(item, Snapshot | bytes | bytearray | memoryview):
+        return True
+    return _is_name(item) or hasattr(item, "read")
+
+
+def _unopened(argument: Snapshots) -> Snapshots:
+    return argument._addresses if isinstance(argument, OpenSeries) else argument
+
+
+def _items_of(argument: Snapshots) -> list[Source | Snapshot]:
+    given: Iterable[Any] = argument if is_collection(argument) else [argument]
+    items = []
+    for item in given:
+        if not _is_single(item):
+            raise SourceError(f"An object of type {type(item).__name__} is not a readable source.", "", _FORMS)
+        items.append(item)
+    if not items:
+        advice = "Check the pattern that produced it. An iterator, such as that of `Path.glob()`, works only once."
+        raise SourceError("No backups were specified: the list is empty.", "", advice)
+    return items
+
+
+def _files_of(name: str, identity: Identity | None) -> list[str]:
+    notes: list[str] = []
+    files = files_of(name, identity, notes.append)
+    if files != [name] and _has_server_state(name):
+        pattern = str(Path(name, "*.snap"))
+        warn(f"{name} is read as a server's data directory. For the backups in it, pass {pattern!r}.")
+        return [name]
+    for note in notes:
+        warn(note)
+    return files
+
+
+def _has_server_state(name: str) -> bool:
+    """Whether `snapkit.open()` reads a directory as one snapshot."""
+    with suppress(OSError, SnapshotError):
+        return Path(name).is_dir() and bool(find_raft_snapshot(Path(name)))
+    return False
