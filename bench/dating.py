@@ -213,7 +213,7 @@ def _go_time(nanoseconds: int) -> bytes:
 
 
 def real_archives() -> list[Path]:
-    return sorted(path for path in DATA.rglob("*.snap") if path.parent.name != MADE_UP)
+    return sorted(path for path in DATA.glob("*/*.snap") if path.parent.name != MADE_UP)
 
 
 def report() -> str:

@@ -30,7 +30,7 @@ ORACLES = ROOT / "tests" / "oracles"
 #: Every real archive, as `<cluster>/<day>`. `who-did-it` and `outage` have no recorded answers, and `larger` others.
 ARCHIVES = sorted(
     str(path.relative_to(DATA).with_suffix(""))
-    for path in DATA.rglob("*.snap")
+    for path in DATA.glob("*/*.snap")
     if path.parent.name not in ("who-did-it", "outage", "larger")
 )
 #: Every copy that a server kept under its data directory.

@@ -27,7 +27,7 @@ INK, INK_IN_THE_DARK = "rgb(27, 31, 39)", "rgb(236, 238, 242)"
 def report(tmp_path_factory: pytest.TempPathFactory) -> Path:
     path = tmp_path_factory.mktemp("report") / "report.html"
     days = ("monday", "tuesday", "wednesday", "thursday", "friday")
-    with chdir(DATA / "outage"):  # so that the commands in a screenshot have no path
+    with chdir(DATA / "nightly/outage"):  # so that the commands in a screenshot have no path
         handout(*(f"{day}.snap" for day in days), key="fixed").save(path)
     return path
 

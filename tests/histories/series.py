@@ -22,7 +22,7 @@ from tests.raftlog.servers import data_directory
 _FOLDER = tempfile.TemporaryDirectory(prefix="snapkit-series-")
 _HERE = Path(__file__).parent
 ARCHIVES = {path.name.removesuffix(".tar.xz"): path for path in sorted(_HERE.glob("*/*.tar.xz"))}
-SAMPLES = ("v2.0.5", "outage", "who-did-it")
+SAMPLES = ("v2.0.5", "nightly/outage", "who-did-it")
 SERVERS = ("server-v1.8.4", "server-v2.0.5-wal-short")  # their logs do not begin with the first entry
 NAMES = (*SAMPLES, *SERVERS, *ARCHIVES)
 MAX_JOBS = 3  # that `why` is asked about

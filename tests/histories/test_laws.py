@@ -24,9 +24,9 @@ from tests.histories.series import NAMES, series_named
 
 SLACK = pd.Timedelta(seconds=2)  # between two records of one action
 SMALL = ("task-writes-1.11.3", "self-drain-1.11.3")
-WITH_LOGS = [name for name in NAMES if name not in ("v2.0.5", "outage", "upgrades", "without-acls-1.9.7")]
+WITH_LOGS = [name for name in NAMES if name not in ("v2.0.5", "nightly/outage", "upgrades", "without-acls-1.9.7")]
 #: The laws about commands take seconds for each series. These have an intrusion, outages, and two kinds of logs.
-FOR_COMMANDS = ("v2.0.5", "outage", "server-v1.8.4", "self-drain-1.11.3")
+FOR_COMMANDS = ("v2.0.5", "nightly/outage", "server-v1.8.4", "self-drain-1.11.3")
 
 
 def on(names, quick=()):
