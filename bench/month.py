@@ -13,6 +13,7 @@ import random
 from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import Any
 
 import snapkit
 from bench.compare import reordered
@@ -23,7 +24,16 @@ from snapkit.schema.codec import pack, unpack
 
 MEGABYTES_PER_COPY = 0.271  # of Friday's state
 WORKDAYS = ("monday", "tuesday", "wednesday", "thursday", "friday")
+SAMPLES = [ROOT / "data" / "v2.0.5" / f"{day}.snap" for day in WORKDAYS]
 NIGHTS = 30
+
+
+def later_meta(snapshot: snapkit.Snapshot, nights: int) -> dict[str, Any]:
+    """Return the metadata of a backup that is some indexes and minutes later."""
+    term, index, milliseconds = map(int, snapshot.meta.id.split("-"))
+    index += nights
+    milliseconds += nights * 60_000
+    return {**snapshot.archive.meta, "Index": index, "ID": f"{term}-{index}-{milliseconds}"}
 
 
 def write_later(source: Path, target: Path, nights: int, *, shuffle: bool) -> None:
@@ -37,11 +47,7 @@ def write_later(source: Path, target: Path, nights: int, *, shuffle: bool) -> No
             yield pack(reordered(unpack(record), chosen)) if shuffle else bytes(record)
 
     with snapkit.open(source) as snapshot:
-        term, index, milliseconds = map(int, snapshot.meta.id.split("-"))
-        index += nights
-        milliseconds += nights * 60_000
-        meta = {**snapshot.archive.meta, "Index": index, "ID": f"{term}-{index}-{milliseconds}"}
-        archive.write(target, meta, list(pieces(snapshot)), overwrite=True)
+        archive.write(target, later_meta(snapshot, nights), list(pieces(snapshot)), overwrite=True)
 
 
 def write_month(directory: Path, megabytes: float) -> None:
@@ -49,12 +55,11 @@ def write_month(directory: Path, megabytes: float) -> None:
     files = [directory / "month" / f"{night:02}.snap" for night in range(1, NIGHTS + 1)]
     for name in ("month", "week"):
         (directory / name).mkdir(parents=True)
-    samples = [ROOT / "data" / "v2.0.5" / f"{day}.snap" for day in WORKDAYS]
     with TemporaryDirectory() as temporary:
         weekend = [Path(temporary, "saturday.snap"), Path(temporary, "sunday.snap")]
         for nights, file in enumerate(weekend, 1):
-            write_later(samples[-1], file, nights, shuffle=True)
-        for sample, file in zip([*samples, *weekend], files, strict=False):
+            write_later(SAMPLES[-1], file, nights, shuffle=True)
+        for sample, file in zip([*SAMPLES, *weekend], files, strict=False):
             grow(sample, file, copies=copies)
             (directory / "week" / file.name).hardlink_to(file)
     for number in range(7, NIGHTS):  # Saturday's and Sunday's bytes take turns.
