@@ -212,9 +212,14 @@ def _registration_indexes(snapshot: Snapshot) -> set[tuple[Any, ...]]:
     return indexes
 
 
-def node_drains(snapshot: Snapshot) -> Iterator[ActorReference]:
-    """Yield who started, changed or ended the last drain of each node. Nomad 1.1 and newer record this."""
+def node_drains(snapshot: Snapshot, only: Collection[tuple[Any, ...]] | None = None) -> Iterator[ActorReference]:
+    """Yield who started, changed or ended the last drain of each node, or `only` of the nodes with some keys.
+
+    Nomad 1.1 and newer record this.
+    """
     for key, record in snapshot.records("nodes").items():
+        if only is not None and key not in only:
+            continue
         node = pick(record, {"LastDrain": None, "Events": None})
         drain = dict(entries(node, b"LastDrain"))
         if not drain.get(b"AccessorID"):

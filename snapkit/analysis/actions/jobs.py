@@ -269,8 +269,9 @@ class JobActions:
 
     @cached_property
     def _tokens(self) -> dict[tuple[Key, int | None], str]:
-        """The token that registered a version of a job, by job and index."""
-        registrations = job_registrations(self._period.after, self._is_selected)
+        """The token that registered each new version of a job, by job and index."""
+        written = {job for job, _, _ in self._retained_versions}
+        registrations = job_registrations(self._period.after, lambda key: key[:2] in written)
         return {(each.key[:2], each.index): each.id for each in registrations if each.certain and each.by == "token"}
 
     def _start_of_run(self, job: Key, run: str, record: bytes, index: int, time: int | None) -> Action:

@@ -17,6 +17,7 @@ from snapkit.analysis.actions.periods import Period, indexes_around, log_covers
 from snapkit.analysis.log.authors import Author, sender_of
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.excerpts import QUOTED, Excerpt, message_of
+from snapkit.analysis.records.field_diff import certainly_equal
 from snapkit.analysis.records.node_fields import AVAILABILITY, is_configured
 from snapkit.analysis.records.packed import Key, index_of, number, time_of
 from snapkit.raftlog.requests import field_of
@@ -51,10 +52,9 @@ _MAPS = (b"Meta", b"HostVolumes", b"HostNetworks", b"Drivers", b"CSINodePlugins"
 
 def node_actions(period: Period) -> Iterator[Action]:
     """Yield the actions of a period on nodes, unordered."""
-    drains = {(drain.key, drain.index): drain for drain in node_drains(period.after)}
-    for key, old, new in period.differing("nodes"):
-        if new is None or not period.series.selection.has("nodes", key) or _is_only_reordered(old, new):
-            continue
+    written = _written_nodes(period)
+    drains = {(drain.key, drain.index): drain for drain in node_drains(period.after, only=written)}
+    for key, (old, new) in written.items():
         if old is None:
             added = Action(Verb.ADDED, "nodes", key, period.indexes, index=index_of(new, "CreateIndex"), after=new)
             yield replace(added, time=_time_of_registration(new))
@@ -73,9 +73,15 @@ def node_actions(period: Period) -> Iterator[Action]:
         yield removed
 
 
-def _is_only_reordered(old: bytes | None, new: bytes) -> bool:
-    """Whether nothing wrote a node, and only the order of its map keys differs. This is true of most nodes."""
-    return old is not None and len(old) == len(new) and index_of(old) == index_of(new) and sum(old) == sum(new)
+def _written_nodes(period: Period) -> dict[Key, tuple[bytes | None, bytes]]:
+    """Return the earlier and the later record of each selected node that is new, or whose content differs."""
+    written = {}
+    for key, old, new in period.differing("nodes"):
+        if new is None or not period.series.selection.has("nodes", key):
+            continue
+        if old is None or not certainly_equal(old, new):
+            written[key] = old, new
+    return written
 
 
 def _time_of_registration(node: bytes) -> int | None:

@@ -15,7 +15,7 @@ from snapkit.analysis.actions.objects import routine_of
 from snapkit.analysis.actions.releases import is_from_upgrade
 from snapkit.analysis.diff.changed_object import BOOKKEEPING, ChangedObject, ObjectChange
 from snapkit.analysis.diff.result import Changes, Sources
-from snapkit.analysis.records.field_diff import FieldChange
+from snapkit.analysis.records.field_diff import FieldChange, certainly_equal
 from snapkit.analysis.records.packed import differing, index_of, is_dead, tagged_jobs, was_restored
 from snapkit.archive import Progress, Source
 from snapkit.errors import NotInSnapshotError
@@ -102,6 +102,8 @@ def _compare_table(name: str, a: Snapshot, b: Snapshot) -> Iterator[ChangedObjec
     variables = VariableReader((a, b))
     tagged = cache(lambda: tagged_jobs(a.records("job_versions")))
     for key, before, after in differing(a.records(name), b.records(name)):
+        if before and after and name not in BOOKKEEPING and certainly_equal(before, after):
+            continue  # This is true of most records, because Nomad writes maps in any order.
         change: ObjectChange = "changed"
         if before is None:
             change = "added"

@@ -14,7 +14,10 @@ from typing import Any, Literal, NamedTuple, TypeAlias
 
 from snapkit.errors import RecordError
 from snapkit.schema.codec import (
+    FIELDS,
+    ITEMS,
     MAX_DEPTH,
+    MSGSPEC_ERRORS,
     Buffer,
     Mask,
     hides_items,
@@ -105,7 +108,7 @@ def _compare(before: Buffer | None, after: Buffer | None, location: _Location) -
         yield FieldChange(
             location.path, "added" if was is None else "removed", was, now, location.kind, location.secret
         )
-    elif _certainly_equal(was, now, location.depth):
+    elif certainly_equal(was, now, location.depth):
         return  # Most values with different bytes are equal. This check is faster than a full comparison.
     elif location.depth == 0:
         raise RecordError(f"The record is nested more than {MAX_DEPTH} levels deep.")
@@ -117,25 +120,37 @@ def _compare(before: Buffer | None, after: Buffer | None, location: _Location) -
         yield FieldChange(location.path, "changed", was, now, location.kind, location.secret, location.time_unit)
 
 
-def _certainly_equal(before: bytes, after: bytes, depth: int) -> bool:
-    """Whether two packed values differ at most in the order of map keys. If False, they can still be equal."""
-    if before == after:
-        return True
+def certainly_equal(before: Buffer, after: Buffer, depth: int = MAX_DEPTH) -> bool:
+    """Whether two packed values differ at most in the order of map keys. If False, they can still be equal.
+
+    It compares the bytes of every scalar. An edited file can keep its indexes, its sizes and the sum of its bytes, and
+    decoded values would hide a difference too, because `False == 0`.
+    """
+    try:
+        return before == after or _is_reordered(before, after, depth)
+    except MSGSPEC_ERRORS:  # values of two types, a key that is not text, or a damaged value
+        return False
+
+
+def _is_reordered(before: Buffer, after: Buffer, depth: int) -> bool:
+    """Whether the order of map keys is the only reason why two values have different bytes."""
     if len(before) != len(after) or depth == 0:
         return False
-    if is_map(before[0]) and is_map(after[0]):
-        old, new = split_map(before), split_map(after)
-        if old.keys() != new.keys():
-            return False
-        differing = [(was, new[name]) for name, was in old.items() if was != new[name]]
-    elif is_list(before[0]) and is_list(after[0]):
-        old_items, new_items = split_list(before), split_list(after)
-        if len(old_items) != len(new_items):
-            return False
-        differing = [(was, now) for was, now in zip(old_items, new_items, strict=True) if was != now]
-    else:
-        return False
-    return all(_certainly_equal(bytes(was), bytes(now), depth - 1) for was, now in differing)
+    first_byte = memoryview(before)[0]
+    if is_map(first_byte):
+        old, new = FIELDS.decode(before), FIELDS.decode(after)
+        for name, was in old.items():
+            now = new.get(name, b"")
+            if was != now and not _is_reordered(was, now, depth - 1):
+                return False
+        return len(old) == len(new)
+    if is_list(first_byte):
+        old_items, new_items = ITEMS.decode(before), ITEMS.decode(after)
+        for was, now in zip(old_items, new_items, strict=False):
+            if was != now and not _is_reordered(was, now, depth - 1):
+                return False
+        return len(old_items) == len(new_items)
+    return False
 
 
 def _compare_maps(before: bytes, after: bytes, location: _Location) -> Iterator[FieldChange]:

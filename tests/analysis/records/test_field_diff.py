@@ -15,7 +15,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import snapkit
-from snapkit.analysis.records.field_diff import FieldChange, differences
+from snapkit.analysis.records.field_diff import FieldChange, certainly_equal, differences
 from snapkit.errors import RecordError
 from snapkit.schema.codec import pack, unpack
 from snapkit.schema.types import ANY, LIST_NAMES, TYPES, Type, fields
@@ -359,3 +359,18 @@ def test_lists_with_repeated_items_give_the_same_changes_in_both_directions(
 
 def test_the_names_of_list_items_are_fields_of_the_schema() -> None:
     assert all(name in fields(struct) for struct, name in LIST_NAMES.items())
+
+
+def test_only_the_order_of_map_keys_is_ignored() -> None:
+    record = pack({"Groups": [{"a": False, "b": 0}, 1, 2]})
+    assert certainly_equal(record, pack({"Groups": [{"b": 0, "a": False}, 1, 2]}))
+    for groups in (
+        [{"a": 0, "b": False}, 1, 2],
+        [{"a": False, "c": 0}, 1, 2],
+        [{"a": False, "b": 0}, 2, 1],
+        [{"a": False, "b": 0}, 200],
+        [["a", False, "b", 0], 1, 2],
+    ):
+        other = pack({"Groups": groups})
+        assert len(other) == len(record)
+        assert not certainly_equal(record, other)
