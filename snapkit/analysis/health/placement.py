@@ -64,6 +64,7 @@ class Placement:
         # Many jobs have the same pool and datacenters, and the same constraints.
         self._candidates: dict[tuple[Any, ...], tuple[list[Node], list[Node]]] = {}
         self._unmet: dict[tuple[Any, ...], list[Constraint]] = {}
+        self._unmet_texts: dict[tuple[Any, ...], tuple[str, str]] = {}
         self._allowed: dict[tuple[Any, ...], list[Node]] = {}
 
     def fault(self, job: Job, group: JobGroup, evals: Sequence[Eval]) -> Fault | None:
@@ -197,6 +198,12 @@ class Placement:
 
     def _no_node_meets(self, job: Job, constraints: Sequence[Constraint]) -> tuple[str, str]:
         """Return the summary and the detail for the constraints that together rule out all nodes."""
+        key = job.NodePool, tuple(job.Datacenters or ()), tuple(constraints)
+        if key not in self._unmet_texts:
+            self._unmet_texts[key] = self._describe_unmet(job, constraints)
+        return self._unmet_texts[key]
+
+    def _describe_unmet(self, job: Job, constraints: Sequence[Constraint]) -> tuple[str, str]:
         implicit = [each for each in constraints if requirement(each)]
         written = [each for each in constraints if each not in implicit]
         eligible, ineligible = self._nodes_for(job)
