@@ -151,7 +151,7 @@ def rights_changes(
         policies = tuple(each and (each.management, tuple(each.policies), tuple(each.lost)) for each in holders)
         if policies not in changes:
             changes[policies] = _differences(sides, *holders)
-            if fold:
+            if fold and changes[policies]:
                 frame = folded(typed_frame(columns, changes[policies]))
                 changes[policies] = list(frame.itertuples(index=False, name=None))
         name = next((each.name for each in reversed(holders) if each is not None), "")
