@@ -14,7 +14,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from snapkit.errors import SnapshotError, suggest
-from snapkit.schema.codec import parse_time
+from snapkit.schema.codec import parse_time, text_field
 from snapkit.schema.credentials import MASKED, Mask
 from snapkit.schema.masking import shown_text
 from snapkit.schema.types import ANY, INTEGER_TIMES, LIST_NAMES, Type
@@ -247,9 +247,8 @@ def _descend(value: Any, quoted: str, number: str, name: str) -> list[Any]:
 
 # -- regular expressions
 #
-# RE2 (in pyarrow) takes linear time for any pattern, but 0.2 ms for a single string. Python's `re` is much faster for
-# one string, but can backtrack catastrophically. So it only gets short strings, and simple patterns with the same
-# meaning in both.
+# RE2 takes linear time for any pattern. Python's `re` is much faster for one string, but can backtrack
+# catastrophically. So it only gets short strings, and simple patterns with the same meaning in both.
 
 MAX_LENGTH_FOR_RE = 1_000  # characters
 #: A part of a simple pattern: a character, a set such as `[a-z]`, a word boundary, or a parenthesis.
@@ -263,15 +262,28 @@ _MAX_CHOICES = 2
 def check_pattern(pattern: str) -> None:
     """Raise a ValueError if a regular expression is not valid."""
     if _compile_simple(pattern) is None:
-        search([""], pattern)
+        _compile_re2(pattern)
 
 
 def _is_found(pattern: str, item: str) -> bool:
     """Whether a regular expression matches in a string."""
     simple = _compile_simple(pattern)
     if simple is None or len(item) > MAX_LENGTH_FOR_RE:
-        return bool(search([item], pattern)[0])
+        return _compile_re2(pattern).search(item.encode()) is not None
     return simple.search(item) is not None
+
+
+@cache
+def _compile_re2(pattern: str) -> Any:
+    """Compile a pattern for single strings. pyarrow has RE2 too, but imports pandas."""
+    import re2
+
+    options = re2.Options()
+    options.log_errors = False
+    try:
+        return re2.compile(pattern.encode(), options)
+    except re2.error as error:
+        raise ValueError(text_field(error.args[0])) from error
 
 
 @cache

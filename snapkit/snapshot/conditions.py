@@ -285,9 +285,8 @@ class _ConditionParser:
         if sign == "~":
             try:
                 check_pattern(str(value))
-            except (ValueError, UnicodeError) as error:  # pyarrow's errors are ValueErrors
-                reason = str(error).removeprefix("Invalid regular expression: ")
-                raise self._error(f"The regular expression is not valid ({reason})", offset) from error
+            except ValueError as error:
+                raise self._error(f"The regular expression is not valid ({error})", offset) from error
         return comparison
 
     def _value(self, token: _Token) -> Any:
