@@ -13,12 +13,12 @@ from snapkit.fleet.backup import Backup
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.check_result import REPORTED, FleetCheck, reported_problems
 from snapkit.fleet.keys import keys_in
+from snapkit.fleet.links import kept_by_links
 from snapkit.fleet.notes import archive_notes, cluster_notes, key_notes, listing_notes, safeguard_notes
 from snapkit.fleet.problems import find_problems, lacks_keys, unscheduled
 from snapkit.fleet.protection import Cluster, Decision
 from snapkit.fleet.pruning import Pruning, decide_all, prune_all
 from snapkit.fleet.retention import Keep
-from snapkit.fleet.set_aside import kept_by_links
 from snapkit.fleet.unread import read_errors
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress

@@ -12,10 +12,11 @@ from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.check_result import LISTED
 from snapkit.fleet.clusters import SHORT_ID
 from snapkit.fleet.keys import has_unlisted_keys, needs_kms
+from snapkit.fleet.links import LINK_TARGET
 from snapkit.fleet.problems import lacks_keys, names_of_clones, unscheduled
-from snapkit.fleet.protection import LAST_OF_DIRECTORY, MISDATED, TWIN, Cluster, Decision, scheduled_part
+from snapkit.fleet.protection import LAST_OF_DIRECTORY, MISDATED, TWIN, Cluster, Decision, managed_part
 from snapkit.fleet.safeguards import LAST_OF_SERVERS, PROOF
-from snapkit.fleet.set_aside import IN_KEEP, LINK_TARGET, LOOKS_SET_ASIDE
+from snapkit.fleet.set_aside import IN_KEEP, LOOKS_SET_ASIDE, NAMED_BY_HAND
 from snapkit.fleet.unread import is_archived, is_extra
 from snapkit.remedies import remedy
 from snapkit.report.text import counted, listed
@@ -34,6 +35,10 @@ _KEPT = {
     IN_KEEP: "Not pruned, because they are in a directory named keep: {files}.",
     LOOKS_SET_ASIDE: (
         "Not pruned, because their paths suggest that they were set aside: {files}. To keep them for certain, move "
+        "them into a directory named keep."
+    ),
+    NAMED_BY_HAND: (
+        "Not pruned, because their names suggest that a person saved them: {files}. To keep them for certain, move "
         "them into a directory named keep."
     ),
     LINK_TARGET: "Not pruned, because symlinks point to them: {files}.",
@@ -129,7 +134,7 @@ def cluster_notes(clusters: Sequence[Cluster], max_age: timedelta | None, foreig
         )
     for cluster in clusters:
         for series in cluster.series:
-            if directories := scheduled_part(series).mixed_folders:
+            if directories := managed_part(series).mixed_folders:
                 yield f"{' and '.join(directories)} have the same ClusterID, and count as one cluster: {cluster.name}."
         if len(ids := sorted({backup.cluster_id[:SHORT_ID] for backup in cluster.listed} - {""})) > 1:
             yield (

@@ -15,6 +15,7 @@ from snapkit.fleet.gaps import Gap, find_gaps
 from snapkit.fleet.retention import Keep, reasons
 from snapkit.fleet.safeguards import Safeguards
 from snapkit.fleet.schedule import MIN_GAP, Schedule, find_schedule, usual_interval
+from snapkit.fleet.set_aside import NAMED_BY_HAND
 from snapkit.report.html import plain
 from snapkit.report.text import counted
 from snapkit.snapshot.lineages import words_of
@@ -245,12 +246,13 @@ def decide(cluster: Cluster, keep: Keep, links: Collection[str] = ()) -> list[De
     for series in cluster.series:
         for decision in _decide_series(series, keep, links):
             decisions[decision.backup.path] = decision
-        scheduled = scheduled_part(series)
+        scheduled = _without(series, series.safeguards.set_aside)
         if len(scheduled.backups) == len(series.backups):
             continue
-        for decision in _decide_series(scheduled, keep, links):
-            if decision.keep:
-                decisions[decision.backup.path] = decision
+        for part in (managed_part(series), scheduled):
+            for decision in _decide_series(part, keep, links):
+                if decision.keep:
+                    decisions[decision.backup.path] = decision
         for backup in series.listed:
             reason = cluster.safeguards.set_aside.get(backup.path)
             is_kept_duplicate = decisions[backup.path].keep and _is_duplicate(backup, scheduled.newest_good)
@@ -259,10 +261,18 @@ def decide(cluster: Cluster, keep: Keep, links: Collection[str] = ()) -> list[De
     return [decisions[backup.path] for backup in cluster.listed]
 
 
-def scheduled_part(series: Cluster) -> Cluster:
-    """Return a cluster without the backups that were set aside."""
-    scheduled = tuple(backup for backup in series.backups if backup.path not in series.safeguards.set_aside)
-    return replace(series, backups=scheduled)
+def managed_part(series: Cluster) -> Cluster:
+    """Return the backups whose directories can stop the pruning of a cluster: those that were not set aside.
+
+    A file that only has an unusual name still counts. That guess must not cause the removal of any other file.
+    """
+    set_aside = series.safeguards.set_aside
+    return _without(series, {path for path, reason in set_aside.items() if reason != NAMED_BY_HAND})
+
+
+def _without(series: Cluster, paths: Collection[str]) -> Cluster:
+    backups = tuple(backup for backup in series.backups if backup.path not in paths)
+    return replace(series, backups=backups)
 
 
 def _is_duplicate(backup: Backup, original: Backup | None) -> bool:

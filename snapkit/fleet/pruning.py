@@ -12,7 +12,7 @@ from snapkit.fleet.backup_reader import Task, read_backup
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.clusters import clusters_of
 from snapkit.fleet.keys import missing_keys
-from snapkit.fleet.protection import Cluster, Decision, decide, scheduled_part
+from snapkit.fleet.protection import Cluster, Decision, decide, managed_part
 from snapkit.fleet.retention import Keep
 from snapkit.remedies import remedy
 from snapkit.report.text import counted
@@ -101,9 +101,9 @@ def _managed_series(catalog: Catalog, clusters: Sequence[Cluster]) -> list[Clust
     managed = []
     for cluster in clusters:
         for series in cluster.series:
-            scheduled = scheduled_part(series)
-            backups = tuple(backup for backup in scheduled.backups if backup.path not in by_content)
-            managed.append(replace(scheduled, backups=backups))
+            part = managed_part(series)
+            backups = tuple(backup for backup in part.backups if backup.path not in by_content)
+            managed.append(replace(part, backups=backups))
     return managed
 
 

@@ -1,27 +1,26 @@
 """Finds the backups that somebody has set aside, so that pruning leaves them alone.
 
-A directory named `keep` and the target of a symlink are promises of the manual. The other marks are a safety net.
+A directory named `keep` is a promise of the manual. The other marks are a safety net.
 """
 
 from __future__ import annotations
 
-import os
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Sequence
 from datetime import date, timedelta
-from pathlib import Path
 
-from snapkit.archive.locations import Location
 from snapkit.fleet.backup import Backup, created_at
+from snapkit.snapshot.lineages import words_of
 
 KEEP = "keep"
 IN_KEEP = "it is in a directory named keep"
-LINK_TARGET = "a symlink points to it"
+NAMED_BY_HAND = "its name suggests that a person saved it"
 LOOKS_SET_ASIDE = "its path suggests that it was set aside"
 RECENT = timedelta(days=14)  # the backups of this period show what the schedule writes
-MAX_LINKS = 40  # in a chain, as in Linux
+MAX_OCCASIONS = 3  # days on which a person may reuse a name such as `before-acl-change`
+_OCCASION = frozenset(["before", "after"])
+_SUFFIXES = frozenset(["snap", "age", "gz"])
 _WORD = re.compile(r"keep|hold|manual|upgrade|archive|weekly|monthly|yearly|do.?not.?delete")
 _DATE_OR_ID = re.compile(r"\d{3}|\d\d\D\d\d\D\d\d|[0-9a-f]{7}")
 
@@ -39,16 +38,17 @@ def find_set_aside(backups: Sequence[Backup], dated: Sequence[Backup]) -> dict[s
     uses_of_name = Counter(backup.name for backup in existing)
     marks = {backup.path: _marks(backup, uses_of_name) for backup in backups}
     usual = _usual_marks(dated, marks)
-    reasons = {}
+    reasons = {backup.path: NAMED_BY_HAND for backup in _named_by_hand(dated) if not backup.gone}
     for backup in existing:
-        if _is_in_keep(backup.path):
+        if is_in_keep(backup.path):
             reasons[backup.path] = IN_KEEP
         elif dated and marks[backup.path] - usual:  # Without dated backups, nothing shows what is usual.
             reasons[backup.path] = LOOKS_SET_ASIDE
     return reasons
 
 
-def _is_in_keep(path: str) -> bool:
+def is_in_keep(path: str) -> bool:
+    """Whether a file is below a directory named `keep`, at any depth."""
     directories = path.lower().split("/")[:-1]
     return KEEP in directories
 
@@ -74,53 +74,42 @@ def _usual_marks(dated: Sequence[Backup], marks: dict[str, set[_Mark]]) -> set[_
     return {mark for mark, days in days_with_mark.items() if 2 * days > len(marks_of_day)}
 
 
-def kept_by_links(backups: Sequence[Location], others: Sequence[Location]) -> dict[str, str]:
-    """Return the reason for each local backup that stays because of a symlink, by path."""
-    local = [file for file in backups if not file.remote]
-    listed = [Path(file.address) for file in (*local, *others) if not file.remote]
-    folders = {Path(file.address).absolute().parent for file in local}
-    targets: set[Path] = set()
-    for link in {*listed, *_files_beside(folders)}:
-        targets.update(_chain(link))
-    keep_folders = _linked_keep_folders(folders)
-    reasons = {}
-    for file in local:
-        entry = _entry(Path(file.address))
-        if entry in targets:
-            reasons[file.path] = LINK_TARGET
-        elif _is_in_keep(str(entry)) or not keep_folders.isdisjoint(entry.parents):
-            reasons[file.path] = IN_KEEP
-    return reasons
+def _named_by_hand(dated: Sequence[Backup]) -> list[Backup]:
+    """Return the backups whose name has words that the schedule does not write, such as `acl-change-DATE.snap`."""
+    by_words: dict[frozenset[str], list[Backup]] = defaultdict(list)
+    for backup in dated:
+        by_words[frozenset(words_of(backup.name)) - _SUFFIXES].append(backup)
+
+    rare = {}
+    scheduled: dict[str, set[frozenset[str]]] = defaultdict(set)  # the words of the schedule's names, by their shape
+    for words, backups in by_words.items():
+        max_days = MAX_OCCASIONS if words & _OCCASION else 1
+        if words and len(_days(backups)) <= max_days:
+            rare[words] = backups
+        else:
+            for backup in backups:
+                scheduled[_shape(backup.name)].add(words)
+
+    named = []
+    for words, backups in rare.items():
+        if not scheduled and not words & _OCCASION:
+            continue
+        for backup in backups:
+            # In the place of an ID such as `x7kqz`, a word is an ID that happens to have no digit.
+            has_random_id = any(usual < words for usual in scheduled.get(_shape(backup.name), ()))
+            if not has_random_id:
+                named.append(backup)
+
+    recent = [backup for backup in named if created_at(dated[-1]) - created_at(backup) <= RECENT]
+    if 2 * len(_days(recent)) > RECENT.days:  # a program makes up these names
+        return []
+    return named
 
 
-def _files_beside(folders: Iterable[Path]) -> Iterator[Path]:
-    """Yield the files in some directories, and in their `keep`. A pattern for the backups need not match a link."""
-    for folder in folders:
-        for directory in (folder, folder / KEEP):
-            with suppress(OSError):
-                yield from list(directory.iterdir())
+def _days(backups: Iterable[Backup]) -> set[date]:
+    return {created_at(backup).date() for backup in backups}
 
 
-def _linked_keep_folders(folders: Iterable[Path]) -> set[Path]:
-    """Return the directories to which a symlink named `keep` leads. A listing has them under their own names."""
-    parents: set[Path] = set()
-    for folder in folders:
-        parents.update([folder, *folder.parents])
-    links = [parent / KEEP for parent in parents]
-    return {Path(os.path.realpath(link)) for link in links if os.path.islink(link)}  # noqa: PTH114 - never raises
-
-
-def _chain(link: Path) -> Iterator[Path]:
-    """Yield what a symlink points to, then what that points to, and so on. Any other file yields nothing."""
-    for _ in range(MAX_LINKS):
-        try:
-            target = link.readlink()
-        except OSError:
-            return
-        link = _entry(link.parent / target)
-        yield link
-
-
-def _entry(path: Path) -> Path:
-    """Return the one spelling of a directory entry: the directory is resolved, and the entry is not."""
-    return Path(os.path.realpath(path.parent), path.name)
+def _shape(name: str) -> str:
+    """Return a name with `x` for each letter and digit."""
+    return re.sub(r"[^\W_]", "x", name)

@@ -11,6 +11,7 @@ import pytest
 from snapkit import Catalog
 from snapkit.fleet.check import check
 from snapkit.fleet.check_result import REPORTED, reported_problems
+from snapkit.fleet.set_aside import is_in_keep
 from tests.cli import run
 
 from .series import HERE, START, damaged, made, written
@@ -68,6 +69,8 @@ def left():
         ["prod/manual/nomad-%Y%m%d-%H.snap"] * 3,
         ["prod/weekly-%Y%m%d.snap"],
         ["prod/1.9.7.snap"],
+        ["prod/before-acl-change-%Y-%m-%d.snap"] * 2,
+        ["prod/nomad-%Y%m%d-vault-migration.snap", "prod/ticket-4711.snap", "prod/Vor_Umzug_%Y%m%d.snap"],
     ],
 )
 def test_files_that_are_set_aside_stay_and_the_others_are_pruned(names):
@@ -79,11 +82,49 @@ def test_files_that_are_set_aside_stay_and_the_others_are_pruned(names):
     assert any(str(aside[0]) in note for note in result.notes)
 
 
-def test_a_file_that_is_set_aside_does_not_displace_the_backup_of_its_day():
+@pytest.mark.parametrize("name", ["prod/before-upgrade.snap", "prod/acl-change-20261107.snap"])
+def test_a_file_that_is_set_aside_does_not_displace_the_backup_of_its_day(name):
     nightly()
-    save("prod/before-upgrade.snap", 6.5)
+    save(name, 6.5)
     checked(prune=True)
-    assert left() == ["prod/before-upgrade.snap", *LAST_THREE]
+    assert left() == [name, *LAST_THREE]
+
+
+@pytest.mark.parametrize("keep", [KEEP, {"last": 1}])
+def test_a_name_from_a_person_stays_after_the_nightly_files_around_it_are_gone(keep):
+    nightly("prod/%Y-%m-%d.snap")
+    named = save("prod/before-acl-change-%Y-%m-%d.snap", 1.5)
+    checked(prune=True, keep=keep)
+    assert checked(prune=True, keep=keep).status == 0
+    assert named.exists()
+
+
+def test_a_random_id_without_a_digit_is_no_name_from_a_person():
+    ids = ["x7kqz", "wqzrt", "p2m4n", "hjklm", "q9w8r", "t5v6x", "z2z4k", "m8n7p"]
+    files = [save(f"prod/nomad-{random_id}-%Y%m%d.snap", night) for night, random_id in enumerate(ids)]
+    checked(prune=True)
+    assert [file for file in files if file.exists()] == files[-3:]
+
+
+def test_new_words_on_most_days_come_from_a_program():
+    nightly()
+    for night, branch in enumerate(["login", "cart", "search", "mail", "tax", "menu", "logo", "price"]):
+        save(f"prod/deploy-{branch}-%Y%m%d.snap", night + 0.05)
+    checked(prune=True)
+    assert len(left()) == KEEP["daily"]
+
+
+def test_a_name_from_a_person_does_not_lift_a_refusal():
+    nightly()
+    for day, name in [(0.5, "acl"), (3.5, "vault"), (6.5, "consul")]:
+        save(f"prod/changes/{name}-%Y%m%d.snap", day)
+    result = checked(prune=True)
+    assert (result.status, result.pruned) == (2, frozenset())
+
+
+def test_keep_protects_each_depth_of_a_bucket():
+    assert is_in_keep("s3://backups/Keep/case-17/prod/nomad.snap")
+    assert not is_in_keep("s3://backups/housekeeping/keep")
 
 
 def test_keep_is_never_pruned_even_if_it_gets_a_file_each_night():
@@ -110,10 +151,11 @@ def test_a_mark_counts_again_below_a_directory_that_has_it():
     assert len(left()) == 5
 
 
-@pytest.mark.parametrize("name", ["prod/deploy-310.snap", "prod/deploy-a1b2c3d.snap", "prod/midday-26.11.02.snap"])
-def test_a_name_with_a_number_an_id_or_a_date_is_pruned(name):
+@pytest.mark.parametrize("name", ["prod/deploy-3%d.snap", "prod/deploy-a1b2c%d.snap", "prod/midday-%y.%m.%d.snap"])
+def test_a_name_that_recurs_with_a_number_an_id_or_a_date_is_pruned(name):
     nightly()
     save(name, 1.5)
+    save(name, 3.5)
     checked(prune=True)
     assert left() == LAST_THREE
 
@@ -163,6 +205,9 @@ def test_a_damaged_backup_does_not_displace_a_good_one():
         ("b", "b/prod/.pinned"),
         ("b/prod/nomad-*", "b/prod/known-good.snap"),
         ("b/prod/*.snap", "b/prod/keep/known-good.snap"),
+        ("b/prod/*.snap", "b/prod/keep/case-17/.mail/evidence"),
+        ("b/prod", "b/keep/known-good.snap"),
+        ("b/prod", "KEEP/2026/case 17/known-good.snap"),
     ],
 )
 def test_the_target_of_a_symlink_stays(source, name):
@@ -172,6 +217,14 @@ def test_the_target_of_a_symlink_stays(source, name):
     assert [file for file in files if file.exists()] == [files[1], *files[-3:]]
     assert result.status == 0
     assert any("symlinks" in note and str(files[1]) in note for note in result.notes)
+
+
+def test_a_directory_that_is_linked_in_keep_stays_and_a_loop_keeps_nothing():
+    files = nightly("prod/%Y-%m-%d/nomad.snap")
+    link("b/keep/case-17/that-day", files[1].parent)
+    link("b/keep/case-17/up", "b")
+    checked("b/prod", prune=True)
+    assert [file for file in files if file.exists()] == [files[1], *files[-3:]]
 
 
 def test_a_link_to_the_newest_backup_keeps_no_more_files():
@@ -208,7 +261,7 @@ def test_a_directory_named_keep_stays_behind_a_link_with_another_name():
 def test_the_preview_lists_what_pruning_then_deletes():
     files = nightly()
     save("prod/keep/first.snap", -0.5)
-    save("prod/nomad-%Y%m%d-noon.snap", 0.5)
+    save("prod/nomad-%Y%m%d-1200.snap", 0.5)
     preview = checked().to_text().partition("would remove:")[2]
     before = set(Path("b").rglob("*.snap"))
     assert before >= set(files)
