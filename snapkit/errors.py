@@ -18,6 +18,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 DID_YOU_MEAN = "Did you mean"
+OUT_OF_MEMORY = "Out of memory. Read fewer files at once, or use a machine with more memory."
 
 
 def as_sentence(text: str, *, capital: bool = True) -> str:

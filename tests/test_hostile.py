@@ -344,7 +344,7 @@ def test_a_record_of_empty_lists_needs_little_memory_and_is_named(tmp_path: Path
     source = tmp_path / "fan.snap"
     source.write_bytes(forge.archive(state))
     tracemalloc.start()
-    with pytest.raises(LimitError, match=r"record 1: The record has more than 1,000,000 lists and maps\. Raise Limits"):
+    with pytest.raises(LimitError, match=r"record 1: The record has more than 2,000,000 items\. Raise Limits"):
         snapkit.open(source)
     report = snapkit.verify(source)
     assert "state.limit" in set(report.findings["Check"])

@@ -57,6 +57,7 @@ class Limits:
         record: The maximum size of one record in state.bin.
         records: The maximum number of records in state.bin.
         values: The maximum number of lists and maps in one record. Each takes at least 1 byte, and 70 in memory.
+            They can have 2 million items in all, or twice this limit if that is more.
     """
 
     members: int = 64

@@ -9,13 +9,13 @@ from __future__ import annotations
 import re
 from array import array
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import groupby, pairwise
 
 import msgpack
 
 from snapkit.archive.model import DEFAULT_LIMITS, Limits
+from snapkit.archive.value_limits import SAMPLE_BYTES, ValueCount, count_values
 from snapkit.errors import LimitError, RecordError
 from snapkit.schema.codec import is_map
 from snapkit.schema.types import type_name
@@ -81,32 +81,18 @@ class RecordOffsets:
         return tallies
 
 
-def has_more_values(record: memoryview, limit: int) -> bool:
-    """Whether a packed record has more than `limit` lists and maps. They are counted without keeping them in memory."""
-    count = 0
-
-    def count_value(_: object) -> None:
-        nonlocal count
-        count += 1
-        if count > limit:
-            raise OverflowError
-
-    # Other errors than the OverflowError are reported when the record is decoded.
-    with suppress(OverflowError, ValueError, TypeError, msgpack.UnpackException):
-        msgpack.unpackb(record, raw=True, strict_map_key=False, list_hook=count_value, object_hook=count_value)
-    return count > limit
-
-
 class Framer:
     """Finds the records of a state.bin that is passed to `write()` in chunks. After `close()`, `index` is complete."""
 
     def __init__(self, limits: Limits = DEFAULT_LIMITS) -> None:
         self.index = RecordOffsets()
         self.tallies: dict[int, TypeCount] = {}  # empty until close()
-        #: The numbers of the records that may have too many lists and maps. Call `check_values()` for each.
+        #: The numbers of the records that may have too many values, in order. Call `check_values()` for each.
         self.large: list[int] = []
+        self._next_sample = SAMPLE_BYTES  # the record at this offset counts as large, whatever its size is
+        self._dense = ValueCount()  # an estimate for all records that are denser than Nomad's
         self._limits = limits
-        # A list or map has at least one byte, so only longer records can have too many.
+        # A value has at least one byte, so only longer records can have too many.
         self._max_unchecked_length = min(limits.record, limits.values)
         self._unpacker = msgpack.Unpacker(raw=True, strict_map_key=False, max_buffer_size=limits.record + FEED_BYTES)
         self._fed = 0
@@ -156,8 +142,9 @@ class Framer:
                 self._start, self._in_record = end, True
             skip()
             end = tell()
-            if end - self._start > self._max_unchecked_length:
+            if end - self._start > self._max_unchecked_length or end > self._next_sample:
                 self._check_length(end)
+                self._next_sample = end - end % SAMPLE_BYTES + SAMPLE_BYTES
                 self.large.append(len(types) - 1)
             self._in_record = False
             if len(types) > self._limits.records:
@@ -165,11 +152,25 @@ class Framer:
                 raise LimitError(message, self._place(), "Raise Limits.records if the file is genuine.")
 
     def check_values(self, number: int, record: memoryview) -> None:
-        """Count the lists and maps in one of the large records."""
-        if has_more_values(record, self._limits.values):
-            message = f"The record has more than {self._limits.values:,} lists and maps."
-            place = f"state.bin record {number + 1:,}"
-            raise LimitError(message, place, "Raise Limits.values if the file is genuine.")
+        """Count the values in one of the large records.
+
+        Dense records also share the limits, so that it does not help to spread the values over many of them. Counting
+        all records would double the time to open a snapshot, so a short one represents its part of the state.
+        """
+        place = f"state.bin record {number + 1:,}"
+        advice = "Raise Limits.values if the file is genuine."
+        count = count_values(record, self._limits)
+        if excess := count.excess(self._limits):
+            raise LimitError(f"The record has {excess}.", place, advice)
+        if not count.is_dense(len(record)):
+            return
+        similar_records = 1
+        if len(record) < self._max_unchecked_length:
+            similar_records = max(1, SAMPLE_BYTES // len(record))
+        self._dense.containers += similar_records * count.containers
+        self._dense.items += similar_records * count.items
+        if excess := self._dense.excess(self._limits):
+            raise LimitError(f"This record and similar ones are estimated to have {excess}.", place, advice)
 
     def _check_length(self, end: int) -> None:
         if end - self._start > self._limits.record:

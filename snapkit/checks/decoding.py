@@ -221,10 +221,13 @@ def _in_utf8(value: Any, type_: Type) -> Any:
         return text(value).encode()
     if type_.kind not in ("struct", "map", "list") or not isinstance(value, dict | list):
         return value
-    items = [(item, _in_utf8(item.value, item.type)) for item in items_of(value, type_)]
     if isinstance(value, list):
-        return [repaired for _, repaired in items]
-    return {item.name.encode() if isinstance(item.key, bytes) else item.key: repaired for item, repaired in items}
+        return [_in_utf8(element, type_.element or ANY) for element in value]
+    repaired = {}
+    for item in items_of(value, type_):
+        key = item.name.encode() if isinstance(item.key, bytes) else item.key
+        repaired[key] = _in_utf8(item.value, item.type)
+    return repaired
 
 
 def _not_utf8(value: Any, kind: RecordType) -> str:

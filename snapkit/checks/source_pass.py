@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -169,9 +170,11 @@ class _StateReader:
     def _take(self, byte: int, first: int, records: Sequence[memoryview]) -> None:
         """Pass consecutive records of one type to each consumer. `first`: the number of the first one."""
         # The framer lists the long records, which may have too many values. It keeps no bytes, so it can't count them.
-        for large in self.framer.large:
-            if first <= large < first + len(records):
-                self.framer.check_values(large, records[large - first])
+        large = self.framer.large
+        start = bisect_left(large, first)
+        end = bisect_left(large, first + len(records))
+        for number in large[start:end]:
+            self.framer.check_values(number, records[number - first])
         self._sample.take(byte, records)
         if self._decoding is not None:
             self._decoding.take(byte, first, records)

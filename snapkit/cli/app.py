@@ -17,7 +17,7 @@ from snapkit.cli import corrections
 from snapkit.cli.output import echo, note
 from snapkit.cli.progress import terminal_progress
 from snapkit.compat.options import old_command, with_new_options
-from snapkit.errors import SnapshotError
+from snapkit.errors import OUT_OF_MEMORY, SnapshotError
 from snapkit.remedies import advice_for
 from snapkit.version import __version__
 
@@ -239,6 +239,9 @@ def main() -> None:
                 raise
     except SnapshotError as error:
         _fail(str(error))
+    except MemoryError as error:
+        error.__traceback__ = None  # frees what the command has built, so that the message can be printed
+        _fail(OUT_OF_MEMORY)
     except OSError as error:
         _discard_stdout()
         _fail(f"{error.filename or 'input or output'}: {error.strerror or error}; check the path, permissions and disk")

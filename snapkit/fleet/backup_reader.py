@@ -17,7 +17,7 @@ from snapkit.checks import find_damage, verify
 from snapkit.checks.as_backup import as_backup
 from snapkit.checks.source_pass import read_source
 from snapkit.checks.subject import CheckInput
-from snapkit.errors import SnapshotError
+from snapkit.errors import OUT_OF_MEMORY, SnapshotError
 from snapkit.fleet.backup import Backup, TableSize, servers_text
 from snapkit.fleet.flat_rows import FlatExtractor
 from snapkit.report.findings import Finding
@@ -64,6 +64,9 @@ def read_backup(task: Task) -> Reading:
             reading = _read_verified(task, location) or _read(task, location)
         except SnapshotError as error:
             reading = _failed(task, error)
+        except MemoryError as error:
+            error.__traceback__ = None  # frees the records, so that the other backups can be checked
+            reading = unread(task, OUT_OF_MEMORY)
         try:
             current = location.current()
         except SnapshotError as error:

@@ -11,8 +11,9 @@ from typing import Literal
 import msgpack
 
 from snapkit.archive.model import STATE, Limits
-from snapkit.archive.records import RecordOffsets, has_more_values
+from snapkit.archive.records import RecordOffsets
 from snapkit.archive.salvage.plausible import is_plausible, is_plausible_prefix, record_start_pattern
+from snapkit.archive.value_limits import count_values
 from snapkit.errors import LimitError
 
 READ_BYTES = 1024  # bytes fed to msgpack at once
@@ -120,7 +121,10 @@ class Scanner:
             start = end
 
     def _has_too_many_values(self, packed: memoryview) -> bool:
-        return len(packed) > self._limits.values and has_more_values(packed, self._limits.values)
+        if len(packed) <= self._limits.values:
+            return False
+        count = count_values(packed, self._limits)
+        return bool(count.excess(self._limits))
 
     def _resynchronize(self, offset: int) -> int | None:
         """Return the next record boundary after damage: two records in a row pass the strict check there."""

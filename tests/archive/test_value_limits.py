@@ -1,0 +1,75 @@
+"""A small file with millions of values is refused before they are decoded."""
+
+import pytest
+
+import snapkit
+from snapkit.archive.value_limits import count_values
+from snapkit.errors import LimitError
+from tests.cli import run
+from tests.conftest import DATA
+from tests.support import forge
+
+pytestmark = pytest.mark.essential
+
+NIL, EMPTY_MAP = b"\xc0", b"\x80"
+
+
+def packed_list(item, length):
+    return b"\xdd" + length.to_bytes(4) + item * length
+
+
+def jobs(meta, count=1):
+    return forge.archive(EMPTY_MAP + (b"\x01\x82\xa2ID\xa3web\xa4Meta" + meta) * count)
+
+
+FILES = {
+    "one list": lambda: jobs(packed_list(NIL, 2_000_001)),
+    "many lists": lambda: jobs(packed_list(packed_list(NIL, 3_000), 1_000)),
+    "empty maps": lambda: jobs(packed_list(EMPTY_MAP, 1_000_001)),
+    "one key, repeated": lambda: jobs(b"\xdf" + (2_000_001).to_bytes(4) + b"\xa0\xc0" * 2_000_001),
+    "many records": lambda: jobs(packed_list(NIL, 50_000), 80),
+    "many records with maps": lambda: jobs(packed_list(EMPTY_MAP, 5_000), 300),
+}
+
+
+@pytest.mark.parametrize("name", FILES)
+def test_too_many_values_are_refused(name):
+    data = FILES[name]()
+    with pytest.raises(LimitError, match=r"Limits\.values"):
+        snapkit.open(data)
+    assert "state.limit" in {finding.check for finding in snapkit.verify(data).finding_list}
+
+
+@pytest.mark.parametrize("name", ["one list", "many records"])
+def test_the_limit_can_be_raised(name):
+    with snapkit.open(FILES[name](), limits=snapkit.Limits(values=4_000_000)) as snapshot:
+        assert snapshot.tables.Count["jobs"] > 0
+
+
+def test_the_nightly_check_reports_the_file(tmp_path):
+    (tmp_path / "night.snap").write_bytes(FILES["one list"]())
+    ran = run("fleet", "check", tmp_path)
+    assert ran.status == 1
+    assert "2,000,000 items" in ran.out
+
+
+@pytest.mark.parametrize("file", ["every-table/every-table.snap", "v0.12.12/tuesday.snap", "v2.0.5/friday.snap"])
+def test_no_record_of_nomad_is_dense(file):
+    dense = []
+
+    def judge(_, records):
+        dense.extend(count_values(record, snapkit.Limits()).is_dense(len(record)) for record in records)
+
+    snapkit.verify(DATA / file, on_records=judge)
+    assert set(dense) == {False}
+
+
+@pytest.mark.parametrize("command", [["verify"], ["fleet", "check", "--workers", "1"]])
+def test_a_lack_of_memory_is_one_error(command, monkeypatch):
+    def fail(*_):
+        raise MemoryError
+
+    monkeypatch.setattr("snapkit.checks.decoding.Decoding.take", fail)
+    ran = run(*command, DATA / "v2.0.5/friday.snap")
+    assert ran.status == 2
+    assert "Out of memory" in ran.out + ran.err
