@@ -39,6 +39,7 @@ from snapkit.client.cluster_errors import (  # noqa: F401 - programs import all 
     TLSError,
 )
 from snapkit.client.connection import CHUNK, Connection, Credentials, Timeouts, body_of, parse_address, tls_context
+from snapkit.client.response_types import type_mismatch
 from snapkit.client.result import DEFAULT_WAIT, detect_state, is_rejection, raft_index
 from snapkit.client.transfer import (
     HEAD_SIZE,
@@ -449,7 +450,7 @@ class Client:
             token = self.self_token()
         except PermissionDeniedError:
             raise
-        except (ClusterError, AttributeError):
+        except ClusterError:
             return  # without ACLs, releases up to 1.10.0 respond with an error
         if token.get("Type") not in (None, "management") and token.get("AccessorID") != ACLS_DISABLED:
             message = f"The token {token.get('Name')!r:.40} is a {token['Type']} token."
@@ -555,6 +556,9 @@ class Client:
                 content_type = describe_content(content[:HEAD_SIZE])
                 message = f"The server returned {status} for {method} {path} with {content_type} instead of JSON."
                 raise ServerError(message, self.address, PROXY_ADVICE, status) from error
+        if method == "GET" and (mismatch := type_mismatch(path, value)):
+            message = f"The server returned {status} for GET {path} with JSON that is not Nomad's: {mismatch}."
+            raise ServerError(message, self.address, PROXY_ADVICE, status)
         known_leader = None
         if "X-Nomad-KnownLeader" in response.headers:
             known_leader = response.headers["X-Nomad-KnownLeader"] == "true"
@@ -583,7 +587,7 @@ class Client:
 
     def members(self) -> list[dict[str, Any]]:
         """Return the servers in the gossip pool, including failed ones. The version is `Tags.build`."""
-        return cast("list[dict[str, Any]]", self.get("/v1/agent/members").value["Members"])
+        return cast("list[dict[str, Any]]", self.get("/v1/agent/members").value["Members"] or [])
 
     def autopilot_health(self) -> dict[str, Any]:
         """Return the health of the servers. Nomad sends it with status 429 if one of them is unhealthy."""
