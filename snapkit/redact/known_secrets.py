@@ -9,9 +9,8 @@ from types import GenericAlias
 from typing import Any
 
 import msgspec
-from ahocorasick_rs import BytesAhoCorasick, MatchKind
 
-from snapkit.errors import RecordError
+from snapkit.errors import RecordError, requires
 from snapkit.redact.letters import looks_replaced
 from snapkit.redact.profiles import all_fields
 from snapkit.redact.pseudonyms import UUID, WORDS
@@ -34,6 +33,9 @@ class KnownSecrets:
     """
 
     def __init__(self, values: Iterable[bytes]) -> None:
+        with requires("The search for secrets", "ahocorasick-rs"):
+            from ahocorasick_rs import BytesAhoCorasick, MatchKind
+
         self.values = sorted(set(values))
         variants = {variant: number for number, value in enumerate(self.values) for variant in _variants(value.lower())}
         self._numbers = [*variants.values()]
