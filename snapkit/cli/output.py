@@ -6,6 +6,8 @@ lines or JSON. `write_document()` writes to standard output or to a file.
 
 from __future__ import annotations
 
+import codecs
+import json
 import re
 import shutil
 import sys
@@ -18,6 +20,7 @@ from snapkit.cli.progress import writing_to
 from snapkit.errors import SnapshotError
 from snapkit.progress import paused
 from snapkit.report.html import brief, plain
+from snapkit.report.shell import with_ascii_words
 from snapkit.report.text import printable_json
 
 if TYPE_CHECKING:
@@ -38,10 +41,17 @@ def print_text(text: str, *, err: bool = False) -> None:
         return
     stream = sys.stderr if err else sys.stdout
     encoding = stream.encoding or "utf-8"
-    text = printable(text).encode(encoding, "replace").decode(encoding)
+    text = printable(text)
+    if not _is_unicode(encoding):
+        text = with_ascii_words(text)
+    text = text.encode(encoding, "replace").decode(encoding)
     with writing_to(stream, text):
         stream.write(text)
         stream.flush()
+
+
+def _is_unicode(encoding: str | None) -> bool:
+    return codecs.lookup(encoding or "utf-8").name.startswith("utf")
 
 
 def prompt(question: str) -> str:
@@ -136,8 +146,12 @@ def write_document(text: str, fmt: str, output: Path | None, overwrite: bool) ->
             file.write(text.encode("utf-8", "replace"))
     elif fmt == "text":
         print_prose(text)
-    else:
+    elif _is_unicode(sys.stdout.encoding):
         print_text(text)
+    elif fmt == "json":
+        print_json(json.loads(text))
+    else:  # HTML, XML and Markdown have character references
+        print_text(text.encode("ascii", "xmlcharrefreplace").decode())
 
 
 def print_json(value: Any) -> None:

@@ -14,7 +14,7 @@ import typer
 from snapkit.cli.app import app
 from snapkit.cli.inputs import matching, moment_of, opened, opened_log, require_free
 from snapkit.cli.options import FILE, Identity, Json, Now, Output, Overwrite, RaftLog, argument, option
-from snapkit.cli.output import echo, note, print_json, print_prose, print_text
+from snapkit.cli.output import echo, note, print_json, print_prose, write_document
 from snapkit.errors import SnapshotError
 
 KEY = "SNAPKIT_REPORT_KEY"
@@ -69,7 +69,7 @@ def report(
     if json_:
         print_json(page.to_json() | {"path": output and str(output)})
     elif output is None:
-        print_text(page.to_html())
+        write_document(page.to_html(), "html", None, overwrite=False)
     else:
         echo(f"{output}: {page.headline}")
     note(*page.problems)

@@ -12,6 +12,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
+from snapkit.report import html
 from snapkit.report.frame_html import to_html
 from snapkit.report.spreadsheets import sanitize_cell
 from snapkit.report.text import key_text
@@ -57,8 +58,12 @@ class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
                     error.add_note(hint)
             raise
 
+    def __repr__(self) -> str:
+        return _printable(super().__repr__())
+
     def _repr_html_(self) -> str | None:
-        return to_html(self)
+        page = to_html(self)
+        return page and _printable(page)
 
     def to_json(self, *args: Any, **options: Any) -> Any:
         """Write JSON as pandas does. Bytes become base64, and an index with duplicates becomes a column."""
@@ -90,6 +95,11 @@ class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
             elif column.dtype.kind == "O":
                 _replace_column(frame, position, column.map(_for_sheet))
         frame.rename(index=_for_sheet, columns=_for_sheet).to_excel(*args, **options)
+
+
+def _printable(display: str) -> str:
+    """Replace the control characters in a display. pandas escapes only tabs and line breaks."""
+    return "\n".join(html.plain(line) for line in display.split("\n"))
 
 
 def _replace_column(frame: Any, position: int, column: pd.Series[Any]) -> None:

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Sequence
+
+#: A word as `shlex.quote()` or `_escaped()` writes it.
+_QUOTED_WORD = re.compile(r"""(?<![\w'"$])\$?'[^'\n]*'(?:"'"'[^'\n]*')*""")
 
 
 def shell_line(words: Sequence[str]) -> str:
@@ -17,10 +21,32 @@ def _quoted(word: str) -> str:
     """Quote a word. Displays replace a line feed, which would name another job, so `$'…'` spells out its bytes."""
     if word.isprintable():
         return shlex.quote(word)
+    return _escaped(word)
+
+
+def _escaped(word: str) -> str:
     parts = []
     for character in word:
         if character.isprintable() and character not in "'\\":
             parts.append(character)
         else:
-            parts += [f"\\x{byte:02x}" for byte in character.encode(errors="surrogateescape")]
+            parts.append(_bytes_of(character))
     return f"$'{''.join(parts)}'"
+
+
+def _bytes_of(character: str) -> str:
+    return "".join(f"\\x{byte:02x}" for byte in character.encode(errors="surrogateescape"))
+
+
+def with_ascii_words(text: str) -> str:
+    """Spell out the UTF-8 bytes in the quoted words of a text, so that its commands survive any other encoding."""
+    return _QUOTED_WORD.sub(lambda match: _in_ascii(match[0]), text)
+
+
+def _in_ascii(quoted: str) -> str:
+    if quoted.isascii():
+        return quoted
+    if not quoted.startswith("$"):
+        (word,) = shlex.split(quoted)
+        quoted = _escaped(word)
+    return "".join(character if character.isascii() else _bytes_of(character) for character in quoted)

@@ -14,6 +14,7 @@ import pytest
 import snapkit
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 from tests.conftest import DATA, path_of
+from tests.support import samples
 
 #: Expressions. `a` and `b` are snapshots of two days, and `every` has every table.
 FRAMES = [
@@ -134,3 +135,12 @@ def test_a_sheet_has_no_formula_and_no_time_zone(monkeypatch):
 def test_no_top_level_name_is_that_of_a_module():
     modules = {path.stem for path in (DATA.parent / "snapkit").iterdir()} - {"__version__"}
     assert not modules & set(snapkit.__all__)
+
+
+def test_a_display_has_no_control_characters_and_the_cells_keep_them():
+    name = "web\x1b[2J\u202e"
+    with snapkit.open(samples.archive({"jobs": [{"Namespace": "shop", "ID": name, "Name": name}]})) as snapshot:
+        jobs = snapshot.jobs[["Name"]]
+    for display in (repr(jobs), str(jobs), jobs._repr_html_()):
+        assert display.count("web\ufffd[2J\ufffd") == 2
+    assert jobs.Name.tolist() == [name]
