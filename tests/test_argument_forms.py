@@ -21,7 +21,7 @@ def parameters_of(name):
 
 
 def takes_snapshot(parameter):
-    return "Snapshot" in str(parameter.annotation).replace(" | ", "|").split("|")
+    return not {"Snapshot", "Snapshots"}.isdisjoint(str(parameter.annotation).replace(" | ", "|").split("|"))
 
 
 def call(name, snapshot, folder, **options):

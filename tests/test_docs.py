@@ -198,7 +198,7 @@ def test_every_subcommand_has_a_row_with_a_link_to_its_guide() -> None:
 
 @pytest.mark.slow
 def test_the_api_page_has_every_public_name_and_no_private_one(built: Path) -> None:
-    documented = {name for name in read(built / "api.html").ids if name.startswith("snapkit.")}
+    documented = {name for name in read(built / "reference/python.html").ids if name.startswith("snapkit.")}
     assert {f"snapkit.{name}" for name in snapkit.__all__ if not name.startswith("__")} <= documented
     assert {"snapkit.Snapshot.get", "snapkit.Changes.fields", "snapkit.analysis.access.who.who_could"} <= documented
     assert [name for name in documented if any(part.startswith("_") for part in name.split("."))] == []

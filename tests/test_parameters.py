@@ -82,7 +82,7 @@ def test_only_a_leading_tilde_is_expanded(monkeypatch, tmp_path):
 def public_functions():
     """Yield the functions and methods of the library's reference, as users reach them."""
     for module, *names in map(
-        str.split, re.findall(r"(?m)^\.\. names:: (.*)", (ROOT / "docs/api.md").read_text("utf-8"))
+        str.split, re.findall(r"(?m)^\.\. names:: (.*)", (ROOT / "docs/reference/python.md").read_text("utf-8"))
     ):
         for name in names or resolve_name(module).__all__:
             found = resolve_name(f"{module}:{name}")

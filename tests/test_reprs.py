@@ -83,7 +83,7 @@ def test_a_result_has_a_short_repr_without_secrets(expression, names):
 
 
 def test_no_documented_class_has_the_repr_of_object():
-    page = (ROOT / "docs/api.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/reference/python.md").read_text(encoding="utf-8")
     without_repr = []
     for module, names in re.findall(r"^\.\. names:: (\S+) (.+)$", page, re.M):
         for name in names.split():

@@ -62,6 +62,14 @@ def verify(
 ) -> Report:
     """Check in one pass whether a snapshot is valid and would restore.
 
+    Example::
+
+        report = snapkit.verify("backup.snap", target="1.9.7")
+        report.ok  # whether it would restore into this release
+        report.findings  # as a DataFrame
+
+    Most calls need only the file and `target`. The last four parameters serve other parts of snapkit.
+
     For a server's data directory, the last level also checks the Raft log, Raft snapshots, keystore and peers.
     `Report.server` then reports whether Nomad will start on it.
 

@@ -46,7 +46,7 @@ from snapkit.snapshot.conditions import parse_condition
 from snapkit.snapshot.extract import EXTRACTED
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 from snapkit.snapshot.ids import split_object
-from snapkit.snapshot.series_sources import Snapshots, list_names
+from snapkit.snapshot.series_sources import SnapshotFiles, list_names
 from snapkit.workers import Workers
 
 if TYPE_CHECKING:
@@ -79,7 +79,7 @@ class Catalog:
     @normalize_arguments
     def __init__(
         self,
-        sources: Snapshots,
+        sources: SnapshotFiles,
         *,
         store: str | os.PathLike[str] | None = None,
         workers: Workers = 1,

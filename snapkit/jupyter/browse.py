@@ -56,6 +56,12 @@ def browse(
 ) -> SnapshotBrowser | Browser:
     """Browse a snapshot, changes, a timeline, backups or a report in Jupyter.
 
+    Example::
+
+        snapkit.browse("friday.snap", at="jobs")  # one snapshot
+        snapkit.browse("monday.snap", "friday.snap")  # the changes between two
+        snapkit.browse("backups/")  # the timeline of all
+
     For two or more snapshots, it shows the user actions between them, permission changes first, and every
     changed object.
     `browse("monday.snap", client)` shows what happened in the live cluster since that backup, and

@@ -33,7 +33,7 @@ from snapkit.report.text import counted, key_text
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.series import SeriesOpener
-from snapkit.snapshot.series_sources import OpenSeries, Snapshots, list_names
+from snapkit.snapshot.series_sources import OpenSeries, SnapshotFiles, list_names
 
 
 class Focus(NamedTuple):
@@ -67,7 +67,7 @@ class Backups(OpenSeries):
     """
 
     @normalize_arguments
-    def __init__(self, source: Snapshots, newest: object = 14) -> None:
+    def __init__(self, source: SnapshotFiles, newest: object = 14) -> None:
         """Verify and open the newest backups, and skip damaged ones.
 
         Args:
@@ -144,13 +144,16 @@ class Backups(OpenSeries):
             self._masked_triage = found
         return found
 
-    def focus(self, found: Triage, job: object = "", finding: object = "") -> Focus:
+    @normalize_arguments
+    def focus(self, found: Triage, job: object = "", finding: object = "", *, only_urgent: bool = False) -> Focus:
         """Return what to examine. By default, that is all findings, the most urgent first.
 
         Args:
             found: The result of `triage()` for these backups.
             job: A job to follow instead, such as `shop/web`.
             finding: The number of one finding to follow instead, starting at 1.
+            only_urgent: Without `job` and `finding`, follow the first finding if it is an error, and else nothing. The
+                first warning is often harmless.
         """
         if as_text(job) and as_text(finding):
             raise SnapshotError("The parameters job and finding are both set.", "", "Set only one of them.")
@@ -164,6 +167,9 @@ class Backups(OpenSeries):
                 message = f"The parameter finding is {number}, but triage has {counted(len(findings), 'finding')}."
                 raise SnapshotError(message, "", "Set it to a number in the list of findings.")
             findings = (findings[number - 1],)
+            followed = list(findings)
+        elif only_urgent:
+            findings = findings[:1] if found.worst == "error" else ()
             followed = list(findings)
         if not findings:
             return Focus(None, [], [])

@@ -31,7 +31,7 @@ from snapkit.report.html import brief, plain
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.secrets import masker
 from snapkit.snapshot.series import SeriesOpener
-from snapkit.snapshot.series_sources import Snapshots, list_files
+from snapkit.snapshot.series_sources import SnapshotFiles, list_files
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,8 +112,8 @@ class Handout:
 @with_old_arguments
 @normalize_arguments
 def handout(
-    a: Snapshots,
-    *later: Snapshots | None,
+    a: SnapshotFiles,
+    *later: SnapshotFiles | None,
     log: LogSource | None = None,
     now: datetime | None = None,
     key: bytes | str | None = None,

@@ -32,7 +32,7 @@ from snapkit.server.api.core import Server, Session
 from snapkit.server.cluster import NO_FAULTS, Faults, SimulatedCluster
 from snapkit.server.days import Days, log_of
 from snapkit.server.web_ui import WebUI, WebUILink
-from snapkit.snapshot.series_sources import Snapshots, list_files
+from snapkit.snapshot.series_sources import SnapshotFiles, list_files
 
 with requires("A served snapshot", "starlette", "uvicorn"):
     import uvicorn
@@ -70,7 +70,7 @@ class ServedCluster(Site):
     @normalize_arguments
     def __init__(
         self,
-        source: Snapshots,
+        source: SnapshotFiles,
         *,
         host: str = "127.0.0.1",
         port: int = 0,
@@ -225,7 +225,7 @@ class ServedCluster(Site):
 
 
 @check_arguments(ServedCluster)
-def serve(source: Snapshots, **options: Any) -> ServedCluster:
+def serve(source: SnapshotFiles, **options: Any) -> ServedCluster:
     """Serve a snapshot, or several, with Nomad's HTTP API on loopback, in this process.
 
     `with snapkit.serve(source) as cluster:` provides `cluster.address` and `cluster.token`.

@@ -38,6 +38,14 @@ def open_snapshot(
 ) -> Snapshot:
     """Open a snapshot. This reads the source once, and checks its container. Records are decoded when you need them.
 
+    Example::
+
+        snap = snapkit.open("backup.snap")
+        snap.tables  # what it contains
+        snap.jobs  # one table, as a DataFrame
+
+    An encrypted file needs `identity`, and a damaged one `salvage`.
+
     Args:
         source: A path, an fsspec URL, bytes or a binary stream. It can be an archive (`.snap`), a bare state.bin, or a
             server's data directory or raft snapshot directory.

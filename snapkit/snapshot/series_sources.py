@@ -48,6 +48,10 @@ class OpenSeries:
         return self.snapshots[position]
 
 
+#: The same as `Snapshots`, for a function that reads the files itself, and so takes no open `Snapshot`.
+SnapshotFiles: TypeAlias = Source | Iterable[Source] | OpenSeries
+
+
 def list_series(arguments: Iterable[Snapshots], identity: Identity | None = None) -> list[Source | Snapshot]:
     """Return the single snapshots that some arguments stand for. A `SeriesWarning` names what is left out.
 
@@ -71,7 +75,7 @@ def list_series(arguments: Iterable[Snapshots], identity: Identity | None = None
     return sources
 
 
-def list_files(arguments: Iterable[Snapshots], identity: Identity | None = None) -> list[Source]:
+def list_files(arguments: Iterable[SnapshotFiles], identity: Identity | None = None) -> list[Source]:
     """Return the same as `list_series()`, for callers that read the files themselves."""
     files: list[Source] = []
     for source in list_series(map(_unopened, arguments), identity):
@@ -81,7 +85,7 @@ def list_files(arguments: Iterable[Snapshots], identity: Identity | None = None)
     return files
 
 
-def list_names(argument: Snapshots) -> list[str]:
+def list_names(argument: SnapshotFiles) -> list[str]:
     """Return the paths, patterns and URLs in an argument, for callers that search subdirectories too."""
     names = []
     for item in _items_of(_unopened(argument)):

@@ -1,4 +1,4 @@
-"""The demo cluster of the notebooks, and the parameters of the lesson on restoring."""
+"""The demo cluster of the notebooks, and the steps of `04-restore-runbook.ipynb`."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ _EndOfNotebook.__name__ = "SystemExit"  # papermill counts an exception of this 
 
 
 class RestoreLesson:
-    """The parameters of notebook 4: what the lesson uses, or what runs in its place.
+    """Runs `04-restore-runbook.ipynb` with its parameters. Earlier copies of it have a lesson in their own cells.
 
     Attributes:
         backup: The backup to restore.
@@ -118,6 +118,21 @@ class RestoreLesson:
     def is_running(self) -> bool:
         """Whether the cells of the lesson may use the demo cluster. That ends as soon as `address` is set."""
         return self._has_begun and not as_text(self._parameters.get("address"))
+
+    def run(self) -> None:
+        """Call `begin()`. On the demo cluster, then restore the backup, undo that, and recover the objects."""
+        from snapkit.restore.recover import recover
+        from snapkit.restore.restore import apply, plan, rollback
+
+        self.begin()
+        if not self.is_running:
+            return
+        planned = plan(self.client, self.backup, folder=self.journal.parent)
+        options: Any = {"confirm": planned.confirmation, "restart_lost": True, "timeout": 0}
+        restored = apply(self.client, planned, self.backup, journal=self.journal, **options)
+        undone = rollback(self.client, self.journal, **options)
+        sys.stdout.write(f"No address is set, so this used a demo cluster: {restored.status}, then {undone.status}.\n")
+        _show(recover(self.client, self.backup, self.objects, identity=self.identity))
 
     def begin(self) -> None:
         """Start the demo cluster for the lesson.

@@ -18,7 +18,7 @@ from nbclient.exceptions import CellExecutionError
 ROOT = Path(__file__).parents[2]
 NOTEBOOKS = sorted(path for path in (ROOT / "notebooks").rglob("*.ipynb") if ".ipynb_checkpoints" not in path.parts)
 RANDOM = re.compile(r'"model_id": "\w+"|masked:[0-9a-f]+')  # widget IDs and masks differ in each run
-TEMPORARY = re.compile(re.escape(tempfile.gettempdir()) + r"/\.snapkit-\w+\.tmp")  # a demo's work directory
+TEMPORARY = re.compile(re.escape(tempfile.gettempdir()) + r"/(\.snapkit-\w+\.tmp|restore-lesson-\w+)")  # of a demo
 COPY = re.compile(re.escape(tempfile.gettempdir()) + r"/tmp\w+/notebooks/")  # where a notebook runs
 
 

@@ -126,7 +126,7 @@ def facts_of(name: str, commands: dict[str, list[str]], values: dict[str, Any]) 
 
 def everything() -> Iterator[str]:
     """Yield what a release has to keep: the names on the page about the library, and all commands and results."""
-    page = (ROOT / "docs/api.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/reference/python.md").read_text(encoding="utf-8")
     listed = re.findall(r"^\.\. names:: (\S+) (.+)$", page, re.M)
     for module, names in (("snapkit", " ".join(snapkit.__all__)), *listed):
         for name in (f"{module}.{name}" for name in names.split()):

@@ -43,6 +43,11 @@ from snapkit.snapshot.keyring import VariableReader
 def history(name: str, *snapshots: Snapshots, log: LogSource | None = None, reveal: bool = False) -> ActionTable:
     """Return every version of an object, with its time, its author and all changed fields.
 
+    Example::
+
+        snapkit.history("jobs/shop/web", "backups/")
+        snapkit.history("acl_policies/anonymous", log="/var/lib/nomad/server").to_frame()
+
     The history of a parameterized or periodic job includes its child jobs.
 
     Args:

@@ -56,6 +56,11 @@ class NodeHealth(NamedTuple):
 def health(snapshot: Source | Snapshot) -> pd.DataFrame:
     """Return the health of each job, with the reason and the supporting records, worst first.
 
+    Example::
+
+        jobs = snapkit.health("backup.snap")
+        jobs.query("Down").Why  # the reason for each job that is down
+
     Args:
         snapshot: Anything that `open()` accepts, or an open Snapshot (which stays open).
 

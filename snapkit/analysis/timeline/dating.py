@@ -38,6 +38,11 @@ def timeline(
 ) -> pd.DataFrame:
     """Build the timeline of a cluster from one or more of its snapshots.
 
+    Example::
+
+        events = snapkit.timeline("backups/")
+        events.query("Job == 'web'")[["Time", "Kind", "Message"]]
+
     Several snapshots give more exact times. They also show deletions: records that are missing in the next snapshot.
     For a salvaged snapshot no deletions are reported, because its missing records may have been in the damaged parts.
 

@@ -53,6 +53,13 @@ def triage(
 ) -> Triage:
     """Return the suspicious actions, the most urgent first, and list all others that are not routine.
 
+    Example::
+
+        found = snapkit.triage("backups/")
+        found.findings  # as a DataFrame
+
+    Add `log` to learn which token made each change.
+
     Args:
         snapshots: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
             The earliest is the baseline. Rules that need a baseline are skipped if there is no later snapshot. The

@@ -47,6 +47,13 @@ def why(
 ) -> Explanation:
     """Return when a job last worked, what is wrong now, and the changes that can explain it, the most likely first.
 
+    Example::
+
+        answer = snapkit.why("shop/web", "backups/")
+        answer.to_frame()  # the changes, as a DataFrame
+
+    Add `log` to learn which token made each change.
+
     Args:
         job: `namespace/ID`, or the ID alone if it is unique. None or "": the worst job in the last snapshot.
         snapshots: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
