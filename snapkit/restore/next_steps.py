@@ -7,6 +7,8 @@ backup, and Nomad does not list them. So an earlier repair could run a job twice
 
 from __future__ import annotations
 
+import math
+import shlex
 from collections.abc import Iterable, Iterator
 
 from snapkit.analysis.health.records import Alloc, read
@@ -17,7 +19,7 @@ from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.operator_steps import restart_step
 from snapkit.restore.clients.workloads import OperatorStep, Workloads
-from snapkit.restore.planning.node_effects import late_disks
+from snapkit.restore.saved_data import disks_to_unpack, jobs_to_put_back
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.wording import (
@@ -37,14 +39,17 @@ def next_steps(replacement: Replacement, checked: Checked) -> list[OperatorStep]
     workloads = checked.workloads
     if workloads is None:
         return []
-    sticky = _waiting_for_data(replacement, workloads)
+    sticky = jobs_to_put_back(replacement, workloads.to_restart())
     if waking.need_restart(checked):
         return list(_with_first_restart(replacement, checked, workloads, sticky))
 
+    # After an offer, the other jobs come first. Their repair has its own steps, and one round of restarts serves all.
+    is_partial = checked.repair is not None and checked.repair.only is not None and bool(checked.repair.held)
     steps = [
+        *_newer_tasks(checked),
         *_put_back(sticky),
         *_unpack(replacement, workloads),
-        *workloads.steps,
+        *(() if is_partial else workloads.steps),
         *_silent_clients(replacement, checked),
     ]
     is_repaired = checked.repair is not None and not checked.repair.held
@@ -65,7 +70,8 @@ def _with_first_restart(
     if sticky:
         yield OperatorStep(
             f"If you have not saved the sticky data of {_names(sticky)}, do it now, because the restart deletes it: "
-            f"{SAVE_THE_DATA}"
+            f"{SAVE_THE_DATA}",
+            kind="save data",
         )
     has_lost_system_job = any(allocation.job_type == "system" for allocation in workloads.to_restart())
     # If the clients turn out to follow the new servers, a repair would start the sticky jobs without their data.
@@ -84,47 +90,45 @@ def _with_first_restart(
         yield restart_step(names, is_first=True)
     yield from _silent_clients(replacement, checked)
     yield from _put_back(sticky)
-    text = "When the newer tasks have stopped, repair the remaining jobs, and check the result."
+    text = "Repair the remaining jobs, and check the result. This waits until their newer tasks have stopped."
     yield _repair(replacement, f"{text} {remedy('same_repair_after_restart')}")
 
 
 def _repair(replacement: Replacement, text: str) -> OperatorStep:
-    return OperatorStep(text.strip(), f"{replacement.run.resume_command} --restart-lost")
+    return OperatorStep(text.strip(), f"{replacement.run.resume_command} --restart-lost", kind="repair")
 
 
 def _names(jobs: Iterable[JobKey]) -> str:
     return listed([key_text(job) for job in jobs], MAX_LISTED)
 
 
-def _waiting_for_data(replacement: Replacement, workloads: Workloads) -> list[JobKey]:
-    """Return the lost sticky jobs whose newer data the operator has to put back, because new servers can't find it."""
-    if not replacement.has_new_servers:
-        return []
-    # A repair leaves an allocation to the operator only after the turn of this step.
-    left: set[str] = set()
-    for repair in replacement.done_since_upload("restart-lost"):
-        left.update(repair.details.get("left", ()))
-    jobs = {allocation.job for allocation in workloads.to_restart() if allocation.id not in left}
-    return [job for job in sorted(jobs) if saved_traits(replacement.sent, job).is_sticky]
+def _newer_tasks(checked: Checked) -> Iterator[OperatorStep]:
+    """Yield the steps for the jobs that were not restarted, because their newer tasks may still run."""
+    for job, task in sorted(checked.newer.items()):
+        if job not in checked.outlasting:
+            continue
+        action = "Wait for that."
+        if math.isinf(task.seconds):
+            action = "The next repair probes again, if the node is eligible and has room."
+        if job not in checked.waiting_for_data:
+            by_name = remedy("restart_job", job=shlex.quote(key_text(job)))
+            action += f" If you see on the node that it has ended, {by_name}."
+        yield OperatorStep(f"{key_text(job)} was not restarted. {task.text} {action}", job=job)
 
 
 def _put_back(sticky: list[JobKey]) -> Iterator[OperatorStep]:
     if sticky:
-        yield OperatorStep(f"Put the saved sticky data of {_names(sticky)} back: {PUT_THE_DATA_BACK}")
+        yield OperatorStep(
+            f"Put the saved sticky data of {_names(sticky)} back: {PUT_THE_DATA_BACK}", kind="put data back"
+        )
 
 
 def _unpack(replacement: Replacement, workloads: Workloads) -> Iterator[OperatorStep]:
     """Yield the steps for the disks that the plan or the prompt had the operator save, but not yet hand over."""
-    dead = {allocation.id for allocation in workloads.to_restart()}
-    replaced = replacement.states.get("before") if dead else None
-    if replaced is None:
-        return
-    for disk in late_disks(replaced, replacement.sent):
-        if disk.heir in dead:
-            text = (
-                f"On {disk.node_name}, unpack the data of {key_text(disk.job)}, if you have saved it. {SET_DIRECTORIES}"
-            )
-            yield OperatorStep(text, put_disk_command(disk.saved_from, disk.heir), node=disk.node_name, job=disk.job)
+    for disk in disks_to_unpack(replacement, workloads.to_restart()):
+        text = f"On {disk.node_name}, unpack the data of {key_text(disk.job)}, if you have saved it. {SET_DIRECTORIES}"
+        command = put_disk_command(disk.saved_from, disk.heir)
+        yield OperatorStep(text, command, node=disk.node_name, job=disk.job, kind="unpack")
 
 
 def _pending_in_backup(replacement: Replacement, workloads: Workloads) -> list[JobKey]:

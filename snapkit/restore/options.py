@@ -9,6 +9,7 @@ from typing import TypeAlias, TypedDict, TypeVar, cast
 
 from snapkit.archive import Progress
 from snapkit.archive.age import Identity
+from snapkit.restore.dialog import Dialog
 
 TIMEOUT = 30.0  # seconds to wait for the cluster to stabilize
 
@@ -60,6 +61,7 @@ class RestoreOptions(PreflightOptions, total=False):
     #: If clients ignore new servers, whether to restore the backup once more with a higher Raft index, so that they
     #: need no restart. Nomad does not support this: see docs/on-call.md
     raise_index: bool
+    dialog: Dialog  # only for the command line, which shows the stages, and offers to restart jobs
 
 
 Options = TypeVar("Options", bound=PreflightOptions)

@@ -15,21 +15,26 @@ from snapkit.client.cluster_errors import ClusterError
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.remedies import remedy
 from snapkit.report.findings import Finding
-from snapkit.report.text import key_text, listed
+from snapkit.report.text import counted, key_text, listed
 from snapkit.restore.clients import client_probe, raised_index, waking
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.dead_addresses import address_findings
 from snapkit.restore.clients.eligibility import restore_eligibility
 from snapkit.restore.clients.job_findings import JOB_CHECKS, consul_findings, crowded_jobs, job_findings
+from snapkit.restore.clients.job_goals import JobKey
+from snapkit.restore.clients.newer_tasks import NewerTasks
 from snapkit.restore.clients.operator_steps import operator_steps, restart_step
 from snapkit.restore.clients.repair import ConfirmRepair, Repair, Repairer, jobs_with, wait_for_jobs
 from snapkit.restore.clients.workloads import OperatorStep, Workloads
 from snapkit.restore.journal import Status
 from snapkit.restore.next_steps import next_steps
+from snapkit.restore.offer import may_offer, offer_of, safe_to_restart
 from snapkit.restore.planning.plan import ConfirmationError, RestoreError
 from snapkit.restore.run import Outcome
+from snapkit.restore.saved_data import data_warnings, waiting_for_data
 from snapkit.restore.state import planned_restore, rollback
 from snapkit.restore.state.after_restore import Checked, blocked_findings, has_leader
+from snapkit.restore.state.removed_allocations import RemovedAllocations
 from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.state_check import compare_named_servers, compare_state, journal_details
 from snapkit.restore.wording import CHECKS
@@ -56,11 +61,14 @@ def carry_out(replacement: Replacement, confirm: str | None = None) -> Outcome:
     awaits_data = is_first_outcome(replacement) and not raises_index
     with after_upload(replacement):
         checked = check_state(replacement)
+        replacement.dialog.passed("checked", "it is correct" if checked.report.state_ok else "it has ERRORS")
         # New servers are probed only on request: without a raised index, scripts restart the clients next.
         if restart or raises_index or (is_unfinished and not run.plan.has_new_servers):
             checked = wake_clients(replacement, checked)
         if restart:
             checked = repair_jobs(replacement, checked, named, awaits_data=awaits_data)
+        elif replacement.dialog.offers_restart:
+            checked = offer_repair(replacement, checked)
         checked = check_goal(replacement, checked)
         return finish(replacement, checked)
 
@@ -97,7 +105,9 @@ def replace_state(replacement: Replacement, confirm: str | None = None) -> NextS
         saved = rollback.confirm_and_save(replacement, confirm)
     else:
         saved = planned_restore.confirm_plan_and_save(replacement)
+    replacement.dialog.passed("saved", replacement.saved.path if replacement.saved.details else "")
     replacement.send(saved)
+    replacement.dialog.passed("uploaded", "if interrupted, continue with --resume")
     return "check"
 
 
@@ -160,6 +170,30 @@ def _raise_index(replacement: Replacement) -> list[Finding]:
     return []
 
 
+def offer_repair(replacement: Replacement, checked: Checked) -> Checked:
+    """Wait for the newer tasks of the jobs that are safe to restart, and restart these jobs if the operator agrees."""
+    dialog = replacement.dialog
+    if not _has_expected_state(checked) or not may_offer(replacement, checked):
+        dialog.passed("stopped", "")
+        return checked
+    workloads = _last_look(replacement, checked)
+    dead = safe_to_restart(replacement, workloads)
+    jobs = {allocation.job for allocation in dead}
+    newer = _newer_tasks(replacement, workloads).wait(dead)
+    ready = jobs - newer.keys()
+    dialog.passed("stopped", f"{len(ready):,} of {counted(len(jobs), 'job')}" if jobs else "")
+    if ready and dialog.accepts(offer_of(replacement, ready)):
+        checked.watch.start_over()  # The answer may have taken long.
+        checked = repair_jobs(replacement, checked, only=ready)
+    return replace(checked, outlasting=frozenset(newer).union(checked.outlasting))
+
+
+def _newer_tasks(replacement: Replacement, workloads: Workloads) -> NewerTasks:
+    run = replacement.run
+    removed = RemovedAllocations(replacement, workloads)
+    return NewerTasks(run.find_client(), removed.stop_deadlines, run.timeout, replacement.dialog.waits)
+
+
 def repair_jobs(
     replacement: Replacement,
     checked: Checked,
@@ -167,10 +201,12 @@ def repair_jobs(
     confirm: ConfirmRepair | None = None,
     *,
     awaits_data: bool = False,
+    only: Collection[JobKey] | None = None,
 ) -> Checked:
     """Restart the service and system jobs without processes, and the named jobs, as far as that is safe.
 
-    With `awaits_data`, sticky jobs are left for a later call, even if all clients follow the scheduler.
+    With `awaits_data`, sticky jobs are left for a later call, even if all clients follow the scheduler. With `only`,
+    all other jobs are.
     """
     run = replacement.run
     if not _has_expected_state(checked):
@@ -178,10 +214,12 @@ def repair_jobs(
     client = run.find_client()
     restore_eligibility(client, run.journal)
     tell = run.options.get("tell") or (lambda _: None)
-    repairer = Repairer(client, run.journal, checked.watch, confirm or (lambda *_: None), tell)
+    assert checked.workloads is not None
+    newer_tasks = _newer_tasks(replacement, checked.workloads)
+    repairer = Repairer(client, run.journal, checked.watch, newer_tasks, confirm or (lambda *_: None), tell)
     ignoring = {probe.node for probe in waking.ignoring(checked.probes or ())}
-    repair, workloads = repairer.run(named, run.timeout, ignoring, awaits_data=awaits_data)
-    return replace(checked, repair=repair, workloads=workloads)
+    repair, workloads = repairer.run(named, run.timeout, ignoring, awaits_data=awaits_data, only=only)
+    return replace(checked, repair=repair, workloads=workloads, outlasting=repair.outlasting)
 
 
 def check_goal(replacement: Replacement, checked: Checked) -> Checked:
@@ -189,17 +227,27 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
     if not _has_expected_state(checked):
         return checked
     workloads = _last_look(replacement, checked)
+    newer = {}
+    if waking.need_restart(checked):
+        workloads = workloads.with_unknown_versions()
+    elif dead := workloads.to_restart():
+        newer = _newer_tasks(replacement, workloads).running(dead)
+        workloads = replace(workloads, maybe_newer=frozenset(newer))
+    checked = replace(checked, newer=newer, waiting_for_data=waiting_for_data(replacement, workloads))
     repair = checked.repair
     findings: list[Finding] = []
     if repair is not None:
         workloads = replace(workloads, steps=tuple(_steps_after_repair(replacement, checked, workloads, repair)))
         findings += address_findings(repair.kept_addresses)
         findings += crowded_jobs(workloads, repair)
+        findings += data_warnings(replacement, repair)
     findings += job_findings(
         workloads,
         is_final=not _has_finding(checked, waking.RESTART_CLIENTS),
         may_have_newer=waking.need_restart(checked),
         repair=repair,
+        waiting_for_data=checked.waiting_for_data,
+        newer=newer,
     )
     findings += consul_findings(workloads, replacement.sent, replacement.index_before)
     findings += blocked_findings(job for job in checked.blocked if workloads.jobs.get(job) != "running")

@@ -12,6 +12,7 @@ import snapkit
 from snapkit.client.client import ApiResponse, Client
 from snapkit.client.cluster_errors import ClusterTimeoutError, ServerError
 from snapkit.restore.clients.job_goals import Goals, JobGoal
+from snapkit.restore.clients.newer_tasks import COLLECTING, COLLECTOR
 from tests.support import samples
 
 ADDRESS = "192.0.2.1"
@@ -52,6 +53,8 @@ class MockCluster(Client):
         self.checks = {}  # the status of the check of each job that has one
         self.statistics = {}  # by allocation
         self.silent = set()  # nodes
+        self.stopping_until = {}  # by node, the time at which its client has stopped all removed allocations
+        self.has_acls = True
         self.data_dir = "/var/lib/nomad"
         self.places_missing = True  # False: as after a failed deployment
         self.waits_for_reports = True  # False: a replacement on another node starts at once
@@ -121,6 +124,12 @@ class MockCluster(Client):
         return sorted(each["NodeID"] for each in live)
 
     # -- the API
+
+    def goroutine_profile(self, node):
+        if not self.has_acls:
+            raise _error("Permission denied", 403)
+        is_stopping = time.monotonic() < self.stopping_until.get(node, 0)
+        return COLLECTOR + COLLECTING if is_stopping else COLLECTOR
 
     def get(self, path, **query):
         return self._request("GET", path, query)

@@ -23,6 +23,7 @@ from snapkit.restore.clients.workloads import Allocation, Workloads
 from snapkit.restore.planning import node_effects, preflight, preflight_inputs
 from snapkit.restore.planning.impact import MANAGED, Effect
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, RegionServer
+from snapkit.restore.saved_data import data_warnings
 from snapkit.restore.state import after_restore, state_check
 from snapkit.restore.wording import CHECKS
 from tests.conftest import path_of
@@ -219,6 +220,12 @@ def _repaired_jobs(opened):
     address = dict.fromkeys(("ID", "ServiceName", "Namespace", "JobID", "AllocID", "NodeID", "Address", "Port"), "x")
     refusing = failing(ServerError("The server returned 400.", status=400))
     yield from address_findings(delete_addresses(refusing, mock.MagicMock(), [address]))
+
+
+@example("check", "job-data")
+def _restarted_without_data(opened):
+    replacement = mock.MagicMock(sent=opened({"jobs": [DB]}), states={})
+    return data_warnings(replacement, Repair(replaced=[Allocation("old", ("default", "db"), "service", "lost")]))
 
 
 @example("check", "data-lost lost-write unsaved-entries")

@@ -10,7 +10,7 @@ import snapkit
 from snapkit.remedies import advice_for
 from snapkit.report.findings import Report
 from snapkit.restore import procedure
-from snapkit.restore.clients import waking
+from snapkit.restore.clients import newer_tasks, waking
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.unreachable import find_orphans, orphan_findings, running_elsewhere
 from snapkit.restore.clients.workloads import JobWatch
@@ -84,6 +84,7 @@ class Recovery:
 @pytest.fixture
 def recovery(tmp_path, monkeypatch):
     simulate_clock(monkeypatch)
+    monkeypatch.setattr(newer_tasks, "goroutine_profile", MockCluster.goroutine_profile)
     with Journal(tmp_path / "j", new=True) as journal, ExitStack() as stack, advice_for("command"):
         journal.write("begin", "done")
         yield Recovery(journal, stack)
@@ -109,7 +110,7 @@ def test_while_a_client_ignores_the_scheduler_only_jobs_that_may_run_twice_are_r
     recovery.upload()
     steps = recovery.look(IGNORES, named=["named"])
     assert recovery.restarted == {"ingress", "web", "named"}
-    assert beginnings(steps) == ["If you have", "Restart the Nomad", "Put the saved", "When the newer"]
+    assert beginnings(steps) == ["If you have", "Restart the Nomad", "Put the saved", "Repair the remaining"]
     assert (steps[1].restart_nodes, steps[-1].command) == (("n1",), REPAIR)
     assert "deletes their directories" in steps[1].text
     assert "data of default/logs, default/sticky back" in steps[2].text
@@ -124,8 +125,8 @@ def test_while_a_client_ignores_the_scheduler_only_jobs_that_may_run_twice_are_r
 @pytest.mark.parametrize(
     ("sticky", "expected"),
     [
-        (False, ["Repair the system", "Restart the Nomad", "When the newer"]),
-        (True, ["If you have", "Restart the Nomad", "Put the saved", "When the newer"]),
+        (False, ["Repair the system", "Restart the Nomad", "Repair the remaining"]),
+        (True, ["If you have", "Restart the Nomad", "Put the saved", "Repair the remaining"]),
     ],
     ids=["stateless", "sticky"],
 )
@@ -165,9 +166,9 @@ def test_a_saved_disk_is_unpacked_before_the_repair_and_never_after_it(recovery,
     recovery.lose("db", sticky=True)
     (ghost,) = recovery.cluster.allocs
     recovery.upload()
-    monkeypatch.setattr(Replacement, "states", {"before": "the replaced state"})
+    monkeypatch.setattr(Replacement, "states", {"before": recovery.replacement.sent})
     monkeypatch.setattr(
-        "snapkit.restore.next_steps.late_disks", lambda *_: [LateDisk(("default", "db"), "new", ghost, "n0")]
+        "snapkit.restore.saved_data.late_disks", lambda *_: [LateDisk(("default", "db"), "new", ghost, "n0")]
     )
     unpack, repair = recovery.look()
     assert (unpack.node, repair.command) == ("n0", REPAIR)

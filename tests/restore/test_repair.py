@@ -11,6 +11,7 @@ from snapkit.report.findings import Report
 from snapkit.restore.clients.client_probe import probe_clients
 from snapkit.restore.clients.job_findings import crowded_jobs, job_findings
 from snapkit.restore.clients.last_reports import LastReports
+from snapkit.restore.clients.newer_tasks import NewerTasks
 from snapkit.restore.clients.operator_steps import operator_steps
 from snapkit.restore.clients.repair import Repair, Repairer
 from snapkit.restore.clients.stubs import claimed
@@ -42,9 +43,14 @@ def severities(workloads):
     return {finding.check: finding.severity for finding in job_findings(workloads, is_final=True)}
 
 
+def repairer(cluster, journal, watch):
+    no_newer_tasks = NewerTasks(cluster, lambda _: {}, 0, print)
+    return Repairer(cluster, journal, watch, no_newer_tasks, lambda *_: None, lambda _: None)
+
+
 def repaired(cluster, journal, named=()):
     watch = JobWatch(cluster, cluster.goals())
-    repair, workloads = Repairer(cluster, journal, watch, lambda *_: None, lambda _: None).run(named, 120)
+    repair, workloads = repairer(cluster, journal, watch).run(named, 120)
     return repair, replace(workloads, steps=tuple(operator_steps(cluster, workloads, repair.left, 0)))
 
 
@@ -243,7 +249,7 @@ def test_a_client_that_ignores_the_scheduler_gets_no_shared_port_and_is_not_wait
     cluster.ended.update(cluster.add_job("db", ["n0"], port=5432))
     monkeypatch.setattr("snapkit.restore.clients.liveness._NomadClient._socket_sign", lambda *_: "forgotten")
     watch = JobWatch(cluster, cluster.goals())
-    _, workloads = Repairer(cluster, journal, watch, lambda *_: None, lambda _: None).run(["db"], 120, {"n0"})
+    _, workloads = repairer(cluster, journal, watch).run(["db"], 120, {"n0"})
     assert (len(cluster.allocs), len(workloads.leftovers)) == (1, 1)
     assert time.monotonic() < 10
 
@@ -319,7 +325,7 @@ def test_a_large_cluster_needs_few_writes_and_one_timeout_for_each_look(journal,
 
     probe_clients(cluster, journal, 20, 0)
     assert cluster.timeouts == dict.fromkeys(cluster.silent, 1)
-    _, workloads = Repairer(cluster, journal, watch, lambda *_: None, lambda _: None).run((), 120)
+    _, workloads = repairer(cluster, journal, watch).run((), 120)
 
     assert sum(each.state == "lost" for each in looks[0].allocations) > 400
     assert {each.state for each in workloads.allocations} == {"running", "unknown"}

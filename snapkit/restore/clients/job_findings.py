@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from snapkit.remedies import remedy
 from snapkit.report.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, NODE_BLOCKED, Finding
@@ -13,6 +13,7 @@ from snapkit.restore.clients.dead_addresses import ADDRESS_KEPT
 from snapkit.restore.clients.displaced_ports import displaced_reasons
 from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, JobKey
 from snapkit.restore.clients.job_traits import saved_traits
+from snapkit.restore.clients.newer_tasks import NewerTask
 from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.workloads import Allocation, Workloads
 from snapkit.restore.wording import CHECKS, FOLLOW_STEPS, nomad_command, status_command
@@ -23,10 +24,11 @@ JOB_UNKNOWN = "check.job-unknown"
 ONE_NODE = "check.job-on-one-node"
 LEFTOVERS = "check.job-leftovers"
 CONSUL_NOT_READ = "check.consul-not-read"
+DATA_NOT_BACK = "check.job-data"
 #: The checks that each look at the jobs decides anew.
 JOB_CHECKS = (
     *(JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE, JOB_UNKNOWN),
-    *(ONE_NODE, LEFTOVERS, NODE_BLOCKED, CONSUL_NOT_READ, ADDRESS_KEPT),
+    *(ONE_NODE, LEFTOVERS, NODE_BLOCKED, CONSUL_NOT_READ, ADDRESS_KEPT, DATA_NOT_BACK),
 )
 
 
@@ -36,6 +38,8 @@ def job_findings(
     is_final: bool = False,
     may_have_newer: bool = False,
     repair: Repair | None = None,
+    waiting_for_data: Collection[JobKey] = (),
+    newer: Mapping[JobKey, NewerTask] | None = None,
 ) -> Iterator[Finding]:
     """Report the jobs that are not running.
 
@@ -44,6 +48,8 @@ def job_findings(
         is_final: Whether they have had their time, so that one that is down is an error.
         may_have_newer: Whether clients may run allocations that were started since the backup, unknown to Nomad.
         repair: What was done about them, if anything.
+        waiting_for_data: The jobs whose saved sticky data has to be put back before they are restarted.
+        newer: The lost jobs of which a newer task may still run.
     """
     by_job = defaultdict(list)
     for allocation in workloads.allocations:
@@ -59,12 +65,19 @@ def job_findings(
         affected = [allocation for allocation in by_job[job] if allocation.state == state]
         place = f"job {key_text(job)}"
         see_status = f"See `{status_command(job)}` for the reason"
+        find_out = _how_to_find_out(job, waits_for_data=job in waiting_for_data)
         if state in ("lost", "failed"):
             message = _what_has_ended(affected, may_have_newer=may_have_newer)
-            if job in held:
-                message += " Its repair follows after the restart." if may_have_newer else " It waits for its data."
+            if newer and job in newer:
+                message += f" {newer[job].text}"
+            if job in held and may_have_newer:
+                message += " Its repair follows after the restart."
+            elif job in waiting_for_data:
+                message += " It waits for its data."
             has_step = job in in_steps or job in held or (awaits_repair and affected[0].job_type in LONG_RUNNING_TYPES)
             advice = FOLLOW_STEPS if has_step else _how_to_restart(affected[0])
+            if advice and job in waiting_for_data and not has_step:
+                advice = f"Put its saved data back first. {advice}"
             yield CHECKS[JOB_LOST if state == "lost" else JOB_FAILED].finding(place, message, advice)
         elif job in down:
             count = workloads.counts[job]
@@ -73,9 +86,9 @@ def job_findings(
             yield CHECKS[JOB_DOWN].finding(place, message.strip(), advice)
         elif state == "unknown" and job in workloads.elsewhere:
             message = f"It may still run on {listed(workloads.elsewhere[job], MAX_LISTED)}, so it is not restarted."
-            yield CHECKS[JOB_UNKNOWN].finding(place, message, _how_to_find_out(job))
+            yield CHECKS[JOB_UNKNOWN].finding(place, message, find_out)
         elif state == "unknown":
-            yield CHECKS[JOB_UNKNOWN].finding(place, _why_unknown(affected), _how_to_find_out(job))
+            yield CHECKS[JOB_UNKNOWN].finding(place, _why_unknown(affected), find_out)
         elif state != "running" and may_have_newer and job in restarted:
             yield CHECKS[JOB_IDLE].finding(
                 place, "It is repaired, and starts with the restart of the agents.", FOLLOW_STEPS
@@ -153,8 +166,9 @@ def _why_unknown(allocations: Sequence[Allocation]) -> str:
     return f"{counted(len(allocations), 'allocation')} may or may not be running: {reason} from {nodes}."
 
 
-def _how_to_find_out(job: JobKey) -> str:
-    return f"Look for its processes on the node. If there are none, restart the job: {_restart_by_name(job)}"
+def _how_to_find_out(job: JobKey, *, waits_for_data: bool) -> str:
+    action = "put its saved data back, and only then" if waits_for_data else "restart the job:"
+    return f"Look for its processes on the node. If there are none, {action} {_restart_by_name(job)}"
 
 
 def _leftover_findings(workloads: Workloads) -> Iterator[Finding]:

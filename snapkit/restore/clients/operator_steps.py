@@ -105,7 +105,8 @@ def restart_step(nodes: Iterable[str], *, is_first: bool) -> OperatorStep:
     """Return the step that restarts agents. `is_first`: one of them may not have acted on the restored state yet."""
     names = tuple(sorted(nodes))
     effect = f"This {STOPS_NEWER_TASKS}." if is_first else "Running tasks keep running."
-    return OperatorStep(f"Restart the Nomad agent of {listed(names, len(names))}. {effect}", restart_nodes=names)
+    text = f"Restart the Nomad agent of {listed(names, len(names))}. {effect}"
+    return OperatorStep(text, restart_nodes=names, kind="restart agents")
 
 
 def _free_volumes(client: Client, down: Iterable[JobKey]) -> Iterator[OperatorStep]:

@@ -16,6 +16,7 @@ from snapkit.restore.clients import ghosts
 from snapkit.restore.clients.dead_addresses import KeptAddress, dead_addresses, delete_addresses
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import JobTraits, live_traits
+from snapkit.restore.clients.newer_tasks import NewerTasks
 from snapkit.restore.clients.stubs import Stub
 from snapkit.restore.clients.workloads import Allocation, JobWatch, State, Workloads
 from snapkit.restore.journal import Journal
@@ -40,6 +41,9 @@ class Repair:
     deleted_addresses: int = 0
     kept_addresses: list[KeptAddress] = field(default_factory=list)  # those that the last attempt could not delete
     held: set[JobKey] = field(default_factory=set)  # the lost jobs that it was too early to restart
+    outlasting: set[JobKey] = field(default_factory=set)  # those of them whose newer tasks outlast the wait
+    replaced: list[Allocation] = field(default_factory=list)  # the dead allocations of the restarted jobs
+    only: Collection[JobKey] | None = None  # the jobs to which the operator has limited it
     #: The names of the nodes that had the replaced allocations, by job and group.
     origins: defaultdict[tuple[JobKey, str], set[str]] = field(default_factory=lambda: defaultdict(set))
 
@@ -47,14 +51,24 @@ class Repair:
 class Repairer:
     """Replaces each dead allocation once, and looks at the jobs until they run or waiting can't help."""
 
-    def __init__(self, client: Client, journal: Journal, watch: JobWatch, confirm: ConfirmRepair, tell: Tell) -> None:
+    def __init__(
+        self,
+        client: Client,
+        journal: Journal,
+        watch: JobWatch,
+        newer_tasks: NewerTasks,
+        confirm: ConfirmRepair,
+        tell: Tell,
+    ) -> None:
         self._client = client
         self._journal = journal
         self._watch = watch
+        self._newer_tasks = newer_tasks
         self._confirm = confirm
         self._tell = tell
         self._repair = Repair()
         self._handled: set[str] = set()  # the IDs of allocations
+        self._awaited: set[str] = set()  # the IDs of those whose newer copies were waited for
         self._attempts: Counter[JobKey] = Counter()
         self._is_confirmed = False
         self._ignoring: Collection[str] = ()
@@ -62,7 +76,13 @@ class Repairer:
         self._traits: dict[JobKey, JobTraits] = {}
 
     def run(
-        self, named: Collection[str], timeout: float, ignoring: Collection[str] = (), *, awaits_data: bool = False
+        self,
+        named: Collection[str],
+        timeout: float,
+        ignoring: Collection[str] = (),
+        *,
+        awaits_data: bool = False,
+        only: Collection[JobKey] | None = None,
     ) -> tuple[Repair, Workloads]:
         """Return what was done, and the last look.
 
@@ -71,11 +91,14 @@ class Repairer:
             timeout: Seconds to wait for the jobs.
             ignoring: The IDs of nodes that ignore the scheduler. Replacements start when their agents are restarted.
             awaits_data: Whether the operator has had no chance yet to put the saved sticky data back.
+            only: Restart no jobs but these.
         """
+        self._repair.only = only
         self._ignoring = ignoring
         self._awaits_data = awaits_data
         workloads = self._watch.look()
         while True:
+            workloads = self._wait_for_newer_tasks(workloads, named)
             workloads = self._replace_all(workloads, named)
             started = time.monotonic()
             with phase("Waiting for the jobs") as progress:
@@ -91,12 +114,33 @@ class Repairer:
             self._tell(f"{key_text(job)} is running again." if is_running else f"{key_text(job)} is not running yet.")
         return self._repair, workloads
 
+    def _wait_for_newer_tasks(self, workloads: Workloads, named: Collection[str]) -> Workloads:
+        """Wait until no job that must run once has a newer task, and hold those back for which that takes too long.
+
+        The other jobs wait too. Their repair could fill the node of a sticky job. It also makes nodes eligible, after
+        which Nomad evaluates all their jobs, and replaces a failed allocation by itself.
+        """
+        while dead := [each for each in self._due(workloads, named) if self._has_to_wait(each, named)]:
+            self._awaited.update(allocation.id for allocation in dead)
+            self._repair.outlasting.update(self._newer_tasks.wait(dead))
+            workloads = self._watch.look()
+        return workloads
+
+    def _has_to_wait(self, allocation: Allocation, named: Collection[str]) -> bool:
+        if allocation.id in self._awaited or allocation.state == "running" or _is_named(allocation, named):
+            return False
+        return self._traits_of(allocation.job).must_run_once
+
+    def _traits_of(self, job: JobKey) -> JobTraits:
+        if job not in self._traits:
+            self._traits[job] = live_traits(self._client, job)
+        return self._traits[job]
+
     def _due(self, workloads: Workloads, named: Collection[str]) -> list[Allocation]:
         """Return the allocations to replace now."""
         candidates = []
         for allocation in workloads.to_restart(named):
-            is_named = any(name in named for name in allocation.job_names)
-            if not is_named and self._is_too_early(allocation):
+            if not _is_named(allocation, named) and self._is_too_early(allocation):
                 self._repair.held.add(allocation.job)
             else:
                 candidates.append(allocation)
@@ -108,12 +152,13 @@ class Repairer:
         return [allocation for allocation in unhandled if self._attempts[allocation.job] < MAX_ATTEMPTS]
 
     def _is_too_early(self, allocation: Allocation) -> bool:
-        """Whether a replacement could start with stale data, or beside a newer copy on a client that ignores Nomad."""
+        """Whether a replacement could start with stale data, or beside a newer copy."""
+        is_left_out = self._repair.only is not None and allocation.job not in self._repair.only
+        if is_left_out or allocation.job in self._repair.outlasting:
+            return True
         if not self._ignoring and not self._awaits_data:
             return False
-        if allocation.job not in self._traits:
-            self._traits[allocation.job] = live_traits(self._client, allocation.job)
-        traits = self._traits[allocation.job]
+        traits = self._traits_of(allocation.job)
         if traits.is_sticky:
             return True
         # The replacement of a system job starts on its own node, with the restart that stops its newer copy.
@@ -136,6 +181,7 @@ class Repairer:
         ghosts.stop(self._client, alive)
         ended = [self._as_its_client_acts(allocation) for allocation in due if allocation.state != "running"]
         replaced = ghosts.replace_allocations(self._client, self._journal, ended) if ended else []
+        self._repair.replaced += replaced
         replaced_ids = {allocation.id for allocation in replaced}
         self._repair.left += [allocation for allocation in ended if allocation.id not in replaced_ids]
         for allocation in replaced:
@@ -178,6 +224,10 @@ class Repairer:
         kept = delete_addresses(self._client, self._journal, addresses)
         self._repair.kept_addresses = kept
         self._repair.deleted_addresses += len(addresses) - len(kept)
+
+
+def _is_named(allocation: Allocation, named: Collection[str]) -> bool:
+    return any(name in named for name in allocation.job_names)
 
 
 def jobs_with(workloads: Workloads, *states: State) -> set[JobKey]:

@@ -27,6 +27,8 @@ MAX_LISTED = 5  # degraded jobs named in a summary
 #: `failed`: it has ended since the backup, and Nomad does not replace it. `degraded`: a job has too few allocations.
 #: `starting`: a main task is not running yet, or a check does not pass.
 State: TypeAlias = Literal["running", "degraded", "starting", "unknown", "failed", "lost"]
+#: The steps that a display numbers or groups. `repair` is the command of snapkit that ends a list.
+StepKind: TypeAlias = Literal["save data", "restart agents", "put data back", "unpack", "repair", "other"]
 _WORST_LAST: Sequence[State] = ("running", "starting", "unknown", "failed", "lost")
 
 
@@ -76,6 +78,7 @@ class OperatorStep(NamedTuple):
     restart_nodes: tuple[str, ...] = ()  # the names of the nodes whose Nomad agent has to be restarted
     node: str = ""  # the name of the node on which the command runs. Empty: wherever `nomad` reaches the cluster
     job: JobKey | None = None  # the job that it brings back
+    kind: StepKind = "other"
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,16 +99,30 @@ class Workloads:
     overbooking: tuple[Allocation, ...] = ()
     #: The jobs that may still run on clients that can't be reached, with the names of these clients.
     elsewhere: Mapping[JobKey, tuple[str, ...]] = field(default_factory=dict)
+    #: The jobs that do not run as restored, but may still serve in a newer version, which Nomad does not list.
+    maybe_newer: frozenset[JobKey] = frozenset()
+
+    @property
+    def not_running(self) -> list[JobKey]:
+        """The jobs that are known not to run, in any version."""
+        jobs = [job for job, state in self.jobs.items() if state in ("lost", "failed", "starting")]
+        return [job for job in jobs if job not in self.maybe_newer]
+
+    def with_unknown_versions(self) -> Workloads:
+        """Return a copy for clients that may run anything that was started since the backup."""
+        return replace(self, maybe_newer=self.maybe_newer.union(self.not_running))
 
     @property
     def summary(self) -> str:
         """Count the jobs: `Jobs: 5 running, 1 degraded (shop/web: 3 of 4), 2 not running, 1 unknown.`"""
         states = Counter(self.jobs.values())
-        stopped = states["lost"] + states["failed"] + states["starting"]
+        stopped = len(self.not_running)
         degraded = [f"{'/'.join(job)}: {self.counts[job]}" for job, state in self.jobs.items() if state == "degraded"]
         parts = [f"{states['running']:,} running", f"{stopped:,} not running", f"{states['unknown']:,} unknown"]
         if degraded:
             parts.insert(1, f"{len(degraded):,} degraded ({listed(degraded, MAX_LISTED)})")
+        if self.maybe_newer:
+            parts.append(f"{len(self.maybe_newer):,} may still run in a newer version")
         return f"Jobs: {', '.join(parts)}."
 
     def __repr__(self) -> str:

@@ -34,6 +34,7 @@ from snapkit.restore.clients.client_probe import Probed, wait_for_connections
 from snapkit.restore.clients.job_findings import job_findings
 from snapkit.restore.clients.job_goals import Goals, JobKey
 from snapkit.restore.clients.last_reports import ClientWork, last_reports
+from snapkit.restore.clients.newer_tasks import NewerTask
 from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.unreachable import Orphan, find_orphans, orphan_findings, running_elsewhere
 from snapkit.restore.clients.workloads import JobWatch, Workloads
@@ -68,6 +69,9 @@ class Checked:
     silent: Collection[str] = ()  # the IDs of those that were not connected before the restore, and do not respond
     orphans: Sequence[Orphan] = ()
     blocked: Sequence[JobKey] = ()  # the jobs that have a blocked evaluation, and had none in the snapshot
+    waiting_for_data: Collection[JobKey] = ()  # the jobs whose saved sticky data has to be put back first
+    newer: Mapping[JobKey, NewerTask] = field(default_factory=dict)  # the lost jobs that clients may still be stopping
+    outlasting: Collection[JobKey] = ()  # the jobs that were not restarted, because that took too long
 
     @property
     def verdict(self) -> str:
@@ -76,10 +80,14 @@ class Checked:
         is_about_jobs = CLIENT_IGNORES not in errors and not errors.isdisjoint((JOB_LOST, JOB_FAILED, JOB_DOWN))
         if self.workloads is None or not self.report.state_ok or not is_about_jobs:
             return self.report.verdict
-        count = sum(state in ("lost", "failed", "starting") for state in self.workloads.jobs.values())
-        if count == 0:  # The job that is down is degraded or unknown.
+        problems = []
+        if count := len(self.workloads.not_running):
+            problems.append(f"{counted(count, 'job')} {'is' if count == 1 else 'are'} not running")
+        if count := len(self.workloads.maybe_newer):
+            problems.append(f"{counted(count, 'job')} may still run in a newer version")
+        if not problems:  # The job that is down is degraded or unknown.
             return self.report.verdict
-        return f"The state is correct, but {counted(count, 'job')} {'is' if count == 1 else 'are'} not running."
+        return f"The state is correct, but {', and '.join(problems)}."
 
     def with_findings(self, findings: Iterable[Finding], *, instead_of: Collection[str] = ()) -> Checked:
         """Return a copy with more findings, and without the earlier ones of some checks."""
@@ -144,6 +152,8 @@ def check_cluster(
             findings += blocked_findings(blocked)
             clients = _ready_clients(live)
         workloads = watch.look()
+        if may_have_newer:
+            workloads = workloads.with_unknown_versions()
         findings += job_findings(workloads, may_have_newer=may_have_newer)
     except SnapshotError as error:
         advice = ""

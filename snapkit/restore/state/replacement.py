@@ -21,6 +21,7 @@ from snapkit.errors import SnapshotError, as_sentence
 from snapkit.progress import phase
 from snapkit.remedies import remedy, resuming_with
 from snapkit.report.html import plain
+from snapkit.restore.dialog import Dialog
 from snapkit.restore.journal import JournalEntry, newest_restore
 from snapkit.restore.planning.plan import RestoreError
 from snapkit.restore.run import RestoreRun
@@ -45,6 +46,7 @@ class Replacement:
         self, run: RestoreRun, target: RereadableSource, opened: Snapshot | None = None, *, is_rollback: bool = False
     ) -> None:
         self.run = run
+        self.dialog = run.options.get("dialog") or Dialog()
         self.target = target
         self._opened = opened  # the target, if the caller keeps it open
         self.is_rollback = is_rollback
@@ -235,7 +237,7 @@ class Replacement:
 
     @property
     def following(self) -> set[str]:
-        """The IDs of the nodes that have accepted a probe, and so have stopped all that the snapshot lacks."""
+        """The IDs of the nodes that have accepted a probe, and so have begun to stop all that the snapshot lacks."""
         nodes: set[str] = set()
         for probe in self.done_since_upload("probe"):
             nodes.update(probe.details.get("obeying", ()))

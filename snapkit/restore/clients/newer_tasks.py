@@ -1,0 +1,183 @@
+"""Waits until the clients have stopped the tasks that an upload has removed from the state.
+
+A client that accepts a probe has only queued these allocations for its garbage collector. It responds with 404 for
+them from then on, while their tasks still work. But each has a goroutine in the collector until it has ended.
+Source: removeAlloc in Nomad's client/client.go.
+
+| the client                                       | a newer task may run                      |
+| ------------------------------------------------ | ----------------------------------------- |
+| has not accepted a probe                         | indefinitely                              |
+| shows such a goroutine                           | yes                                       |
+| shows none, and has a release in `TESTED_SERIES` | no                                        |
+| has another release, or refuses to show them     | until the time from `stop_times.py` is up |
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Collection, Iterable, Mapping
+from datetime import UTC, datetime, timedelta
+from functools import cached_property
+from typing import Literal, NamedTuple, TypeAlias
+
+from snapkit.client.agent_profile import goroutine_profile
+from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ClusterError
+from snapkit.progress import phase
+from snapkit.report.text import key_text, listed
+from snapkit.restore.clients.client_probe import wait_for_connections
+from snapkit.restore.clients.ghosts import is_system
+from snapkit.restore.clients.job_goals import JobKey
+from snapkit.restore.clients.liveness import for_each_node, impatient
+from snapkit.restore.clients.stubs import Stub
+from snapkit.restore.clients.workloads import Allocation
+from snapkit.restore.options import Tell
+from snapkit.restore.planning.preflight_inputs import release
+
+#: The names below are internal to Nomad. Add a series only when tests/restore/test_slow_stops.py runs on it.
+TESTED_SERIES = ((1, 4), (1, 7), (1, 9), (1, 11))
+COLLECTOR = b"(*AllocGarbageCollector).Run"
+COLLECTING = b"(*AllocGarbageCollector).destroyAllocRunner"
+MIN_STOP_TIMEOUT = 120.0  # seconds to wait in one call, unless the option `timeout` is longer
+POLL_INTERVAL = 1.0
+MAX_LISTED = 5  # names in one sentence
+
+#: Given a dead allocation, returns the IDs of the nodes that may run a newer copy, each with the `time.monotonic()` by
+#: which it should have stopped. That is infinite if the client has not been told to stop it.
+StopDeadlines: TypeAlias = Callable[[Allocation], Mapping[str, float]]
+Collector: TypeAlias = Literal["busy", "idle", "unknown"]
+
+
+class NewerTask(NamedTuple):
+    """Where and how long a newer copy of a job may still run."""
+
+    nodes: tuple[str, ...]  # their names
+    seconds: float  # at most, by the settings of the jobs; negative if it is overdue, infinite if nothing stops it
+    min_wait: float  # the part of these seconds that no response of a client can shorten
+
+    @property
+    def text(self) -> str:
+        nodes = listed(self.nodes, MAX_LISTED)
+        if math.isinf(self.seconds):
+            return f"A newer task may still run on {nodes}, which got no probe."
+        if self.seconds <= 0:
+            return f"A newer task may still run on {nodes}, which takes longer to stop its tasks than their jobs allow."
+        end = datetime.now(UTC) + timedelta(seconds=self.seconds + 1)
+        return f"A newer task may still run on {nodes} for {math.ceil(self.seconds):,} s, until {end:%H:%M:%S} UTC."
+
+
+class NewerTasks:
+    """The newer copies of the jobs of one restore or rollback. All its waits share one time limit."""
+
+    def __init__(self, client: Client, deadlines: StopDeadlines, timeout: float, tell: Tell) -> None:
+        self._client = client
+        self._deadlines = deadlines
+        self._time_left = max(timeout, MIN_STOP_TIMEOUT)
+        self._tell = tell
+        self._settled: set[str] = set()  # the IDs of the nodes that there is no reason to ask again
+
+    def wait(self, dead: Collection[Allocation]) -> dict[JobKey, NewerTask]:
+        """Wait for the newer copies that can end in time. Return the jobs of which one may still run."""
+        limit = time.monotonic() + self._time_left
+        running = self.running(dead)
+        awaited = _ending_before(running, limit)
+        if awaited:
+            self._tell(self._announcement(awaited))
+        while awaited:
+            with phase(f"Waiting for the newer tasks of {_names(awaited)}"):
+                time.sleep(POLL_INTERVAL)
+            running = self.running([allocation for allocation in dead if allocation.job in running])
+            awaited = _ending_before(running, limit)
+        self._time_left = limit - time.monotonic()
+        return running
+
+    def running(self, dead: Iterable[Allocation]) -> dict[JobKey, NewerTask]:
+        """Ask the clients once. Return the jobs of these dead allocations of which a newer copy may run."""
+        by_job = self._deadlines_by_job(dead)
+        stopping: set[str] = set()
+        unprobed: set[str] = set()
+        for deadlines in by_job.values():
+            for node, deadline in deadlines.items():
+                (unprobed if math.isinf(deadline) else stopping).add(node)
+        # `unreachable.py` decides about the jobs of clients that do not respond.
+        self._settled |= wait_for_connections(self._client, unprobed - self._settled, deadline=0)
+        collectors = self._collectors(stopping - self._settled)
+        self._settled.update(node for node, collector in collectors.items() if collector == "idle")
+
+        running = {}
+        for job, deadlines in by_job.items():
+            if task := self._newer_task(deadlines, collectors):
+                running[job] = task
+        return running
+
+    def _deadlines_by_job(self, dead: Iterable[Allocation]) -> dict[JobKey, dict[str, float]]:
+        by_job: dict[JobKey, dict[str, float]] = {}
+        for allocation in dead:
+            deadlines = self._deadlines(allocation)
+            if is_system(allocation):
+                # Only its own node counts. If no probe has woken that client, nothing but the replacement will.
+                own = deadlines.get(allocation.node, math.inf)
+                deadlines = {} if math.isinf(own) else {allocation.node: own}
+            of_job = by_job.setdefault(allocation.job, {})
+            for node, deadline in deadlines.items():
+                of_job[node] = max(deadline, of_job.get(node, deadline))
+        return by_job
+
+    def _newer_task(self, deadlines: Mapping[str, float], collectors: Mapping[str, Collector]) -> NewerTask | None:
+        now = time.monotonic()
+        seconds = {}
+        min_wait = 0.0
+        for node in deadlines.keys() - self._settled:
+            remaining = deadlines[node] - now
+            is_busy = collectors.get(node) == "busy"
+            if is_busy or remaining > 0:
+                seconds[node] = remaining
+            if not (is_busy and self._is_tested(node)):
+                min_wait = max(min_wait, remaining)
+        if not seconds:
+            return None
+        unprobed = [node for node in seconds if math.isinf(seconds[node])]
+        names = sorted(self._nodes.get(node, {}).get("Name", node) for node in unprobed or seconds)
+        return NewerTask(tuple(names), max(seconds.values()), min_wait)
+
+    def _collectors(self, nodes: Collection[str]) -> dict[str, Collector]:
+        tested = set(filter(self._is_tested, nodes))
+        client = impatient(self._client)
+
+        def ask(node: str) -> Collector:
+            try:
+                profile = goroutine_profile(client, node)
+            except ClusterError:
+                return "unknown"
+            if COLLECTING in profile:
+                return "busy"
+            return "idle" if node in tested and COLLECTOR in profile else "unknown"
+
+        return for_each_node("Asking the clients for newer tasks", ask, nodes)
+
+    def _is_tested(self, node: str) -> bool:
+        version = self._nodes.get(node, {}).get("Version") or ""
+        return release(version)[:2] in TESTED_SERIES
+
+    @cached_property
+    def _nodes(self) -> dict[str, Stub]:
+        return {node["ID"]: node for node in self._client.nodes()}
+
+    def _announcement(self, awaited: Mapping[JobKey, NewerTask]) -> str:
+        nodes: set[str] = set()
+        for task in awaited.values():
+            nodes.update(task.nodes)
+        duration = f"up to {math.ceil(self._time_left):,} s"
+        if all(task.min_wait == task.seconds for task in awaited.values()):
+            duration = f"{math.ceil(max(task.seconds for task in awaited.values())):,} s"
+        return f"Waiting {duration} for {listed(sorted(nodes), MAX_LISTED)} to stop the newer {_names(awaited)}."
+
+
+def _ending_before(tasks: Mapping[JobKey, NewerTask], limit: float) -> dict[JobKey, NewerTask]:
+    time_left = limit - time.monotonic()
+    return {job: task for job, task in tasks.items() if task.min_wait < time_left}
+
+
+def _names(jobs: Iterable[JobKey]) -> str:
+    return listed(sorted(map(key_text, jobs)), MAX_LISTED)

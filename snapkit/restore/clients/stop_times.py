@@ -1,0 +1,53 @@
+"""Computes how long a client can take to stop allocations that the servers no longer list.
+
+Source: killTasks in Nomad's client/allocrunner/alloc_runner.go, and destroyAllocRunner in client/gc.go.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from snapkit.restore.clients.job_traits import Record
+
+CLEANUP = 3.0  # seconds for the hooks and the directory of one allocation
+POSTSTOP = 60.0  # seconds that are assumed for poststop tasks, on which Nomad sets no limit
+#: Assumed for a version whose settings are unknown. By default, a client caps each `kill_timeout` at 30 seconds.
+UNKNOWN_VERSION = 30.0 + CLEANUP
+
+
+def stop_time(job: Record, group_name: str) -> float:
+    """Return the seconds from the first signal to the end of an allocation. Its kinds of tasks stop in turn."""
+    groups = {group["Name"]: group for group in job.get("TaskGroups") or ()}
+    group = groups.get(group_name)
+    if group is None:
+        return UNKNOWN_VERSION
+    slowest: defaultdict[str, float] = defaultdict(float)
+    for task in group.get("Tasks") or ():
+        kind = _kind_of(task)
+        seconds = POSTSTOP if kind == "poststop" else _seconds(task, "ShutdownDelay") + _seconds(task, "KillTimeout")
+        slowest[kind] = max(slowest[kind], seconds)
+    return _seconds(group, "ShutdownDelay") + sum(slowest.values()) + CLEANUP
+
+
+def queue_time(others: Sequence[float]) -> float:
+    """Return the seconds for which an allocation can keep working behind others, given their stop times.
+
+    By default, a client stops two at a time (`gc_parallel_destroys`), in any order. An allocation waits only while
+    both places are taken, so the slowest of the others can't delay it alone.
+    """
+    total = sum(others)
+    return min(total / 2, total - max(others, default=0))
+
+
+def _kind_of(task: Record) -> str:
+    lifecycle = task.get("Lifecycle") or {}
+    if task.get("Leader"):
+        return "leader"
+    if lifecycle.get("Hook") == "poststop":
+        return "poststop"
+    return "sidecar" if lifecycle.get("Sidecar") else "main"
+
+
+def _seconds(block: Record, name: str) -> float:
+    return max(float(block.get(name) or 0), 0) / 1e9

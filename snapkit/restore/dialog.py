@@ -1,0 +1,31 @@
+"""What a restore shows while it runs, and what it asks."""
+
+from __future__ import annotations
+
+from typing import Literal, NamedTuple, TypeAlias
+
+Stage: TypeAlias = Literal["saved", "uploaded", "checked", "stopped"]
+
+
+class RestartOffer(NamedTuple):
+    """The jobs that are safe to restart, each with its namespace and ID."""
+
+    down: tuple[tuple[str, str], ...]  # those that ran until the upload
+    stopped: tuple[tuple[str, str], ...]  # those that someone had stopped or deleted, and that would start again
+    default: bool  # the answer if the operator only presses Enter
+
+
+class Dialog:
+    """Shows nothing, and asks nothing. The command line overrides it."""
+
+    offers_restart = False  # whether a person is known to be there
+
+    def passed(self, stage: Stage, detail: str) -> None:
+        """Show that a stage is over."""
+
+    def waits(self, message: str) -> None:
+        """Show what a long wait is for."""
+
+    def accepts(self, offer: RestartOffer) -> bool:
+        """Ask whether to restart these jobs."""
+        return False

@@ -1,0 +1,152 @@
+"""Works out where the allocations ran that an upload has removed, and by when their clients should have stopped them.
+
+The safety snapshot lists them. Without one, and on new servers, any node may have had a newer copy of any job, and
+the settings in the backup stand in for those of the newer versions.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from datetime import UTC, datetime
+from functools import cached_property
+
+from snapkit.analysis.health.records import Alloc, read
+from snapkit.analysis.records.packed import json_of
+from snapkit.restore.clients import client_probe
+from snapkit.restore.clients.job_goals import JobKey
+from snapkit.restore.clients.stop_times import UNKNOWN_VERSION, queue_time, stop_time
+from snapkit.restore.clients.workloads import Allocation, Workloads
+from snapkit.restore.journal import JournalEntry, newest_restore
+from snapkit.restore.state.replacement import Replacement
+from snapkit.snapshot import Snapshot
+
+
+class RemovedAllocations:
+    """Reads the two states only when a job is asked for."""
+
+    def __init__(self, replacement: Replacement, workloads: Workloads) -> None:
+        self._replacement = replacement
+        self._workloads = workloads
+
+    def stop_deadlines(self, dead: Allocation) -> Mapping[str, float]:
+        """See `StopDeadlines`."""
+        if self._before is None:
+            return self._estimated(dead, self._possible_nodes)
+        if dead.job in self._recorded:
+            return self._recorded[dead.job]
+        # If the replaced state listed it as running too, that state may come from a restore a moment ago.
+        if dead.id in self._listed_before:
+            return self._estimated(dead, self._woken)
+        if self._replacement.is_rollback:
+            return self._removed_by_restore.get(dead.job, {})
+        return {}
+
+    @cached_property
+    def _before(self) -> Snapshot | None:
+        return None if self._replacement.has_new_servers else self._replacement.states.get("before")
+
+    @cached_property
+    def _listed_before(self) -> dict[str, Alloc]:
+        return {} if self._before is None else _not_ended(self._before)
+
+    @cached_property
+    def _listed_now(self) -> dict[str, Alloc]:
+        return _not_ended(self._replacement.sent)
+
+    @cached_property
+    def _woken(self) -> dict[str, float]:
+        return _first_accepted(self._replacement.done_since_upload(client_probe.STEP))
+
+    @cached_property
+    def _recorded(self) -> dict[JobKey, dict[str, float]]:
+        kept = self._replacement.sent.records("allocs")
+        removed = [alloc for alloc in self._listed_before.values() if (alloc.ID,) not in kept]
+        return _deadlines(removed, self._woken)
+
+    @cached_property
+    def _removed_by_restore(self) -> dict[JobKey, dict[str, float]]:
+        """A rollback lists the allocations again that its restore has removed. They may still be stopping."""
+        woken = _first_accepted(newest_restore(self._replacement.run.journal.entries))
+        removed = []
+        for alloc in self._listed_now.values():
+            if alloc.ID not in self._listed_before and alloc.NodeID in woken:
+                removed.append(alloc)
+        return _deadlines(removed, woken)
+
+    @cached_property
+    def _possible_nodes(self) -> dict[str, float]:
+        """When each client began to stop its newer tasks.
+
+        An outcome advises the restart of a client that got no probe, and Nomad does not show that restart. So such a
+        client counts as restarted at the next probe that no other client ignores.
+        """
+        unprobed: dict[str, float] = {}
+        is_advised = False
+        for entry in self._replacement.done_since_upload(client_probe.STEP, "end"):
+            is_advised = is_advised or entry.step == "end"
+            is_restarted = is_advised and not entry.details.get("ignoring")
+            for node in entry.details.get("not_probed", ()):
+                since = _monotonic(entry) if is_restarted else math.inf
+                unprobed[node] = min(since, unprobed.get(node, math.inf))
+        return unprobed | self._woken
+
+    def _estimated(self, dead: Allocation, nodes: Mapping[str, float]) -> dict[str, float]:
+        if not nodes:
+            return {}
+        own = max(self._ended_since.get(dead.id, 0), UNKNOWN_VERSION)
+        return {node: since + self._longest_queue + own for node, since in nodes.items()}
+
+    @cached_property
+    def _ended_since(self) -> dict[str, float]:
+        """The stop time of each restored allocation that does not run, and so may have had a successor."""
+        running = {allocation.id for allocation in self._workloads.allocations if allocation.sign == "alive"}
+        return {alloc.ID: _stop_time(alloc) for alloc in self._listed_now.values() if alloc.ID not in running}
+
+    @cached_property
+    def _longest_queue(self) -> float:
+        by_node = defaultdict(list)
+        for allocation_id, seconds in self._ended_since.items():
+            by_node[self._listed_now[allocation_id].NodeID].append(seconds)
+        return max(map(queue_time, by_node.values()), default=0)
+
+
+def _not_ended(snapshot: Snapshot) -> dict[str, Alloc]:
+    allocs = read(snapshot, "allocs", Alloc)
+    return {alloc.ID: alloc for alloc in allocs if alloc.ClientStatus in ("running", "pending", "unknown")}
+
+
+def _stop_time(alloc: Alloc) -> float:
+    return stop_time(json_of("jobs", bytes(alloc.Job)) or {}, alloc.TaskGroup)
+
+
+def _deadlines(removed: Iterable[Alloc], woken: Mapping[str, float]) -> dict[JobKey, dict[str, float]]:
+    """Return by when each job should have stopped on each node, if it is the last in that client's queue."""
+    by_node = defaultdict(list)
+    for alloc in removed:
+        by_node[alloc.NodeID].append(alloc)
+    by_job: dict[JobKey, dict[str, float]] = {}
+    for node, allocs in by_node.items():
+        times = [_stop_time(alloc) for alloc in allocs]
+        for position, alloc in enumerate(allocs):
+            others = times[:position] + times[position + 1 :]
+            deadline = woken.get(node, math.inf) + queue_time(others) + times[position]
+            of_job = by_job.setdefault((alloc.Namespace, alloc.JobID), {})
+            of_job[node] = max(deadline, of_job.get(node, deadline))
+    return by_job
+
+
+def _first_accepted(entries: Iterable[JournalEntry]) -> dict[str, float]:
+    """Return the `time.monotonic()` at which each node first accepted a probe."""
+    times: dict[str, float] = {}
+    for entry in entries:
+        for node in entry.details.get("obeying", ()):
+            times.setdefault(node, _monotonic(entry))
+    return times
+
+
+def _monotonic(entry: JournalEntry) -> float:
+    age = datetime.now(UTC) - datetime.fromisoformat(entry.time)
+    return time.monotonic() - max(age.total_seconds(), 0)  # The journal may be from a machine whose clock is ahead.
