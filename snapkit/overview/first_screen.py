@@ -8,7 +8,7 @@ from snapkit.analysis.triage.display import MAX_OPEN, finding_rows, fold_title, 
 from snapkit.overview.evidence_files import EvidenceFile
 from snapkit.overview.headline import answers, headline
 from snapkit.overview.job_rows import job_rows
-from snapkit.overview.next_steps import NO_LIMIT, plans, rotation_of, what_to_do
+from snapkit.overview.next_steps import NO_LIMIT, lock_out_of, plans, what_to_do
 from snapkit.overview.sections import Section
 from snapkit.overview.story import Story
 from snapkit.report.html import as_ascii, page_style, render, style_sheet
@@ -25,7 +25,7 @@ def page_html(
 ) -> str:
     """Return the report. `sections` have their HTML, and `limit` is the number of rows of a fold."""
     style = page_style() + style_sheet("snapkit.overview", "page.css")
-    rotation = rotation_of(story)
+    lock_out = lock_out_of(story)
     page = render(
         "handout.html",
         style=style,
@@ -36,8 +36,8 @@ def page_html(
         answers=answers(story, files),
         what_to_do=what_to_do(story, files),
         picture=_picture(story, limit) if story.snapshots else "",
-        plans=plans(story, files, rotation, limit),
-        rotation=rotation.rows,
+        plans=plans(story, files, lock_out, limit),
+        rotation=lock_out.rotation.rows,
         limit=limit,
         no_limit=NO_LIMIT,
         files=files,

@@ -9,13 +9,14 @@ from itertools import cycle
 from string import ascii_lowercase
 from typing import NamedTuple
 
-from snapkit.analysis.triage.rotation_list import RotationRow, review_rows, rotation_list
+from snapkit.analysis.triage.lock_out import RotationStep
+from snapkit.analysis.triage.rotation_list import Rotation, plan_rotation
 from snapkit.errors import SnapshotError
 from snapkit.overview.evidence_files import EvidenceFile
+from snapkit.overview.flagged_jobs import flagged_jobs
 from snapkit.overview.headline import MAX_CLAUSE, how_ended, named_jobs
 from snapkit.overview.story import JobStory, Story
-from snapkit.raftlog.verbs import Verb
-from snapkit.report.picture import capitalized, short_job_name
+from snapkit.report.picture import capitalized
 from snapkit.report.text import counted, key_text, listed
 
 MAX_OPEN = 5  # steps of a plan before its fold
@@ -24,12 +25,6 @@ MIN_SHARING = 3  # jobs with one problem, which is then the place to start
 #: Listing the secrets decodes every version of every job, which would double the time of a large report.
 MAX_BYTES_FOR_SECRETS = 50_000_000  # of all states together
 NO_LIMIT = "--limit 0 (in Python: rows=None)"
-TOKEN_FILE = "incident-token.txt"
-#: It appends to the file, so that a second attempt can't destroy the only token. Nomad 1.4 has no `-json` here.
-SWITCH_TOKEN = (
-    f"(umask 077 && nomad acl token create -type=management -global -name=incident >>{TOKEN_FILE})"
-    f" && export NOMAD_TOKEN=$(awk '/^Secret ID/ {{print $4}}' {TOKEN_FILE} | tail -n 1)"
-)
 
 
 class Step(NamedTuple):
@@ -37,8 +32,7 @@ class Step(NamedTuple):
     text: str
     commands: Sequence[str] = ()
     names: str = ""  # of the objects that it is about
-    #: The name and the command of each object. They stand apart, because pasting all could delete the reader's token.
-    choices: Sequence[tuple[str, str]] = ()
+    objects: Sequence[tuple[str, str]] = ()  # the name and the description of each object to decide on
 
 
 class Plan(NamedTuple):
@@ -47,28 +41,26 @@ class Plan(NamedTuple):
     title: str
     remark: str
     steps: Sequence[Step]
-    open_count: int = MAX_OPEN  # the steps before the fold. With 0, the whole plan is folded
+    open_count: int = MAX_OPEN  # the steps before the fold
 
 
-class Rotation(NamedTuple):
-    """What to review and rotate, if a change was an attack."""
+class LockOut(NamedTuple):
+    """What to do if an urgent change was an attack."""
 
-    rows: Sequence[RotationRow] = ()
-    has_secrets: bool = True  # False: it has only the objects to review
-    problem: str = ""  # why it has no rows
+    rotation: Rotation = Rotation()
+    has_secrets: bool = True  # False: it ends before the secrets
+    problem: str = ""  # why it has no steps
 
 
-def rotation_of(story: Story) -> Rotation:
-    """Return the rotation list, if there is a finding to review."""
-    if not story.to_review:
-        return Rotation()
+def lock_out_of(story: Story) -> LockOut:
+    """Return the lock-out, if a finding is urgent."""
+    if not story.urgent:
+        return LockOut()
+    has_secrets = sum(snapshot.meta.size for snapshot in story.snapshots) <= MAX_BYTES_FOR_SECRETS
     try:
-        if sum(snapshot.meta.size for snapshot in story.snapshots) > MAX_BYTES_FOR_SECRETS:
-            return Rotation(review_rows(story.snapshots, story.log), has_secrets=False)
-        frame = rotation_list(*story.snapshots, log=story.log)
+        return LockOut(plan_rotation(story.snapshots, story.log, with_secrets=has_secrets), has_secrets)
     except SnapshotError as error:
-        return Rotation(problem=str(error))
-    return Rotation([RotationRow(*values) for values in frame.to_numpy().tolist()])
+        return LockOut(problem=str(error))
 
 
 def what_to_do(story: Story, files: Sequence[EvidenceFile]) -> str:
@@ -140,13 +132,15 @@ def _for_findings(story: Story) -> str:
     return sentence
 
 
-def plans(story: Story, files: Sequence[EvidenceFile], rotation: Rotation, limit: int | None) -> list[Plan]:
+def plans(story: Story, files: Sequence[EvidenceFile], lock_out: LockOut, limit: int | None) -> list[Plan]:
     """Return the plans that have steps, the most urgent first. `limit`: the number of items of a list."""
     used = [file for file in files if file.verdict in ("intact", "errors")]
     repair = Plan("Bring the jobs back", "Suggestions. Check each against the live cluster.", _repairs(story, used))
     ordered = [Plan("Find out who made each change, and why", "", _inquiries(story, limit))]
-    if story.to_review:
-        ordered.append(_lockout_plan(story, _lockout(story, used, rotation, limit)))
+    if story.urgent:
+        ordered.append(_lock_out_plan(story, used, lock_out, limit))
+    elif story.to_review:
+        ordered.append(_without_lock_out(story))
     ordered.insert(0 if story.leads_with_jobs else len(ordered), repair)
     ordered.append(Plan("Check the evidence", "", _file_checks(files)))
     return [plan for plan in ordered if plan.steps]
@@ -189,15 +183,47 @@ def _inquiries(story: Story, limit: int | None) -> list[Step]:
     return steps
 
 
-def _lockout_plan(story: Story, steps: Sequence[Step]) -> Plan:
-    """Return the plan against an attack. It is folded unless a finding is urgent."""
-    assumption = "Assumes that a management token leaked."
+def _without_lock_out(story: Story) -> Plan:
+    step = Step("Use the runbook lost-token", "It has the lock-out, which stops all automation.")
     if not story.has_tokens:
-        assumption = "No snapshot has an ACL token."
-        text = "Without ACLs, anybody who reaches the API can run jobs, and read the new secrets too."
-        steps = [Step("Restrict access to the API, and enable ACLs", text), *steps]
+        step = Step("Restrict access to the API, and enable ACLs", "No snapshot has an ACL token.")
+    return Plan("If nobody can account for a change", "No finding is urgent.", [step])
+
+
+def _lock_out_plan(story: Story, files: Sequence[EvidenceFile], lock_out: LockOut, limit: int | None) -> Plan:
+    """Return the plan against an attack, with the call that lists what the page lacks."""
     title = "If nobody can account for a change: lock out, in this order"
-    return Plan(title, assumption, _lettered(steps), len(steps) if story.urgent else 0)
+    if lock_out.problem:
+        return Plan(title, "", [Step("The steps are missing. Use the runbook lost-token", lock_out.problem)])
+    steps = [_lock_out_step(story, step, limit) for step in lock_out.rotation.lock_out]
+    for step in lock_out.rotation.others:
+        names = listed([row.label or row.what for row in step.rows], MAX_NAMES)
+        steps.append(Step(step.title, step.text, names=names))
+    arguments = [repr(file.source) for file in files]
+    if story.log is not None:
+        arguments.append(f"log={story.log.source!r}")
+    call = f"snapkit.rotation_list({', '.join(arguments)})"
+    if not lock_out.has_secrets:
+        text = "The snapshots are too large for this page to list the secrets. In Python:"
+        steps.append(Step("Rotate all other secrets", text, [call]))
+    elif limit is not None and len(lock_out.rotation.rows) > limit:
+        steps.append(Step("Work through the whole list", "This page has only its first rows. In Python:", [call]))
+    assumption = "Assumes that a management token leaked." if story.has_tokens else "No snapshot has an ACL token."
+    return Plan(title, assumption, _lettered(steps), len(steps))
+
+
+def _lock_out_step(story: Story, step: RotationStep, limit: int | None) -> Step:
+    commands = list(filter(None, (step.command, *step.forms)))
+    if not step.stops_jobs:
+        return Step(step.title, step.text, commands)
+    objects = [(f"{row.kind} {row.name}", f"{row.why}: {row.what}") for row in step.rows]
+    for job in flagged_jobs(story):
+        finding = story.findings[job.number - 1]
+        objects.append((f"job {job.name}", f"{'new' if job.is_new else 'changed'}: {finding.title} (see {job.number})"))
+    shown = objects[:limit]
+    if unlisted := len(objects) - len(shown):
+        shown.append((counted(unlisted, "more object"), f"To see all, use {NO_LIMIT}."))
+    return Step(step.title, step.text, commands, objects=shown)
 
 
 def _lettered(steps: Sequence[Step]) -> list[Step]:
@@ -206,78 +232,6 @@ def _lettered(steps: Sequence[Step]) -> list[Step]:
     for letter, step in zip(cycle(ascii_lowercase), steps):
         lettered.append(step._replace(title=f"{letter}. {step.title}"))
     return lettered
-
-
-def _lockout(story: Story, files: Sequence[EvidenceFile], rotation: Rotation, limit: int | None) -> list[Step]:
-    """Return one step for each kind of object in the rotation list, and the call that lists what the page lacks."""
-    if rotation.problem:
-        return [Step("The list is missing", rotation.problem)]
-    groups: dict[tuple[str, str], list[RotationRow]] = {}
-    for row in rotation.rows:
-        groups.setdefault((row.step, row.kind), []).append(row)
-    access = []
-    secrets = []
-    for (step, kind), group in groups.items():
-        if step == "review" or kind == "token":
-            access.append(_lockout_step(group, limit))
-        else:
-            secrets.append(_lockout_step(group, limit))
-    # An intruder with access can start a job again, and a job that still runs can read the new secrets.
-    steps = [*_revoke_access(access), *_flagged_jobs(story), *secrets]
-    arguments = [repr(file.source) for file in files]
-    if story.log is not None:
-        arguments.append(f"log={story.log.source!r}")
-    call = f"snapkit.rotation_list({', '.join(arguments)})"
-    if not rotation.has_secrets:
-        text = "The snapshots are too large for this page to list the secrets. In Python:"
-        steps.append(Step("Rotate the tokens, the root keys and all other secrets", text, [call]))
-    elif limit is not None and len(rotation.rows) > limit:
-        steps.append(Step("Work through the whole list", "This page has only its first rows. In Python:", [call]))
-    return steps
-
-
-def _revoke_access(revocations: Sequence[Step]) -> list[Step]:
-    """Begin with a token that none of these steps deletes, and end with a look at the tokens that are left."""
-    if not revocations:
-        return []
-    text = (
-        f"The next steps can delete your token. This saves a new one in {TOKEN_FILE}. Go on only if it works."
-        " Other management tokens can read it, so replace it again when they are deleted."
-    )
-    switch = Step("Switch to a new management token", text, [SWITCH_TOKEN])
-    text = "This page lacks the tokens that were created after its evidence. Delete each one that nobody knows."
-    newer = Step("Look for newer tokens", text, ["nomad acl token list"])
-    return [switch, *revocations, newer]
-
-
-def _flagged_jobs(story: Story) -> list[Step]:
-    """Return a step for the flagged jobs that can still run. It has no command, because only a person can decide."""
-    names = {job.name for job in story.present if job.place in story.flagged and job.now.word != "stopped"}
-    last_index = story.snapshots[-1].meta.index or 0
-    for finding in story.to_review:
-        for action in finding.actions:
-            is_only_in_log = action.latest_index > last_index  # So no snapshot shows whether the job runs.
-            if action.table == "jobs" and action.action == Verb.REGISTERED and is_only_in_log:
-                names.add(short_job_name(key_text(action.key)))
-    if not names:
-        return []
-    text = "A job outlives its author's token. Save the evidence. Then stop an unknown job, or revert its change."
-    return [Step(f"Decide on {counted(len(names), 'flagged job')}", text, names=listed(sorted(names), MAX_NAMES))]
-
-
-def _lockout_step(rows: Sequence[RotationRow], limit: int | None) -> Step:
-    first = rows[0]
-    title = f"{capitalized(first.step)} {counted(len(rows), first.kind)}"
-    if first.step == "check":
-        title = "Check what this list leaves out"
-    elif first.step == "rotate" and first.kind in ("job", "node"):
-        title = f"Rotate the secrets of {counted(len(rows), first.kind)}"
-    names = listed([row.label or row.what for row in rows], MAX_NAMES)
-    text = " ".join(dict.fromkeys(row.instruction for row in rows))
-    commands = {row.command: row.label for row in rows[:limit] if row.command}
-    if len(rows) == 1:
-        return Step(title, text, list(commands), names)
-    return Step(title, text, names=names, choices=[(label, command) for command, label in commands.items()])
 
 
 def _file_checks(files: Sequence[EvidenceFile]) -> list[Step]:

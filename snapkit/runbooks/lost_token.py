@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Generator, Iterator
+from collections import Counter
+from collections.abc import Container, Generator, Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
+from itertools import cycle, groupby
+from operator import attrgetter
 from pathlib import Path
-from typing import TYPE_CHECKING
+from string import ascii_lowercase
 
-from snapkit.analysis.triage.rotation_list import rotation_list
+from snapkit.analysis.access.rotation import delete_command
+from snapkit.analysis.triage.lock_out import RotationRow
+from snapkit.analysis.triage.rotation_list import Rotation, plan_rotation
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.files import atomic, read_errors
 from snapkit.parameters import as_text, is_number_of
+from snapkit.report.picture import capitalized
 from snapkit.report.text import counted, format_time, listed
 from snapkit.restore.planning.preflight_inputs import oldest_release, region_servers, release
 from snapkit.restore.wording import nomad_command
@@ -23,11 +29,8 @@ from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.tokens import Token, has_management_rights, management_tokens
 from snapkit.runbooks.verdict import UNKNOWN_SERVER_DIRECTORY, Code, Detail, Table, Verdict
-from snapkit.snapshot import Snapshot
+from snapkit.snapshot import Snapshot, enter_series
 from snapkit.text_files import decode
-
-if TYPE_CHECKING:
-    import pandas as pd
 
 ANY_MANAGEMENT = "management"  # the value of `leaked` for an unknown management token, or for a stolen backup
 MAX_BACKUPS = 5  # tokens are tried from this many of the newest backups
@@ -116,7 +119,7 @@ class LostToken(Runbook):
                     "Set `backup`, or reset the ACL bootstrap. Then run this cell again. "
                     "If the servers are new and empty, use the runbook restore-cluster."
                 )
-                self.fail(message, advice, *self._reset_steps())
+                self._pause(message, advice, *self._reset_steps())
         self.client = client
         with client.snapshot() as live:
             self.cluster_id = live.meta.cluster_id or ""
@@ -139,7 +142,7 @@ class LostToken(Runbook):
 
     @step(_LIST, after="Regain access")
     def list_secrets(self, leaked: str = "") -> Verdict:
-        """List the tokens and other ACL objects that are newer than the backup, and what a leaked token could read.
+        """List the steps that end a leak, with the ACL objects to review and the secrets that the token could read.
 
         Args:
             leaked: The token's accessor ID or name, or `management` for any management token or a stolen backup.
@@ -157,30 +160,28 @@ class LostToken(Runbook):
                 token, state = self._find_leaked(leaked, stack, live)
                 self._leaked = token
                 self._leak_is_number = is_number_of(leaked, token.accessor[:SHORT_ID])
-                if state is live:
-                    details.append(f"The leaked token {token} still exists. Delete it before you rotate anything:")
-                    details.append(Code(self._command("acl token delete", token.accessor)))
-            rows, newer_than = self._rotation_list(stack, state, live)
+            rotation, compared_with = self._rotation(stack, state, live)
+        # The runbook itself deletes the leaked token.
+        own_command = delete_command(self._leaked.accessor) if self._leaked else None
+        rows = [row for row in rotation.rows if row.command != own_command]
         if not self._leak:
-            newer = _rotation_steps(rows[rows["Step"] == "review"], newer_than) if newer_than else ()
-            return self.ok("Nobody has said whether the token has leaked.", *newer, warn=True, todo=_SAY_IF_LEAKED)
-        todo = []
-        if to_review := _counts(rows, "review"):
-            names = listed(list(rows["Name"][rows["Step"] == "review"]), 5)
-            todo.append(f"Review {to_review}{newer_than}, because an intruder may have written them: {names}.")
-        if to_rotate := _counts(rows, "rotate"):
-            todo.append(f'Rotate {to_rotate}, in the order of "{_LIST}".')
-        if (rows["Kind"] == "token").any():
-            details.append(
-                "A leaked management token can read new tokens too. Delete it first, and replace yours last."
-            )
-        steps = list(_rotation_steps(rows, newer_than))
+            newer = [row for row in rows if row.step == "review" and row.when and compared_with]
+            text = "Nobody has said whether the token has leaked."
+            return self.ok(text, *_tables(newer, compared_with), warn=True, todo=_SAY_IF_LEAKED)
+        todo = _tasks(rows, needs_lock_out=bool(rotation.lock_out))
+        if rotation.lock_out:
+            details.append("First run the remaining cells. Then lock out, in a shell that has a management token:")
+            details.append(Code(f"export NOMAD_ADDR={shlex.quote(self.client.address)}"))
+        elif self._leaked and state is live:
+            details.append(f"The leaked token {self._leaked} still exists. Delete it before you rotate anything:")
+            details.append(Code(self._command("acl token delete", self._leaked.accessor)))
+        steps = list(_instructions(rotation, set(rows), compared_with))
         if not todo:
             return self.ok("The leaked token could read no other secret.", *details, *steps, warn=details)
         return self.ok("Deleting the leaked token is not enough.", *details, *steps, warn=True, todo=todo)
 
-    def _rotation_list(self, stack: ExitStack, state: Snapshot, live: Snapshot) -> tuple[pd.DataFrame, str]:
-        """Return what to review and to rotate, without the leaked token, and words about the baseline or "".
+    def _rotation(self, stack: ExitStack, state: Snapshot, live: Snapshot) -> tuple[Rotation, str]:
+        """Return the steps that end the leak, and words about the baseline or "".
 
         The baseline is the oldest of the recent backups, because the newest may already have an intruder's token.
         `state` has the leaked token.
@@ -193,13 +194,9 @@ class LostToken(Runbook):
         for backup in reversed(backups):
             with suppress(SnapshotError):  # It is damaged, or from another cluster.
                 baseline = stack.enter_context(self.open_backup(backup))
-                rows = rotation_list(baseline, *states, token=accessor, now=self.now)
-                newer_than = f" from after the backup of {format_time(backup.time)} UTC"
-                break
-        else:
-            rows = rotation_list(*states, token=accessor, now=self.now)
-            newer_than = ""
-        return rows[~rows["Name"].str.endswith(f"({accessor})")], newer_than
+                rotation = plan_rotation(enter_series(stack, [baseline, *states]), token=accessor, now=self.now)
+                return rotation, f", compared with the backup of {format_time(backup.time)} UTC"
+        return plan_rotation(enter_series(stack, states), token=accessor, now=self.now), ""
 
     def _find_leaked(self, leaked: object, stack: ExitStack, live: Snapshot) -> tuple[Token, Snapshot]:
         """Return the leaked token, and the newest state that has it."""
@@ -257,7 +254,7 @@ class LostToken(Runbook):
         """Delete the token that `list_secrets()` found."""
         token = self._leaked
         if token is None and self._leak:
-            todo = "Delete each token in the list, after you have replaced it."
+            todo = "The leaked token works until the lock-out has deleted all tokens."
             return self.ok("Nothing was revoked, because `leaked` names no single token.", warn=True, todo=todo)
         if token is None:
             return self.ok("Nothing was revoked, because `leaked` names no token.")
@@ -277,7 +274,7 @@ class LostToken(Runbook):
         self.client.delete(path)
         text = f"Deleted the token {token}."
         self._wrote(text, deleted_token=token.name)
-        return self.ok(text, "If its owner still needs access, create a new token for them.", outcome=text)
+        return self.ok(text, "If its owner still needs access, give them a new token last.", outcome=text)
 
     @step("Check the result", after=_REVOKE)
     def check(self) -> Verdict:
@@ -341,26 +338,47 @@ def _find_token(snapshot: Snapshot, leaked: object) -> Token:
     return next(token for token in tokens if token.accessor == accessor)
 
 
-def _counts(rows: pd.DataFrame, rotation_step: str) -> str:
-    """Return the number of objects of each kind in a step of the rotation, such as `2 tokens, 1 root key`."""
-    sizes = rows[rows["Step"] == rotation_step].groupby("Kind", sort=False).size()
-    return ", ".join(counted(count, str(kind)) for kind, count in sizes.items())
+def _tasks(rows: Sequence[RotationRow], *, needs_lock_out: bool) -> list[str]:
+    """Return what is left to the operator."""
+    tasks = []
+    if needs_lock_out:
+        tasks.append(f'Lock out, in the order of "{_LIST}". All automation stops until it has new tokens.')
+    if to_review := [row for row in rows if row.step == "review"]:
+        names = listed([row.name for row in to_review], 5)
+        tasks.append(f"Review {_counts(to_review)}, because each can be a way back in: {names}.")
+    if to_rotate := [row for row in rows if row.step == "rotate"]:
+        tasks.append(f'Rotate {_counts(to_rotate)}, in the order of "{_LIST}".')
+    return tasks
 
 
-def _rotation_steps(rows: pd.DataFrame, newer_than: str) -> Iterator[Detail]:
-    """Yield a numbered instruction and a table for each kind of object. New tokens come first, the newest on top."""
-    groups = dict(iter(rows.groupby(["Step", "Kind"], sort=False)))
-    order = sorted(groups, key=lambda key: key != ("review", "token"))
-    for number, key in enumerate(order, 1):
-        rotation_step, kind = key
-        group = groups[key].sort_values("When", ascending=False, kind="stable")
-        title = counted(2, str(kind)).removeprefix("2 ")  # the plural
-        columns = {"Name": "Name", "What": "Description", "Why": "Reason"}
+def _counts(rows: Sequence[RotationRow]) -> str:
+    """Return the number of objects of each kind, such as `2 tokens, 1 root key`."""
+    kinds = Counter(row.kind for row in rows)
+    return ", ".join(counted(count, kind) for kind, count in kinds.items())
+
+
+def _instructions(rotation: Rotation, shown: Container[RotationRow], baseline: str) -> Iterator[Detail]:
+    """Yield each step with its objects and its commands. It has a letter, because the cells have numbers."""
+    letters = cycle(ascii_lowercase)
+    for each in rotation.lock_out:
+        yield f"{next(letters)}. {each.title}. {each.text}"
+        yield from _tables([row for row in each.rows if row in shown], baseline)
+        yield from map(Code, filter(None, (each.command, *each.forms)))
+    for each in rotation.others:
+        if rows := [row for row in each.rows if row in shown]:
+            yield f"{next(letters)}. {each.text}"
+            yield from _tables(rows, baseline)
+
+
+def _tables(rows: Sequence[RotationRow], baseline: str) -> Iterator[Table]:
+    """Yield a table for each kind of object, the newest object on top."""
+    for (rotation_step, kind), group in groupby(rows, key=attrgetter("step", "kind")):
+        title = capitalized(counted(2, kind).removeprefix("2 "))  # the plural
+        columns = {"name": "Name", "what": "Description", "why": "Reason"}
         if rotation_step == "review":
-            title += newer_than
-            columns = {"Name": "Name", "What": "Description", "Why": "Change", "When": "Time (UTC)"}
+            title += f" to review{baseline}"
+            columns = {"name": "Name", "what": "Description", "why": "Change", "when": "Time (UTC)"}
         elif kind == "token":
-            columns = {"Name": "Name", "What": "Description", "When": "Created (UTC)"}
-        cells = list(group[list(columns)].itertuples(index=False, name=None))
-        yield f"{number}. {group['How'].iloc[0]}"
-        yield Table(title[0].upper() + title[1:], tuple(columns.values()), cells)
+            columns = {"name": "Name", "what": "Description", "when": "Created (UTC)"}
+        newest_first = sorted(group, key=attrgetter("when"), reverse=True)
+        yield Table(title, tuple(columns.values()), list(map(attrgetter(*columns), newest_first)))

@@ -13,13 +13,14 @@ import snapkit
 from snapkit.analysis.actions import Action
 from snapkit.analysis.triage.display import finding_rows, fold_title, split_rows
 from snapkit.analysis.triage.findings import Triage, TriageFinding
-from snapkit.analysis.triage.rotation_list import RotationRow
+from snapkit.analysis.triage.lock_out import RotationRow, lock_out_steps
+from snapkit.analysis.triage.rotation_list import Rotation
 from snapkit.analysis.why.explanation import Change, Explanation
 from snapkit.overview import next_steps, sections, story
 from snapkit.overview.evidence_files import EvidenceFile, usable_snapshots
 from snapkit.overview.headline import answers, headline
 from snapkit.overview.job_rows import job_rows
-from snapkit.overview.next_steps import Rotation, plans, what_to_do
+from snapkit.overview.next_steps import LockOut, plans, what_to_do
 from snapkit.overview.story import JobStory, Story
 from snapkit.raftlog.verbs import Verb
 from snapkit.report.picture import State
@@ -133,7 +134,7 @@ def test_a_flaw_in_the_evidence_is_always_stated(verdict, fact, step):
 def test_without_an_intact_file_nothing_is_claimed():
     assert headline(Story([]), [DAMAGED] * 2) == "No file is intact, so the state of the cluster is unknown."
     assert [answer.answer for answer in answers(Story([]), [DAMAGED])[1:]] == ["Unknown", "Unknown"]
-    [plan] = plans(Story([]), [DAMAGED], Rotation(), 200)
+    [plan] = plans(Story([]), [DAMAGED], LockOut(), 200)
     assert [step.commands for step in plan.steps] == [["snapkit verify a.snap"]]
 
 
@@ -146,41 +147,48 @@ def test_the_answer_counts_each_job_once_and_says_how_sure_it_is():
     assert jobs.limit == "1 with a cause, 1 with a likely cause, 1 not traced, 1 not examined."
 
 
-def test_only_an_urgent_finding_opens_the_lockout():
-    rows = [RotationRow("rotate", "token", name, "", "", "", "", "Replace it.", f"del {name}", name) for name in "ab"]
-    for severity, is_open in (("warning", False), ("error", True)):
-        case = told(findings=[finding(severity)])
-        _, lockout = plans(case, INTACT, Rotation(rows), 200)
-        assert bool(lockout.open_count) == is_open == ("rotate the secrets" in what_to_do(case, INTACT))
-        own_token, step, newer = lockout.steps
-        assert newer.commands == ["nomad acl token list"]
-        assert own_token.commands == [next_steps.SWITCH_TOKEN]
-        assert (step.commands, step.choices) == ((), [("a", "del a"), ("b", "del b")])  # never one block to paste
-    assert plans(told(findings=[finding("note")]), INTACT, Rotation(rows), 200) == []
+def lock_out(*rows, has_acls=True, has_secrets=True):
+    return LockOut(Rotation(lock_out_steps(rows, None, has_acls=has_acls)), has_secrets)
+
+
+def objects_to_decide_on(case):
+    return [name for plan in plans(case, INTACT, lock_out(), 200) for step in plan.steps for name, _ in step.objects]
+
+
+def about_job(name, index=2, severity="error", version=0, **fields):
+    registered = Action(Verb.REGISTERED, "jobs", ("default", name), (1, 3), index=index, version=version)
+    return replace(finding(severity, place=f"jobs/default/{name}"), actions=(registered,), **fields)
+
+
+def test_only_an_urgent_finding_prints_the_lock_out():
+    for severity, is_printed in (("warning", False), ("error", True)):
+        _, plan = plans(told(findings=[finding(severity)]), INTACT, lock_out(), 200)
+        assert any(step.commands for step in plan.steps) == is_printed
+        assert ("All automation stops" if is_printed else "lost-token") in plan.steps[0].title
+    assert plans(told(findings=[finding("note")]), INTACT, lock_out(), 200) == []
 
 
 @pytest.mark.parametrize(("has_secrets", "limit"), [(False, 200), (True, 1)])
 def test_an_incomplete_rotation_names_the_call_for_the_rest(has_secrets, limit):
-    rotation = Rotation([RotationRow(*"abcdefghij")] * 2, has_secrets)
-    _, lockout = plans(told(findings=[finding("error")]), [*INTACT, DAMAGED], rotation, limit)[:2]
+    steps = lock_out(*[RotationRow(*"abcdefghij")] * 2, has_secrets=has_secrets)
+    _, lockout = plans(told(findings=[finding("error")]), [*INTACT, DAMAGED], steps, limit)[:2]
     assert lockout.steps[-1].commands == ["snapkit.rotation_list('a.snap', 'b.snap')"]
 
 
-def test_flagged_jobs_are_dealt_with_after_the_tokens_and_before_the_other_secrets():
-    rows = [RotationRow("rotate", kind, "a", "", "", "", "", "", "", kind) for kind in ("token", "variable")]
+def test_the_lock_out_names_the_flagged_jobs_that_can_still_run():
     jobs = [job("miner", "absent", "healthy"), job("off", "healthy", "stopped"), job("gone", "healthy", "absent")]
-    case = told(*jobs, FINE, findings=[finding("error", place=each.place) for each in jobs])
-    _, lockout = plans(case, INTACT, Rotation(rows), 200)
-    assert [step.names for step in lockout.steps] == ["", "token", "", "miner", "variable"]
-    assert not lockout.steps[3].commands
+    findings = [*(about_job(each.name) for each in jobs), about_job(FINE.name, outcome="undone")]
+    assert objects_to_decide_on(told(*jobs, FINE, findings=findings)) == ["job miner"]
 
 
-@pytest.mark.parametrize(("index", "expected"), [(3, ["shop/miner"]), (2, [])])
+@pytest.mark.parametrize(("index", "expected"), [(3, ["job miner"]), (2, [])])
 def test_a_flagged_job_that_is_newer_than_the_last_snapshot_gets_a_step(index, expected):
-    registered = Action(Verb.REGISTERED, "jobs", ("shop", "miner"), (1, 3), index=index)
-    case = told(findings=[replace(finding("error"), actions=(registered,))])
-    steps = [step for plan in plans(case, INTACT, Rotation(), 200) for step in plan.steps]
-    assert [step.names for step in steps if "flagged job" in step.title] == expected
+    assert objects_to_decide_on(told(findings=[about_job("miner", index)])) == expected
+
+
+def test_a_job_that_was_removed_is_not_said_to_be_back():
+    case = told(job("db", "down", "healthy"), job("web", "down", "absent"))
+    assert headline(case, INTACT) == "Jobs db and web were down at 07:00. No job was down in the last snapshot."
 
 
 @pytest.mark.parametrize(("index", "expected"), [(7, 1), (6, None)])
@@ -213,7 +221,7 @@ def test_each_job_of_a_shared_finding_refers_to_it():
 @pytest.mark.parametrize("has_tokens", [True, False])
 def test_an_open_cluster_is_closed_before_any_rotation(has_tokens):
     case = told(findings=[finding("error")], has_tokens=has_tokens)
-    _, lockout = plans(case, INTACT, Rotation([RotationRow(*"abcdefghij")]), 200)
+    _, lockout = plans(case, INTACT, lock_out(has_acls=has_tokens), 200)
     assert ("enable ACLs" in lockout.steps[0].title) != has_tokens
     assert ("enable ACLs" in what_to_do(case, INTACT)) != has_tokens
     assert ("token leaked" in lockout.remark) == has_tokens
@@ -255,14 +263,14 @@ def test_an_object_of_a_finding_is_not_counted_as_unflagged():
 
 def test_jobs_with_one_remedy_share_a_step_and_names_are_quoted():
     jobs = [WEB, job("api", "down", "down", role="cause"), job("a b", "down", "down")]
-    [plan] = plans(told(*jobs), INTACT, Rotation(), 200)
+    [plan] = plans(told(*jobs), INTACT, LockOut(), 200)
     assert plan.steps[0].title == "web, api: node a was drained"
     assert [step.commands for step in plan.steps] == [
         ["nomad node status a"],
         ["snapkit why 'default/a b' a.snap b.snap"],
     ]
     for key in (("-o", "web"), ("default", "a\nb")):
-        [plan] = plans(told(replace(UNTRACED, key=key)), INTACT, Rotation(), 200)
+        [plan] = plans(told(replace(UNTRACED, key=key)), INTACT, LockOut(), 200)
         assert plan.steps[0].commands == []
 
 
@@ -329,8 +337,10 @@ def test_an_intrusion_leads_with_its_findings_and_accuses_nobody():
     assert "by token svc-backup (see 4) · may be benign: authorized mining" in text
     assert text.index("Suspicious changes between") < text.index("Jobs in each snapshot")
     assert "intruder" not in text.lower()
-    for command in filter(None, snapkit.rotation_list(*INTRUSION).Command):
-        assert command in text
+    steps = snapkit.rotation_list(*INTRUSION).query("Step == 'lock out'")
+    positions = [text.index(title) for title in steps.Name]
+    assert positions == sorted(positions)
+    assert all(command in text for command in steps.Command)
 
 
 @pytest.mark.slow
@@ -408,5 +418,5 @@ def test_the_order_of_three_files_does_not_matter():
 def test_large_snapshots_list_only_the_objects_to_review(monkeypatch):
     monkeypatch.setattr(next_steps, "MAX_BYTES_FOR_SECRETS", 0)
     text = text_of(*INTRUSION[1:3])
-    assert "Review 1 policy" in text
+    assert "policy anonymous · changed" in text
     assert "too large for this page to list the secrets" in text

@@ -14,7 +14,7 @@ import msgspec
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.holders import Holder
 from snapkit.analysis.access.permissions import Access
-from snapkit.analysis.records.packed import json_of
+from snapkit.analysis.records.packed import Key, json_of
 from snapkit.archive import Source
 from snapkit.archive.age import Identity
 from snapkit.errors import SnapshotError
@@ -34,12 +34,12 @@ _CLUSTER_SECRETS = {
     "csi_volumes": ("CSI volume", "Rotate the credentials at the storage provider, and register the volume again."),
 }
 _ROTATE_VALUE = "Rotate each value where it was issued."
-_REPLACE_TOKEN = "Create a new token for its owner, then delete this one"
+_REPLACE_TOKEN = "Delete all exposed tokens before their owners get new ones"
 _ROTATE_KEY = "nomad operator root keyring rotate -full"
 _NOW_SINCE = "1.8.3"  # the release that added `-now`, and refuses to rotate a key without it
 _HOW = {
     "token": f"{_REPLACE_TOKEN}: nomad acl token delete ACCESSOR",
-    "root key": f"First replace the tokens. Then: {_ROTATE_KEY} -now (before {_NOW_SINCE}, omit -now)",
+    "root key": f"First delete the tokens. Then: {_ROTATE_KEY} -now (before {_NOW_SINCE}, omit -now)",
     "variable": f"{_ROTATE_VALUE} Store it after rotating the root key.",
     "job": "Rotate the passwords and keys in these fields, if there are any. If the job should run, submit it again.",
     "node": "Drain and purge the client, and start it again with a new node ID and secret.",
@@ -78,7 +78,7 @@ def secrets_to_rotate(
 
     A management token, or one that may save snapshots, exposes every secret: a snapshot has all tokens, and since
     Nomad 1.9 the root keys. The list does not cover what a job could read on a client's host, or in Consul and Vault.
-    It has every masked field of a job. `rotation_list()` has only the probable secrets, after the changed ACL objects.
+    It has every masked field of a job. `rotation_list()` has only the probable secrets, after the steps of a lock-out.
 
     Args:
         src: The state of the cluster, as recent as possible.
@@ -189,27 +189,36 @@ def _token(holder: Holder, why: str) -> Secret:
         key=(accessor,),
         label=holder.name or accessor[:8],
         instruction=f"{_REPLACE_TOKEN}.",
-        command=delete_command("token", accessor),
+        command=delete_command(accessor),
     )
 
 
-def delete_command(subcommand: str, name: str) -> str:
-    """Return the command that deletes an ACL object. Empty if its name can't be shown, and so can't be pasted."""
-    if not name or not name.isprintable():
+def delete_command(accessor: str) -> str:
+    """Return the command that deletes a token. Empty if its ID can't be shown, and so can't be pasted."""
+    if not accessor or not accessor.isprintable():
         return ""
-    words = ["nomad", "acl", subcommand, "delete"]
-    if name.startswith("-"):  # it would be parsed as an option
+    words = ["nomad", "acl", "token", "delete"]
+    if accessor.startswith("-"):  # it would be parsed as an option
         words.append("--")
-    return shlex.join([*words, name])
+    return shlex.join([*words, accessor])
+
+
+def rotate_key_command(snapshot: Snapshot) -> str:
+    """Return the command that rotates the root key at once. Empty if the cluster has no key."""
+    records = _root_key_records(snapshot).values()
+    # `-now` came with prepublished keys, which Nomad Enterprise also has in older releases. So the version can't tell.
+    if any("PublishTime" in dict(split_map(record)) for record in records):
+        return f"{_ROTATE_KEY} -now"
+    return _ROTATE_KEY if records else ""
+
+
+def _root_key_records(snapshot: Snapshot) -> dict[Key, Buffer]:
+    return {**snapshot.records("root_keys"), **snapshot.records("root_key_meta")}
 
 
 def _root_keys(snapshot: Snapshot, why: str) -> Iterator[Secret]:
-    records = {**snapshot.records("root_keys"), **snapshot.records("root_key_meta")}
-    command = _ROTATE_KEY
-    # `-now` came with prepublished keys, which Nomad Enterprise also has in older releases. So the version can't tell.
-    if any("PublishTime" in dict(split_map(record)) for record in records.values()):
-        command += " -now"
-    for key in records:
+    command = rotate_key_command(snapshot)
+    for key in _root_key_records(snapshot):
         yield _root_key(key_text(key), command, why)
 
 
@@ -221,7 +230,7 @@ def _root_key(key_id: str, command: str, why: str) -> Secret:
         why=why,
         how=_HOW["root key"],
         label=key_id[:8],
-        instruction="First replace the tokens. Then rotate the root key.",
+        instruction="First delete the tokens. Then rotate the root key.",
         command=command,
     )
 

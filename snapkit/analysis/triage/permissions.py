@@ -84,11 +84,20 @@ def workload_indicators(action: Action) -> Iterator[Indicator]:
         return
     added = gained(acl_of(action.before if attached_before == attached else None), acl_of(action.after))
     outside = [each for each in added if each.scope in ("namespace", "variable") and each.name != namespace]
-    workload = public(f"job {namespace}/{job}" if job else f"each job in {namespace}")
+    workload = public(workload_of(action.after))
     if _writes(each for each in outside if each[:2] == ("namespace", "*")):
         yield Indicator("workload-writes-everywhere", "JobACL", workload)
     if outside:
         yield Indicator("workload-crosses-namespaces", "JobACL", workload)
+
+
+def workload_of(policy: bytes | None) -> str:
+    """Return the jobs that a packed policy is associated with: `job shop/web`. Empty if there are none."""
+    attached = dict(entries(json_of("acl_policies", policy), "JobACL"))
+    namespace, job = attached.get("Namespace"), attached.get("JobID")
+    if job:
+        return f"job {namespace}/{job}"
+    return f"each job in {namespace}" if namespace else ""
 
 
 def _writes(permissions: Iterable[Permission]) -> bool:

@@ -1,4 +1,4 @@
-"""Lists what ends an intruder's access: the ACL objects that were written in a period, and then the exposed secrets."""
+"""Lists what ends an intruder's access: the steps of the lock-out with their objects, and then the exposed secrets."""
 
 from __future__ import annotations
 
@@ -8,59 +8,48 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
 from datetime import datetime
 from functools import cache
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import pandas as pd
 
-from snapkit.analysis.access.holders import Holders, field_of
-from snapkit.analysis.access.rotation import Secret, delete_command, exposed, text_fields, unseen_jobs
-from snapkit.analysis.actions import SAME_CONTENT, ActionTimes, find_actions, mask_of, names_of_tokens
+from snapkit.analysis.access.holders import Holders
+from snapkit.analysis.access.rotation import Secret, exposed, text_fields, unseen_jobs
 from snapkit.analysis.actions.ledger import all_snapshots
-from snapkit.analysis.actions.objects import Action, capabilities_of
-from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.log import Log, LogSource, enter_log
-from snapkit.analysis.records.packed import Key, index_of, time_of
-from snapkit.analysis.triage.deciding_values import binding_of
+from snapkit.analysis.records.packed import has_tokens
+from snapkit.analysis.triage.acl_review import AclReview
+from snapkit.analysis.triage.lock_out import RotationRow, RotationStep, lock_out_steps
 from snapkit.errors import NotInSnapshotError, SnapshotError
-from snapkit.raftlog.verbs import Verb
 from snapkit.report.frames import typed_frame
-from snapkit.report.text import counted, format_time, key_text
-from snapkit.schema.codec import pick, to_json, unpack
+from snapkit.report.text import counted, format_time
 from snapkit.schema.credentials import mask_credentials, names_credential
-from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
 
-#: The kind of each ACL object, and the subcommand of `nomad acl` and the argument that delete it. Logins come first,
-#: because they create new tokens.
-_REVOKE = {
-    "acl_auth_methods": ("auth method", "auth-method", "NAME"),
-    "acl_binding_rules": ("binding rule", "binding-rule", "ID"),
-    "acl_policies": ("policy", "policy", "NAME"),
-    "acl_roles": ("role", "role", "ID"),
-    "acl_tokens": ("token", "token", "ACCESSOR"),
-}
 #: The kinds of secrets, in the order of rotation.
 _KINDS = ("token", "root key", "variable", "job", "auth method", "CSI volume", "node")
 #: These are issued elsewhere, so they stay valid after the cluster has deleted them.
 _EXTERNAL = ("variable", "job", "auth method", "CSI volume")
+#: The lock-out deals with these.
+_OF_LOCK_OUT = ("token", "root key")
 #: An action of a template, or an interpolation. Its value is not in the job.
 _REFERENCE = re.compile(r"\{\{[^{}]*\}\}|\$\{[^{}]*\}")
 _SWITCHES = ("", "true", "false", "yes", "no", "on", "off", "none")
 
 
-class RotationRow(NamedTuple):
-    """A row of `rotation_list()`."""
+class Rotation(NamedTuple):
+    """What ends an intruder's access, in order."""
 
-    step: str
-    kind: str
-    name: str
-    what: str
-    when: str
-    why: str
-    how: str  # the same for all rows of a step and a kind, so its command has a placeholder
-    instruction: str  # `how` without the command
-    command: str  # with its arguments. Empty if there is none
-    label: str  # `name` without the ID
+    lock_out: Sequence[RotationStep] = ()  # empty if the leaked token could read no other token
+    others: Sequence[RotationStep] = ()  # one for each remaining kind of object
+
+    @property
+    def steps(self) -> list[RotationStep]:
+        return [*self.lock_out, *self.others]
+
+    @property
+    def rows(self) -> list[RotationRow]:
+        """The objects of all steps."""
+        return [row for step in self.steps for row in step.rows]
 
 
 def rotation_list(
@@ -68,10 +57,12 @@ def rotation_list(
 ) -> pd.DataFrame:
     """List what locks an intruder out, in order. No secret is shown.
 
-    The list can include your own token, so switch to a new management token first. The rows have three steps:
+    All automation stops until it has new tokens. The column Step has four values:
 
-    - `review`: the auth methods, binding rules, policies, roles and tokens that were created or changed after the
-      oldest snapshot, and still exist. An intruder's own objects survive the rotation of all secrets.
+    - `lock out`: a step of the procedure, with its title in Name. Its objects are in the rows next to it. A client
+      token that could read no other token needs none of these steps.
+    - `review`: the ACL objects that are new or differ from the oldest snapshot, and every way in without a token. Only
+      tokens have a command: a person decides on policies, roles, auth methods and binding rules.
     - `rotate`: the secrets that the token could read. Of a job, only the fields whose name or value looks like a
       credential are listed.
     - `check`: what the list leaves out. It counts the other masked fields, which `secrets_to_rotate()` names.
@@ -84,8 +75,8 @@ def rotation_list(
         now: Tokens that have expired at this time are omitted. Default: the time of the newest snapshot.
 
     Returns:
-        Step, Kind, Name, What, When (the last write of an object to review, or the creation of a token), Why, How (an
-        instruction for all rows of this step and kind), Instruction (How without its command), Command (that command
+        Step, Kind, Name, What, When (the last write of an object to review, or the creation of a token), Why, How (the
+        instruction, with commands that can have placeholders), Instruction (How without commands), Command (the command
         for this row, ready to paste; empty if there is none), Label (Name without the ID). All are str.
 
     Raises:
@@ -98,133 +89,77 @@ def rotation_list(
     with ExitStack() as stack:
         given = enter_series(stack, snapshots)
         log = enter_log(stack, log, given)
-        states = all_snapshots(given, log)
-        now = now or (states[-1].meta.created if states else None)
-        writes = list(_acl_writes(given, states, log, now))
-        rows = list(_review_rows(writes, states, log))
-        if states:
-            reviewed = {each[-1].key for each in writes if each[-1].table == "acl_tokens"}
-            secrets = [each for each in _secrets(states, token, now) if each.key not in reviewed]
-            rows += _secret_rows(secrets, states)
-        last_index = (states[-1].meta.index or 0) if states else 0
-        if log is not None and log.last > last_index:
-            what = f"secrets that were written after index {last_index:,}"
-            how = "Save a new snapshot, and list again with it."
-            rows.append(_check_row("snapshot", "", what, "the log is newer than every snapshot", how))
-        return typed_frame([name.capitalize() for name in RotationRow._fields], rows)
+        rotation = plan_rotation(given, log, token, now)
+    rows = [row for step in rotation.lock_out for row in _lock_out_rows(step)]
+    rows += [row for step in rotation.others for row in step.rows]
+    return typed_frame([name.capitalize() for name in RotationRow._fields], rows)
 
 
-def review_rows(snapshots: Sequence[Snapshot], log: Log | None = None) -> list[RotationRow]:
-    """Return only the `review` rows of `rotation_list()`. They cost little, because no job is read."""
+def plan_rotation(
+    snapshots: Sequence[Snapshot],
+    log: Log | None = None,
+    token: str | None = None,
+    now: datetime | None = None,
+    *,
+    with_secrets: bool = True,
+) -> Rotation:
+    """Return the steps behind `rotation_list()`. Without the secrets they cost little, because no job is read."""
     states = all_snapshots(snapshots, log)
-    now = states[-1].meta.created if states else None
-    writes = list(_acl_writes(snapshots, states, log, now))
-    return list(_review_rows(writes, states, log))
+    last = states[-1] if states else None
+    if now is None and last is not None:
+        now = last.meta.created
+    secrets = _secrets(states, token, now) if states and with_secrets else []
+    # One of them is the leaked token itself.
+    needs_lock_out = token is None or sum(secret.kind in _OF_LOCK_OUT for secret in secrets) > 1
+
+    rows = list(AclReview(snapshots, states, log, now).rows(with_unchanged=needs_lock_out))
+    reviewed_tokens = {row.command for row in rows if row.command}
+    if secrets:
+        rows += _secret_rows([secret for secret in secrets if secret.command not in reviewed_tokens], states)
+    last_index = 0 if last is None else last.meta.index or 0
+    if log is not None and log.last > last_index:
+        what = f"secrets that were written after index {last_index:,}"
+        how = "Save a new snapshot, and list again with it."
+        rows.append(_check_row("snapshot", "", what, "the log is newer than every snapshot", how))
+    if not needs_lock_out:
+        return Rotation(others=_steps_by_kind(rows))
+
+    access = [row for row in rows if _is_access(row)]
+    others = [row for row in rows if not _is_access(row)]
+    has_acls = not states or has_tokens(states) or any(row.kind == "token" for row in access)
+    return Rotation(lock_out_steps(access, last, has_acls=has_acls), _steps_by_kind(others))
+
+
+def _is_access(row: RotationRow) -> bool:
+    return row.step == "review" or row.kind in _OF_LOCK_OUT
+
+
+def _steps_by_kind(rows: Sequence[RotationRow]) -> list[RotationStep]:
+    groups: dict[tuple[str, str], list[RotationRow]] = defaultdict(list)
+    for row in rows:
+        groups[row.step, row.kind].append(row)
+    steps = []
+    for (step, kind), group in groups.items():
+        title = f"{step.capitalize()} {counted(len(group), kind)}"
+        if step == "check":
+            title = "Check what this list leaves out"
+        elif step == "rotate" and kind not in ("token", "variable"):
+            title = f"Rotate the secrets of {counted(len(group), kind)}"
+        steps.append(RotationStep(title, group[0].how, rows=group))
+    return steps
+
+
+def _lock_out_rows(step: RotationStep) -> list[RotationRow]:
+    """Return the row of a step with those of its objects, so that the column Command can be run from top to bottom."""
+    own_commands = {row.command for row in step.rows if row.command}
+    how = "\n".join(filter(None, (step.text, step.command, *step.forms)))
+    command = "" if step.command in own_commands else step.command
+    row = RotationRow("lock out", "cluster", step.title, "", "", "", how, step.text, command, step.title)
+    return [*step.rows, row] if own_commands else [row, *step.rows]
 
 
 def _check_row(kind: str, name: str, what: str, why: str, how: str) -> RotationRow:
     return RotationRow("check", kind, name, what, "", why, how, instruction=how, command="", label=name)
-
-
-# -- ACL objects
-
-
-def _acl_writes(
-    given: Sequence[Snapshot], states: Sequence[Snapshot], log: Log | None, now: datetime | None
-) -> Iterator[list[Action]]:
-    """Yield the writes of each ACL object that was written in the period and is still valid, oldest write first."""
-    for table in _REVOKE:
-        by_key: dict[Key, list[Action]] = defaultdict(list)
-        for action in find_actions(given, log, between=True, routine=True, selection=Selection(table)):
-            if action.after is not None:
-                by_key[action.key].append(action)
-            elif not action.doubt:
-                by_key.pop(action.key, None)
-        if len(given) > 1:
-            for action in _restored(table, states):
-                by_key.setdefault(action.key, [action])
-        for writes in by_key.values():
-            if _exists(writes[-1], states) and not _has_expired(writes[-1], now):
-                yield writes
-
-
-def _restored(table: str, states: Sequence[Snapshot]) -> Iterator[Action]:
-    """Yield the objects that a restore brought back. They differ from the oldest snapshot, but have no newer index."""
-    oldest, newest = states[0], states[-1]
-    period = (oldest.meta.index or 0, newest.meta.index or 0)
-    earlier = oldest.records(table)
-    for key, record in newest.records(table).items():
-        is_same = key in earlier and index_of(earlier[key]) == index_of(record)
-        if not is_same and index_of(record) <= period[0]:
-            yield Action(Verb.RESTORED, table, key, period, after=bytes(record))
-
-
-def _exists(write: Action, states: Sequence[Snapshot]) -> bool:
-    """Whether an object is in the newest snapshot, or newer. Deleting an auth method also deletes its binding rules."""
-    if not states or write.latest_index > (states[-1].meta.index or 0):
-        return True
-    return write.key in states[-1].records(write.table)
-
-
-def _has_expired(write: Action, now: datetime | None) -> bool:
-    if write.after is None or now is None:
-        return False
-    expires = time_of(pick(write.after, {"ExpirationTime": None}), "ExpirationTime")
-    return expires is not None and expires <= pd.to_datetime(now, utc=True).value
-
-
-def _review_rows(
-    objects: Sequence[Sequence[Action]], states: Sequence[Snapshot], log: Log | None
-) -> Iterator[RotationRow]:
-    tokens = names_of_tokens(states, log)
-    times = ActionTimes(states).describe([writes[-1] for writes in objects])
-    mask = mask_of(states, reveal=False)
-    for writes, when in zip(objects, times, strict=True):
-        last = writes[-1]
-        kind, subcommand, placeholder = _REVOKE[last.table]
-        record = to_json(unpack(last.after or b""), BY_TABLE[last.table].type, mask)
-        name = key_text(last.key)
-        command = delete_command(subcommand, name)
-        label = record.get("Name") or name[:8]
-        if record.get("Name") not in (None, name):
-            name = f"{record['Name']} ({name})"
-        why = " and ".join(dict.fromkeys(write.action.value for write in writes))
-        names = [tokens.get(write.accessor) or write.accessor or write.sender for write in writes]
-        authors = dict.fromkeys(filter(None, names))
-        if authors:
-            why += f" by {', '.join(authors)}"
-        how, instruction = _how_to_revoke(kind, f"nomad acl {subcommand} delete {placeholder}")
-        yield RotationRow("review", kind, name, _grant(last, record), when, why, how, instruction, command, label)
-
-
-def _how_to_revoke(kind: str, command: str) -> tuple[str, str]:
-    """Return the instruction for an ACL object, with the command and without it."""
-    if kind == "token":
-        afterwards = "Create a new one only if you know its owner, and who asked for it."
-        return f"Delete the token: {command}. {afterwards}", f"Delete the token. {afterwards}"
-    instruction = f"Unless you know who wrote it and why, revert the change, or delete the {kind}"
-    return f"{instruction}: {command}", f"{instruction}."
-
-
-def _grant(write: Action, record: dict[str, Any]) -> str:
-    """Describe the access that an ACL object grants."""
-    if write.table == "acl_auth_methods":
-        config = field_of(record, "Config", dict)
-        issuer = config.get("OIDCDiscoveryURL") or config.get("JWKSURL") or "its own public keys"
-        return f"{record.get('Type')} logins, verified with {issuer}"
-    if write.table == "acl_binding_rules":
-        return binding_of(record)
-    if write.table == "acl_policies":
-        return write.detail if write.detail not in ("", SAME_CONTENT) else capabilities_of(write.after)
-    if record.get("Type") == "management":
-        return "management token"
-    grants = []
-    for field in ("Policies", "Roles"):
-        links = field_of(record, field, list)
-        names = [(link.get("Name") or link.get("ID")) if isinstance(link, dict) else link for link in links]
-        if names:
-            grants.append(f"{field.lower()} {', '.join(map(str, names))}")
-    return "; ".join(grants)
 
 
 # -- secrets

@@ -1,16 +1,16 @@
 """The rotation list: the ACL objects that were written in a period, and then the probable secrets."""
 
-import shlex
-import subprocess
+import re
 
 import pytest
 
 import snapkit
 from snapkit.analysis.access.rotation import _root_keys, delete_command, unseen_jobs
-from tests.analysis.triage.stories import env, gone, job, policy, snapshots, template, token, variable
+from tests.analysis.triage.stories import env, gone, job, policy, put, role, snapshots, template, token, variable
 from tests.conftest import DATA, path_of
 from tests.histories.operations import PUBLIC_KEY
-from tests.support.agents import binary, bootstrap, release, servers, wait_for_key
+from tests.runbooks.running import shell
+from tests.support.agents import binary, bootstrap, servers, wait_for_key
 
 WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday")]
 
@@ -19,11 +19,13 @@ def rows(frame, step, *columns):
     return list(frame[frame["Step"] == step][list(columns)].itertuples(index=False, name=None))
 
 
-def test_changed_acl_objects_come_first_and_no_token_is_listed_twice():
+def test_changed_acl_objects_are_reviewed_and_no_token_is_listed_twice():
     listed = snapkit.rotation_list(*reversed(WEEK[:3]))
-    assert list(listed["Step"].unique()) == ["review", "rotate", "check"]
+    assert list(listed["Step"].unique()) == ["lock out", "review", "rotate", "check"]
     names = [(kind, name.partition(" (")[0]) for kind, name in rows(listed, "review", "Kind", "Name")]
-    assert names == [("policy", "shop-deploy"), ("policy", "anonymous"), ("token", "intern"), ("token", "svc-backup")]
+    assert names[:3] == [("token", "intern"), ("token", "svc-backup"), ("auth method", "ci")]
+    assert names[3][0] == "binding rule"
+    assert names[4:] == [("policy", "shop-deploy"), ("policy", "anonymous")]
     tokens = listed[listed["Kind"] == "token"]
     everything = snapkit.secrets_to_rotate(WEEK[2])
     assert sorted(tokens["Name"]) == sorted(everything["Name"][everything["Kind"] == "token"])
@@ -78,17 +80,38 @@ def test_a_log_adds_the_authors():
     assert rows(listed, "review", "Name", "Why") == [("anonymous", "changed by svc-metrics")]
 
 
-def test_each_command_has_its_argument():
-    listed = snapkit.rotation_list(*snapshots([], [token("thief"), policy("write", name="-x; y")]))
+def test_only_tokens_get_a_ready_deletion():
+    listed = snapkit.rotation_list(*snapshots([], [token("-x; y"), policy("write"), role("team")]))
     assert rows(listed, "review", "Label", "Command") == [
-        ("-x; y", "nomad acl policy delete -- '-x; y'"),
-        ("thief", "nomad acl token delete thief"),
+        ("-x; y", "nomad acl token delete -- '-x; y'"),
+        ("team", ""),
+        ("ops", ""),
     ]
-    assert not listed["Instruction"].str.contains("nomad ").any()
+    assert not listed["Command"].str.contains(":?}", regex=False).any()
+
+
+def test_a_policy_is_listed_if_it_differs_or_is_a_way_in():
+    same = policy("read", name="applied-daily")
+    ways_in = [
+        policy("read", name="anonymous"),
+        policy("read", name="for-web", JobACL={"Namespace": "default", "JobID": "web"}),
+        put("acl_policies", Name="backup", Rules='operator { capabilities = ["snapshot-save"] }'),
+        put("acl_auth_methods", Name="sso", Type="JWT"),
+    ]
+    series = snapshots([same, policy("read"), *ways_in], [same, policy("scale")], [same, policy("scale")])
+    review = dict(rows(snapkit.rotation_list(*series), "review", "Name", "What"))
+    assert set(review) == {"team", "anonymous", "for-web", "backup", "sso"}
+    assert review["team"].startswith("its tokens may now scale jobs in namespace default (before: see jobs")
+
+
+@pytest.mark.parametrize(("leaked", "expected"), [("root", True), ("ci", False)])
+def test_only_a_token_that_could_read_others_needs_the_lock_out(leaked, expected):
+    listed = snapkit.rotation_list(*snapshots([], job()), token=leaked)
+    assert ("lock out" in set(listed["Step"])) == expected
 
 
 def test_a_name_that_can_not_be_shown_gets_no_command():
-    assert delete_command("policy", "a\nb") == ""
+    assert delete_command("a\nb") == ""
 
 
 @pytest.mark.parametrize(
@@ -120,23 +143,16 @@ def test_the_commands_work_on_a_real_server(tmp_path, each_release):
         client.put("/v1/acl/policy/-wide", {"Name": "-wide", "Rules": 'node { policy = "write" }'})
         client.put("/v1/acl/role", {"Name": "ops", "Policies": [{"Name": "-wide"}]})
         client.put("/v1/acl/token", {"Name": "ci-deploy", "Type": "management"})
-        kinds = ["policy", "role", "token", "root key"]
-        if release() >= (1, 6):  # JWT logins
-            method = {"Name": "sso", "Type": "JWT", "TokenLocality": "local", "MaxTokenTTL": "1h"}
-            client.put("/v1/acl/auth-method", method | {"Config": {"JWTValidationPubKeys": [PUBLIC_KEY]}})
-            client.put("/v1/acl/binding-rule", {"AuthMethod": "sso", "BindType": "management"})
-            kinds = ["auth method", "binding rule", *kinds]
         after = client.save(tmp_path / "after.snap").path
-        listed = snapkit.rotation_list(before, after)
-        wanted = listed[(listed["Step"] == "review") | (listed["Kind"] == "root key")]
-        assert wanted["Kind"].tolist() == kinds
-        environment = {"NOMAD_ADDR": server.address, "NOMAD_TOKEN": secret}
-        for command in wanted["Command"]:
-            subprocess.run([binary(), *shlex.split(command)[1:]], env=environment, check=True, timeout=60)
-        rotated = client.save(tmp_path / "rotated.snap").path
-    remaining = snapkit.rotation_list(before, rotated)
-    assert rows(remaining, "review", "Name") == []
-    assert (remaining["Kind"] == "root key").sum() == 2
+        client.put("/v1/acl/token", {"Name": "newer than the evidence", "Type": "management"})
+        commands = "\n".join(snapkit.rotation_list(before, after)["Command"])
+        shell(commands, tmp_path, binary(), NOMAD_ADDR=server.address, NOMAD_TOKEN=secret)
+        saved = tmp_path / "incident-token.txt"
+        assert saved.stat().st_mode & 0o077 == 0
+        responder = client.with_token(re.findall(r"Secret ID += (\S+)", saved.read_text())[-1])
+        assert [each["Name"] for each in responder.get("/v1/acl/tokens").value] == ["incident-2"]
+        assert len(responder.get("/v1/operator/keyring/keys").value) == 2
+        assert len(responder.get("/v1/acl/policies").value) == len(responder.get("/v1/acl/roles").value) == 1
 
 
 @pytest.mark.nomad
@@ -155,10 +171,10 @@ def test_every_way_back_in_is_listed_on_a_real_server(tmp_path):
         after = client.save(tmp_path / "after.snap").path
     review = rows(snapkit.rotation_list(before, after), "review", "Kind", "Why", "What")
     assert [row[:2] for row in review] == [
+        ("token", "created"),
         ("auth method", "created"),
         ("binding rule", "created"),
         ("policy", "changed"),
         ("role", "created"),
-        ("token", "created"),
     ]
-    assert review[1][2] == "logins with sso get management"
+    assert review[2][2] == "logins with sso get management"
