@@ -15,7 +15,7 @@ ITEMS_PER_VALUE = 2  # the limit on items, as a multiple of `Limits.values`
 #: Nomad writes the name of each field, so its records need far more bytes than these for an item, and a list or map.
 MIN_ITEM_BYTES = 4
 MIN_CONTAINER_BYTES = 16
-MIN_DENSE_BYTES = 256  # a shorter record is too small to judge, and `Limits.records` limits those
+MIN_DENSE_BYTES = 64  # a shorter record is too small to judge, and `Limits.records` limits those
 
 
 @dataclass(slots=True)

@@ -8,7 +8,7 @@ import msgpack
 import pytest
 
 import snapkit
-from snapkit.analysis.actions.merge import _combined
+from snapkit.analysis.actions.merge import _combined, _has_effect_of
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.log import Log, audit
 from snapkit.raftlog.entries import Entries, Entry
@@ -149,3 +149,11 @@ def test_the_purge_of_a_run_and_a_drain_are_the_same_with_and_without_the_log():
         assert history["Summary"].iloc[-1] == "purged a run of job default/render: dispatch-1798320393-50a2d7eb"
         drains = series.ask(snapkit.actions, *series.snapshots, log=log).query("Action == 'drained'")
         assert drains[["Summary", "Author"]].to_numpy().tolist() == [['drained node c1: "shutting down"', "node c1"]]
+
+
+@pytest.mark.parametrize("verb", [Verb.STOPPED, Verb.PURGED])
+def test_a_request_on_a_run_does_not_explain_the_same_change_of_its_parent(verb):
+    parent, run = ("shop", "report"), ("shop", "report/periodic-1795471800")
+    shown = Action(verb, "jobs", parent, (10, 20))
+    assert _has_effect_of(Action(verb, "jobs", parent, (10, 20), index=18), shown)
+    assert not _has_effect_of(Action(verb, "jobs", run, (10, 20), index=18), shown)
