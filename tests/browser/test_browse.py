@@ -12,18 +12,18 @@ SETUP = """
 import snapkit
 
 days = ["monday", "tuesday", "wednesday", "thursday", "friday"]
-week = {day: snapkit.open(f"data/v2.0.5/{day}.snap", key="notebook") for day in days}
+week = {day: snapkit.open(f"data/nightly/intrusion/{day}.snap", key="notebook") for day in days}
 """
 CHANGES = "snapkit.browse(week['tuesday'], week['wednesday'], case='case.jsonl')"
 TIMELINE = "snapkit.browse(list(week.values()), case='case.jsonl')"
 CLUSTER = """
 import os
 
-cluster = snapkit.serve("data/v2.0.5/friday.snap")
+cluster = snapkit.serve("data/nightly/intrusion/friday.snap")
 os.environ |= {"NOMAD_ADDR": cluster.address, "NOMAD_TOKEN": cluster.token}
-snapkit.browse("data/v2.0.5/thursday.snap")
+snapkit.browse("data/nightly/intrusion/thursday.snap")
 """
-REPORT = "snapkit.browse(snapkit.verify('data/v2.0.5/thursday.snap'), case='case.jsonl')"
+REPORT = "snapkit.browse(snapkit.verify('data/nightly/intrusion/thursday.snap'), case='case.jsonl')"
 
 
 @pytest.mark.slow
@@ -149,7 +149,7 @@ def zoom_the_timeline(page, cell) -> None:
     cell.scroll_into_view_if_needed()
     status = cell.locator(".snapkit-events [role=status]")
     rows = cell.locator(".snapkit-grid [role=status]")
-    expect(status).to_contain_text("220 of 415 events in view: 46.2 s")
+    expect(status).to_contain_text("220 of 415 events in view: 4.16 days")
     expect(rows).to_have_text("220 rows")
     for day in ("monday", "tuesday", "wednesday", "thursday", "friday"):
         expect(cell.locator("svg").get_by_text(day, exact=True)).to_be_visible()
@@ -175,7 +175,7 @@ def zoom_the_timeline(page, cell) -> None:
     row = cell.get_by_role("row").filter(has_text="acl_policy.changed").first
     row.click()
     detail = cell.locator(".snapkit-detail")
-    expect(detail).to_contain_text("sometime between 2026-11-23 22:0")
+    expect(detail).to_contain_text("sometime between 2026-11-11 17:47")
     detail.locator("time").first.hover()
     assert "local time" in detail.locator("time").first.get_attribute("title")
     expect(cell.locator(".snapkit-chosen")).not_to_have_count(0)
@@ -210,7 +210,7 @@ def bring_a_job_back(page, cell) -> None:
     cell.get_by_role("button", name="Recover…").click()
     expect(cell.get_by_text("Would create 1 job. Nothing was written.")).to_be_visible()
     picture(page, "bring-back")
-    cell.locator("input[type=text]").fill("f806eeae")
+    cell.locator("input[type=text]").fill("5bce230d")
     cell.get_by_role("button", name="Recover").click()
     expect(cell.get_by_text("1 written")).to_be_visible()
 
@@ -229,7 +229,7 @@ def open_a_finding(page, cell) -> None:
 #: The selected item of each browser, and the note about it.
 NOTES = {
     "changed policy anonymous": "Since Wednesday, everybody can change the cluster.",
-    "ACL policy": "Somebody put it back a second later.",
+    "ACL policy": "Somebody reverted it the next morning.",
     "table evals, 172e55ba": "The job is gone. These traces are left.",
 }
 

@@ -22,7 +22,7 @@ def week(lab: Lab) -> Path:
     folder = lab.folder / "week"
     folder.mkdir()
     for day in ("monday", "tuesday", "wednesday", "thursday", "friday"):
-        shutil.copyfile(lab.folder / "data" / "v2.0.5" / f"{day}.snap", folder / f"{day}.snap")
+        shutil.copyfile(lab.folder / "data/nightly/intrusion" / f"{day}.snap", folder / f"{day}.snap")
     (lab.folder / "thursday.ipynb").write_text("somebody's")
     whole = (folder / "friday.snap").read_bytes()
     (folder / "cut.snap").write_bytes(whole[: len(whole) // 2])
@@ -70,7 +70,7 @@ def test_a_double_click_shows_which_job_fails_and_why(lab: Lab, browser, week: P
     assert (lab.folder / "thursday.ipynb").read_text() == "somebody's"
     assert json.loads((lab.folder / "thursday-2.ipynb").read_text())["cells"]
     assert not list(week.glob("*.ipynb")), "nothing is written into a folder of evidence"
-    assert (week / "thursday.snap").read_bytes() == (lab.folder / "data/v2.0.5/thursday.snap").read_bytes()
+    assert (week / "thursday.snap").read_bytes() == (lab.folder / "data/nightly/intrusion/thursday.snap").read_bytes()
 
 
 @pytest.mark.slow
@@ -206,7 +206,7 @@ def test_two_files_are_compared_from_the_list_of_files(lab: Lab, browser, week: 
         files.filter(has_text="friday.snap").click(modifiers=["Control"])
         files.filter(has_text="friday.snap").click(button="right")
         page.get_by_role("menuitem", name="Compare snapshots").click()
-        expect(viewer.get_by_text("week/tuesday.snap, 2026-11-23")).to_be_visible()
+        expect(viewer.get_by_text("week/tuesday.snap, 2026-11-10")).to_be_visible()
         row(viewer, "purged job payments/payments").click()
         for theme in THEMES:
             use_theme(page, theme)
