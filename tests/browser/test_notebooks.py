@@ -19,7 +19,7 @@ EXPECTED = {
     "01-open-and-verify": ["meta.json", "It would restore", "masked:", "payments"],
     "02-explore-state": ["recommender", "137", "node-exporter", "Bootstrap Token"],
     "03-compare-snapshots": ["warm caches", "shop-deploy", "AddedMB"],
-    "04-restore-runbook": ["Restore plan", "rolled back", "psp/credentials"],
+    "04-restore": ["Restore plan", "rolled back", "psp/credentials"],
     "05-forensics": ["svc-backup", "Anonymous requests were granted write access", "break glass", "DB_PASSWORD"],
     "06-fleet": ["2026-11-28.snap", "No recent good backup", "shop"],
     "07-who-did-it": ["carol (contractor)", "svc-metrics"],
@@ -28,9 +28,9 @@ EXPECTED = {
 #: The heading at which each screenshot for the README begins.
 SHOWN = {
     "01-open-and-verify": "1. Fetch",
-    "02-explore-state": "How full is each node?",
+    "02-explore-state": "Is there room elsewhere?",
     "03-compare-snapshots": "What did users do?",
-    "04-restore-runbook": "1. Plan",
+    "04-restore": "1. Plan",
     "05-forensics": "What looks suspicious?",
     "06-fleet": "Which nights",
     "07-who-did-it": "Who did what?",
@@ -73,7 +73,7 @@ def test_a_notebook_runs_and_shows_the_expected_outputs(lab: Lab, browser, noteb
             use_theme(page, theme)
             for text in EXPECTED[notebook]:
                 assert panel.locator(".jp-OutputArea-output").filter(has_text=text).count() > 0, text
-            if notebook != "04-restore-runbook":
+            if notebook != "04-restore":
                 assert panel.locator(".jp-RenderedSVG img, .jp-RenderedSVG svg, .snapkit-picture svg").count() > 0
             if notebook == "02-explore-state":
                 assert is_dark(panel.locator(".jp-RenderedSVG img").first) == theme.endswith("Dark")

@@ -59,6 +59,7 @@ def test_05_names_no_token_for_a_change_that_is_not_urgent_until_it_is_chosen(sh
     assert shell.user_ns["found"].finding_list
     assert "set finding or job" in text
     assert "<th>AccessorID</th>" not in text
+    assert "rotate" not in shell.user_ns, "and it shows no lock-out"
 
 
 def test_05_shows_the_change_beside_the_token(shell):

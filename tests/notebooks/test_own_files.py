@@ -70,5 +70,5 @@ def test_notebook_6_verifies_each_file_once(shell, monkeypatch):
 
 
 def test_notebook_2_draws_a_job_that_is_down(shell):
-    run(shell, "02-explore-state", {"snapshot": DATA / "outage/friday.snap"})
-    assert shell.user_ns["health"].Down[shell.user_ns["worst"][0]]
+    text = run(shell, "02-explore-state", {"snapshot": DATA / "outage/friday.snap"})
+    assert "<Chart default/storefront is down" in text

@@ -62,6 +62,7 @@ def defaults_of(path):
 FOLDER = ROOT / "notebooks"
 PATHS = sorted(path for path in FOLDER.rglob("*.ipynb") if ".ipynb_checkpoints" not in path.parts)
 NOTEBOOKS = {str(path.relative_to(FOLDER).with_suffix("")): values for path in PATHS if (values := defaults_of(path))}
+del NOTEBOOKS["04-restore"]  # A lesson with plain calls. papermill runs 04-restore-runbook.
 
 
 def values_of(notebook):

@@ -1,8 +1,8 @@
-"""Notebook 04 with other parameters: it writes to a real cluster only after confirmation, and skips the lesson."""
+"""The restore lesson, and the notebook for papermill, which writes to a real cluster only after confirmation."""
 
+import json
 from pathlib import Path
 
-import nbformat
 import pytest
 
 import snapkit
@@ -33,13 +33,8 @@ def real(cluster, tmp_path):
 
 def run_without_lesson(shell, parameters):
     run(shell, NOTEBOOK, parameters)
-    assert {"plan", "client"}.isdisjoint(shell.user_ns)
+    assert not shell.user_ns["lesson"].is_running
     return shell.user_ns["lesson"]
-
-
-def code_cells():
-    cells = nbformat.read(ROOT / f"notebooks/{NOTEBOOK}.ipynb", 4).cells
-    return [cell.source for cell in cells if cell.cell_type == "code"]
 
 
 def has_payments(client):
@@ -52,12 +47,23 @@ def client_of(cluster):
 
 
 @pytest.mark.slow
-def test_the_lesson_restores_undoes_and_recovers(shell, tmp_path, monkeypatch):
+def test_the_lesson_shows_that_only_a_restore_takes_back_a_release(shell, monkeypatch):
+    monkeypatch.chdir(ROOT / "notebooks")
+    run(shell, "04-restore", {})
+    versions = shell.user_ns["versions"].values()
+    assert shell.user_ns["outcome"].ok
+    assert [each["shop", "web"] for each in versions] == [3, 2, 3]
+    assert [("payments", "payments") in each for each in versions] == [False, True, True]
+    assert not shell.user_ns["journal"].parent.exists()
+
+
+@pytest.mark.slow
+def test_without_an_address_it_restores_undoes_and_recovers(shell, tmp_path, monkeypatch):
     monkeypatch.chdir(ROOT / "notebooks")
     run(shell, NOTEBOOK, {"work": str(tmp_path), "objects": "jobs/payments/*"})
-    assert shell.user_ns["outcome"].ok
+    assert "restored" in [entry.about.get("status") for entry in read(tmp_path / "restore.journal")]
     assert read(tmp_path / "restore.journal")[-1].about["status"] == "rolled back"
-    with shell.user_ns["client"].snapshot() as live:
+    with shell.user_ns["lesson"].client.snapshot() as live:
         assert ("payments", "payments") in live.jobs.index
         assert ("payments", "psp/credentials") not in live.variables.index
         assert live.jobs.Version["shop", "web"] == 3
@@ -75,7 +81,7 @@ def test_a_run_that_writes_nothing_fails(shell, cluster, real, changed, error):
     with pytest.raises(snapkit.SnapshotError, match=f"(?i){error}"):
         run(shell, NOTEBOOK, real | changed)
     assert cluster.changes == 0
-    assert "plan" not in shell.user_ns
+    assert not hasattr(shell.user_ns.get("lesson"), "client"), "no demo cluster was started"
 
 
 @pytest.mark.slow
@@ -87,12 +93,14 @@ def test_an_attended_restore_waits_in_the_wizard(shell, cluster, real, changed):
     assert cluster.changes == 0
 
 
-def test_no_cell_uses_the_demo_once_an_address_is_set(shell, real, tmp_path, monkeypatch):
+def test_no_cell_of_an_earlier_copy_uses_the_demo_once_an_address_is_set(shell, real, monkeypatch):
     monkeypatch.chdir(ROOT / "notebooks")
-    run(shell, NOTEBOOK, {"work": str(tmp_path)}, to_the_end=False)
+    cells = json.loads((ROOT / "tests/released/notebooks-ab110b6b.json").read_bytes())[NOTEBOOK]
+    for cell in cells[:2]:
+        shell.run_cell(cell).raise_error()
     assert shell.user_ns["lesson"].is_running
     shell.user_ns["address"] = real["address"]
-    for cell in code_cells()[2:]:
+    for cell in cells[2:]:
         shell.run_cell(cell).raise_error()
     assert {"plan", "client"}.isdisjoint(shell.user_ns)
 
