@@ -29,6 +29,16 @@ SMALL = Font(theme.SIZES["label"])
 PAINT = theme.LIGHT
 
 
+class Outline(NamedTuple):
+    """The colours of a box without a fill."""
+
+    line: str
+    text: str
+
+
+OUTLINES = {"idle": Outline("faint", "soft"), "deploying": Outline("note", "note")}
+
+
 class Key(NamedTuple):
     """An entry of a legend."""
 
@@ -102,11 +112,13 @@ class Canvas:
         self._add_line([x], [y], marker=shape, markersize=size * POINT, linestyle="", **style)
 
     def box(self, left: float, y: float, width: float, colour: str, height: float = CHIP) -> None:
-        """Draw a rounded box, whose middle is at `y`. The colour `idle` gives an outline."""
+        """Draw a rounded box, whose middle is at `y`. The colours in `OUTLINES` have no fill."""
         from matplotlib.patches import FancyBboxPatch
 
-        style: dict[str, Any] = {"facecolor": PAINT["paper"], "edgecolor": PAINT["faint"], "linewidth": POINT}
-        if colour != "idle":
+        style: dict[str, Any]
+        if colour in OUTLINES:
+            style = {"facecolor": PAINT["paper"], "edgecolor": PAINT[OUTLINES[colour].line], "linewidth": POINT}
+        else:
             style = {"facecolor": PAINT[colour], "linewidth": 0}
         shape = f"round,pad=0,rounding_size={min(3, width / 2)}"
         corner = (left, y - height / 2)
@@ -121,7 +133,7 @@ class Canvas:
         self.box(left, y, width, tone)
         font = SMALL.bold if tone == "down" else SMALL
         if font.width(text) <= width:
-            colour = "soft" if tone == "idle" else f"on-{tone}"
+            colour = OUTLINES[tone].text if tone in OUTLINES else f"on-{tone}"
             self.text(left + width / 2, y, text, colour, font, "center")
 
     def legend(self, top: float, keys: Sequence[Key]) -> float:

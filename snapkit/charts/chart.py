@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from snapkit.charts.canvas import LABEL, LEFT, PAINT, PIXELS_PER_INCH, POINT, SMALL, TITLE, WIDTH, Canvas
+from snapkit.charts.fonts import add_fallbacks
 from snapkit.charts.labels import FAMILY
 from snapkit.errors import SnapshotError, requires
 from snapkit.files import atomic
@@ -23,6 +24,7 @@ from snapkit.parameters import normalize_arguments
 from snapkit.report import theme
 from snapkit.report.frames import own_frame
 from snapkit.report.html import escaped, plain
+from snapkit.report.text import counted
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -66,6 +68,8 @@ class Chart:
         self._data = data
         self._title = title
         self._figure: Figure | None = None  # once the user has asked for it
+        self._without_font: frozenset[str] = frozenset()  # the characters that a PNG shows as boxes
+        self._has_warned = False
         self._fill: Callable[[Figure], None] = lambda figure: _fill_with_axes(figure, draw, height, title)
 
     @property
@@ -77,6 +81,8 @@ class Chart:
         """
         with _styled():
             self._figure = self._current_figure()
+            self._without_font = add_fallbacks(self._figure)
+        self._warn_about_fonts(stacklevel=3)
         return self._figure
 
     def to_frame(self) -> pd.DataFrame:
@@ -128,6 +134,17 @@ class Chart:
         rendered = self._rendered(suffix.removeprefix("."))
         with atomic(path, overwrite) as file:
             file.write(rendered)
+        if suffix == ".png":
+            self._warn_about_fonts(stacklevel=4)  # above the decorator
+
+    def _warn_about_fonts(self, stacklevel: int) -> None:
+        if not self._without_font or self._has_warned:
+            return
+        self._has_warned = True
+        count = counted(len(self._without_font), "character")
+        examples = plain("".join(sorted(self._without_font)[:5]))
+        problem = f"No installed font has {count} of this chart, such as {examples}, so a PNG shows boxes."
+        warnings.warn(f"{problem} Install a font like Noto Sans CJK, or save the chart as SVG.", stacklevel=stacklevel)
 
     def _svg_for_browser(self) -> str:
         """Return the SVG with the fonts of the page around it."""
@@ -139,7 +156,10 @@ class Chart:
         file = BytesIO()
         metadata = {"Date": None, "Creator": None} if image_format == "svg" else {"Software": None}
         with _styled():
-            self._current_figure().savefig(file, format=image_format, metadata=metadata, dpi=dpi)
+            figure = self._current_figure()
+            if image_format == "png":  # The viewer of an SVG has its own fallbacks.
+                self._without_font = add_fallbacks(figure)
+            figure.savefig(file, format=image_format, metadata=metadata, dpi=dpi)
         return file.getvalue()
 
     def _current_figure(self) -> Figure:
@@ -187,7 +207,7 @@ def _styled() -> Iterator[None]:
         import matplotlib as mpl
 
     with mpl.rc_context(STYLE), warnings.catch_warnings():
-        warnings.filterwarnings("ignore", "Glyph .* missing|Matplotlib currently does not support")  # such as CJK
+        warnings.filterwarnings("ignore", "Glyph .* missing|Matplotlib currently does not support")  # `Chart` warns
         yield
 
 

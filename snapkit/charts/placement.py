@@ -25,7 +25,7 @@ TALL_ROW, REASON_LINE = 30, 13  # the height of a row with two lines of a reason
 MAX_LEVELS = 4  # of headings that do not fit side by side
 MAX_NAME_LENGTH = 13  # characters of a node's name that always fit above its column
 UNPLACED = "on no node"
-KEYS = (Key("running", "healthy"), Key("pending or unreachable", "impaired"), Key("failed or lost", "down"))
+KEYS = (Key("running", "healthy"), Key("pending, failing or unreachable", "impaired"), Key("failed or lost", "down"))
 
 
 class Grid(NamedTuple):

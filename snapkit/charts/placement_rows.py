@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from snapkit.analysis.health.evidence import JobKey
+from snapkit.analysis.health.records import Alloc
 from snapkit.analysis.health.words import JobHealth
 from snapkit.analysis.health.workload import NOT_FINE, ClusterHealth, rank
 from snapkit.report.text import counted
@@ -50,20 +51,40 @@ def placement_rows(workload: ClusterHealth, limit: int) -> list[Row]:
     rows = []
     for key in keys[:limit]:
         job = health[key]
-        tone, word = tone_of(job.state, job.is_down)
+        tone, word = _state(job)
         rows.append(Row("/".join(key), tone, word, job.why if key in unhealthy else "", allocations[key]))
     return rows + _sums(keys[limit:], health, allocations)
+
+
+def _state(job: JobHealth) -> tuple[str, str]:
+    """Return the tone and the word of a job. One that is deploying has not proved healthy yet."""
+    tone, word = tone_of(job.state, job.is_down)
+    return ("deploying" if word == "deploying" else tone), word
+
+
+def _is_failing(alloc: Alloc, job: JobHealth) -> bool:
+    """Whether an allocation does no work, although Nomad lists it as running, as it does while only a sidecar runs."""
+    if job.is_down:
+        return True
+    if job.state not in NOT_FINE:
+        return False
+    hooks = alloc.hooks
+    states = {task.State for name, task in alloc.tasks.items() if name not in hooks}
+    return bool(states) and "running" not in states
 
 
 def _allocations(workload: ClusterHealth, unhealthy: set[JobKey]) -> dict[JobKey, Allocations]:
     """Count the allocations of each job. Those of a run count for its parent, unless the run is in `unhealthy`."""
     health = workload.jobs
     counts: dict[JobKey, Allocations] = defaultdict(Counter)
+    unreachable = {id for id, node in workload.nodes.items() if node.state in ("down", "disconnected")}
     for alloc in workload.allocs:
         key = (alloc.Namespace, alloc.JobID)
         tone = CELL_TONES.get(alloc.ClientStatus)
         if tone is None or key not in health:
             continue
+        if tone == "healthy" and (alloc.NodeID in unreachable or _is_failing(alloc, health[key])):
+            tone = "impaired"
         parent = (alloc.Namespace, health[key].parent)
         if key not in unhealthy and parent in health:
             key = parent
@@ -79,8 +100,8 @@ def _sums(
     words: dict[str, Counter[str]] = defaultdict(Counter)
     totals: dict[str, Allocations] = defaultdict(Counter)
     for key in keys:
-        tone, word = tone_of(health[key].state, health[key].is_down)
-        group: str = "healthy" if tone == "idle" else tone
+        tone, word = _state(health[key])
+        group = "healthy" if tone == "idle" else tone
         words[group][word] += 1
         totals[group].update(allocations[key])
     rows = []

@@ -200,7 +200,7 @@ def test_1000_tokens_share_lanes_and_lose_no_action():
     assert sorted(mark for row in rows for mark in row.marks) == sorted(marks)
 
 
-@pytest.mark.filterwarnings("ignore:Glyph")
+@pytest.mark.filterwarnings("ignore:Glyph", "ignore:No installed font")
 @pytest.mark.parametrize("name", ["capacity_chart", "placement_chart", "allocation_chart"])
 def test_names_stay_short_text(name):
     chart = getattr(snapkit, name)(cluster([HOSTILE]))
@@ -214,3 +214,14 @@ def test_names_stay_short_text(name):
 def test_a_count_below_1_is_refused(name):
     with pytest.raises(snapkit.SnapshotError, match="rows is 0"):
         getattr(snapkit, name)(path_of("v2.0.5/monday"), most=0)
+
+
+def rows_of(path):
+    with snapkit.open(path) as snapshot:
+        return {row.name: row for row in placement_rows(ClusterHealth(snapshot), 100)}
+
+
+def test_a_job_that_is_down_or_deploying_does_not_look_healthy():
+    hanging = rows_of(DATA.parent / "tests/analysis/health/faults.snap")["default/prestart-hangs"]
+    assert (hanging.word, [tone for _, tone in hanging.allocations]) == ("down", ["impaired"])
+    assert rows_of(LARGER)["shop/storefront"].tone == "deploying"
