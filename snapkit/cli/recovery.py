@@ -326,8 +326,8 @@ def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
         if step["Action"] == "skip" and not step["Fields"]:
             description = NOT_COMPARED
         line = f"{symbol} {step['Table']} {'/'.join(step['Target'])}: {step['Result'] or description}"
-        if step["Note"]:
-            line += f" ({step['Note']})"
+        if own_note := planned._own_note():
+            line += f" ({own_note})"
         echo(line)
         if not step["Result"] and (step["Action"] in ("update", "keep") or step["Table"] == "variables"):
             for change in recovery._changes(planned):
@@ -338,6 +338,8 @@ def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
     omitted = [Omitted(step.obj.live_key, step.note) for step in recovery._steps if step.action == "omit"]
     for line in _omitted_lines(omitted):
         echo(f"- {line}")
+    for sentence in recovery._footnotes():
+        echo(sentence)
     for old, token in tokens.iterrows():
         echo(f"token {old} is now {token['NewAccessorID']}, secret {token['SecretID']} ({token['Name']})")
     echo(f"{recovery._counts}. {recovery.address}: nothing was written" if recovery.dry_run else recovery._counts)

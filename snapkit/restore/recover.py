@@ -30,12 +30,12 @@ from snapkit.errors import RecordError, SnapshotError
 from snapkit.parameters import check_arguments
 from snapkit.progress import phase
 from snapkit.remedies import remedy
-from snapkit.report.text import listed
+from snapkit.report.text import key_text, listed
 from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_to_send, parse_source
 from snapkit.restore.objects.comparison import differences, hidden_secrets
 from snapkit.restore.objects.job_notes import note_lost_tags, note_variables, note_versions, note_volumes
 from snapkit.restore.objects.live_objects import find_live, is_live, write
-from snapkit.restore.objects.recovery_result import RecoverError, Recovery, Step, joined
+from snapkit.restore.objects.recovery_result import RecoverError, Recovery, SharedNote, Step, joined
 from snapkit.restore.objects.selection import Omitted, TableAndKey, matching, omitted_by, reasons_to_omit
 from snapkit.restore.objects.sources import note_copy
 from snapkit.restore.objects.target import Target
@@ -258,7 +258,11 @@ def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) 
         if not waits_for or isinstance(error, PermissionDeniedError):
             raise
         names = " and ".join(" ".join(need) for need in waits_for)
-        step.note = joined(step.note, f"the server can plan it only after the recovery of {names}")
+        needs = " and ".join(map(key_text, waits_for))
+        sentence = f"The server can't check {{jobs}} before the recovery of {needs}."
+        shared = SharedNote(f"the server can plan it only after the recovery of {names}", sentence)
+        step.note = joined(step.note, shared.text)
+        step._shared += (shared,)
         return
     notes = []
     if failed := sorted(plan.get("FailedTGAllocs") or ()):

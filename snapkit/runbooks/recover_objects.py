@@ -25,7 +25,7 @@ from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.suggestion import objects_line
 from snapkit.runbooks.summary import Goal
-from snapkit.runbooks.verdict import Code, Table, Verdict
+from snapkit.runbooks.verdict import Code, Detail, Table, Verdict
 from snapkit.snapshot import Snapshot
 
 MAX_OLDER = 30  # backups that are searched for objects that the chosen one lacks
@@ -155,7 +155,8 @@ class RecoverObjects(Runbook):
             self._ask_for_objects()
         self.recovery = self._recover(self._objects, dry_run=True)
         steps = self.recovery.steps
-        details = [_steps_table(self.recovery), _fields_table(self.recovery)]
+        footnotes = " ".join(self.recovery._footnotes())
+        details: list[Detail] = [_steps_table(self.recovery), footnotes, _fields_table(self.recovery)]
         if (steps["Action"] == "keep").any():
             self._pause(self.recovery.summary, "To replace the live objects, set `overwrite = True`.", *details)
         if (steps["Action"] == "blocked").any():
@@ -308,8 +309,10 @@ def _keys(steps: pd.DataFrame) -> list[tuple[str, ...]]:
 
 
 def _steps_table(recovery: Recovery) -> Table:
-    columns = recovery.steps[["Result", "Action", "Table", "Target", "Note"]].itertuples(index=False)
-    rows = [(result or _ACTIONS[action], key_text((table, *key)), note) for result, action, table, key, note in columns]
+    rows = []
+    for each in recovery._steps:
+        name = key_text((each.obj.table, *each.obj.target))
+        rows.append((each.result or _ACTIONS[each.action], name, each._own_note()))
     rows.sort(key=lambda row: row[0] == "unchanged")
     return Table("Objects", ("Action", "Object", "Note"), rows)
 

@@ -101,3 +101,14 @@ def test_the_line_has_patterns_for_whole_namespaces_and_no_tokens():
     deleted += [("variables", "many", str(number)) for number in range(11)]
     assert pasted(objects_line(deleted)) == ["*/many/*", "*/shop/*", "acl_policies/shop", f"jobs/x/{odd}"]
     assert objects_line([("acl_tokens", "1234")]) == ""
+
+
+def test_the_plan_shows_a_note_of_several_jobs_once(client):
+    client.delete("/v1/job/web", namespace="shop", purge="true")
+    run = chosen(client, THURSDAY)
+    run.list_missing()
+    verdict = run.plan(["jobs/shop/web", "jobs/payments/payments"])
+    for shown in (repr(verdict), run.recovery._repr_html_()):
+        assert shown.count("without later changes") == 1
+        assert "version 1; no client can currently run api, ledger" in shown
+    assert run.recovery.steps["Note"].str.contains("without later changes").all()

@@ -38,6 +38,7 @@ _DEFAULTS = {
 #: A constraint that the server adds to a group with identities on each registration, so it would be duplicated.
 _IMPLIED_CONSTRAINT = {"LTarget": "${attr.nomad.version}", "RTarget": ">= 1.7.0-a", "Operand": "semver"}
 
+NO_JOB_FILE = "the snapshot does not have its job file"
 _ONLY_JOB_FILE = "source of version "  # the origin of a job of which only the job file is left
 REDACTED = "redacted"  # the server shows this instead of an auth method's secrets
 
@@ -289,7 +290,7 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> Ap
         return ApiObject("jobs", key, target, {}, origin, (namespace,), tuple(notes), submission, version=version)
     body = _renamed(job_body(record), key, target, options.get("stopped"))
     if submission is None:
-        notes.append("the snapshot does not have its job file")
+        notes.append(NO_JOB_FILE)
     elif target != key:
         submission = None
         notes.append("its job file is omitted, because it contains the old name")

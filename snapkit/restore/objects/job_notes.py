@@ -17,7 +17,7 @@ from snapkit.restore.objects.live_objects import (
     lacks_variable,
     offered_host_volumes,
 )
-from snapkit.restore.objects.recovery_result import Step, joined
+from snapkit.restore.objects.recovery_result import SharedNote, Step, joined
 from snapkit.schema.codec import pack
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot
@@ -30,7 +30,11 @@ _VOLUME_KINDS = {"csi": "CSI volume", "host": "host volume"}
 def note_versions(steps: Sequence[Step]) -> None:
     """Name the version of each job that is created. The cluster has no trace of the releases after it."""
     for step in _created_jobs(steps):
-        step.note = joined(f"as in the snapshot: version {step.obj.version}, without later changes", step.note)
+        version = f"version {step.obj.version}"
+        sentence = "Jobs come back as in the snapshot, without later changes."
+        shared = SharedNote(f"as in the snapshot: {version}, without later changes", sentence, version)
+        step.note = joined(shared.text, step.note)
+        step._shared += (shared,)
 
 
 def note_lost_tags(snapshot: Snapshot, steps: Sequence[Step]) -> None:

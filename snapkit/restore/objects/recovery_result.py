@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 import pandas as pd
 
@@ -17,7 +17,7 @@ from snapkit.remedies import remedy
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import plain, render
 from snapkit.report.text import counted, listed
-from snapkit.restore.objects.api_objects import ApiObject, Object
+from snapkit.restore.objects.api_objects import NO_JOB_FILE, ApiObject, Object
 from snapkit.restore.objects.comparison import described_differences
 from snapkit.schema.codec import Mask
 
@@ -42,6 +42,17 @@ class RecoverError(SnapshotError):
     recovery: Recovery | None = None  #: The steps, with the results of those that ran
 
 
+class SharedNote(NamedTuple):
+    """A part of a step's note that many jobs can have. Displays show it once, below the objects."""
+
+    text: str  # as it is in the note
+    sentence: str  # below the objects. `{jobs}` stands for their names
+    rest: str = ""  # what stays beside the job
+
+
+_NO_JOB_FILE = SharedNote(NO_JOB_FILE, "The snapshot has no job file for {jobs}.")
+
+
 @with_old_attributes
 @dataclass(slots=True)
 class Step:
@@ -61,6 +72,18 @@ class Step:
     index: int | None = None  #: The Raft index of the write
     answer: Object | None = field(default=None, repr=False)  #: The server's response
     differs: bool = False  #: Whether it was written, but the live object has lost a value
+    _shared: tuple[SharedNote, ...] = ()
+
+    def _shared_notes(self) -> list[SharedNote]:
+        return [shared for shared in (*self._shared, _NO_JOB_FILE) if shared.text in self.note]
+
+    def _own_note(self) -> str:
+        """Return the note without its shared parts."""
+        note = self.note
+        for shared in self._shared_notes():
+            before, _, after = note.partition(shared.text)
+            note = joined(before.removesuffix("; "), shared.rest, after.removeprefix("; "))
+        return note
 
     def __repr__(self) -> str:
         result = f": {self.result}" if self.result else ""
@@ -212,6 +235,14 @@ class Recovery:
         if not step.fields:
             return []
         return described_differences(step.obj, step.live, self._mask)
+
+    def _footnotes(self) -> list[str]:
+        """Return one sentence for each shared note."""
+        jobs: dict[str, list[str]] = {}
+        for step in self._steps:
+            for shared in step._shared_notes():
+                jobs.setdefault(shared.sentence, []).append("/".join(step.obj.target))
+        return [sentence.replace("{jobs}", listed(names, most=5)) for sentence, names in jobs.items()]
 
     def _repr_html_(self) -> str:
         return render("recovery.html", recovery=self, steps=self._steps, changes_of=self._changes, most=MAX_ROWS)
