@@ -15,6 +15,7 @@ import pytest
 import snapkit
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.jupyter import lab_command, lab_environment, prepare_lab, shared
+from snapkit.jupyter.lab import differing_runbooks, notebooks_in
 from snapkit.training import is_copy
 from snapkit.training.learner import NOT_KEPT
 
@@ -217,3 +218,15 @@ def test_no_child_process_imports_from_the_working_directory() -> None:
     first_options = [option for text in sources for option in re.findall(r"sys\.executable,[^-]*(-\w+)", text)]
     assert first_options
     assert set(first_options) <= {"-P", "-I"}
+
+
+def test_old_copies_of_runbooks_are_found_but_not_those_that_were_only_used(tmp_path: Path) -> None:
+    runbooks = prepare_lab(tmp_path) / "runbooks"
+    old, damaged, used = (runbooks / f"{name}.ipynb" for name in ("lost-quorum", "lost-token", "undo-restore"))
+    old.write_bytes((ROOT / "tests" / "released" / "runbooks-4b05164d" / old.name).read_bytes())
+    damaged.write_text("[]")
+    notebook = json.loads(used.read_bytes())
+    notebook["cells"][1]["source"] = "address = 'https://nomad'"
+    notebook["cells"].append({"metadata": {}, "source": "page_the_team()"})
+    used.write_text(json.dumps(notebook))
+    assert differing_runbooks(notebooks_in(tmp_path)) == [old, damaged]

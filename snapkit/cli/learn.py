@@ -87,7 +87,7 @@ def lab(
     Other options are passed to JupyterLab, such as --no-browser or --port 8889.
     """
     from snapkit.jupyter import lab_command, lab_environment, prepare_lab
-    from snapkit.jupyter.lab import notebooks_in, require_lab, trust
+    from snapkit.jupyter.lab import differing_runbooks, notebooks_in, require_lab, trust
 
     if reset is not None and not training:
         raise SnapshotError("--reset requires --training.", advice="Example: snapkit lab --training --reset 2")
@@ -111,6 +111,10 @@ def lab(
     trust(notebooks_in(folder) - existing)  # Anybody may have written the others.
     command = lab_command(first, context.args)
     echo(f"{message}. Press Ctrl-C twice to stop JupyterLab.", err=True)
+    if differing := differing_runbooks(existing):
+        echo("snapkit: warning: These runbooks are from another version of snapkit, or were edited:", err=True)
+        echo(*(f"  {path}" for path in differing), err=True)
+        echo("They were kept. To get the current ones, rename them, and run this command again.", err=True)
     with paused():
         os.execve(command[0], command, lab_environment())
 

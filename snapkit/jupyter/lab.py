@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib.util
+import json
 import os
 import sqlite3
 import sys
@@ -11,7 +12,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
-from snapkit.bundled import IN_LAB, copy_shared
+from snapkit.bundled import IN_LAB, copy_shared, shared
 from snapkit.compat import with_moved_names
 from snapkit.errors import SnapshotError, how_to_install
 
@@ -33,6 +34,26 @@ def prepare_lab(folder: str | os.PathLike[str]) -> Path:
 def notebooks_in(folder: Path) -> set[Path]:
     """Return the notebooks in the directory of a lab or a course. Other subdirectories may be large."""
     return {*folder.glob("*.ipynb"), *folder.glob("notebooks/**/*.ipynb"), *folder.glob("reference/**/*.ipynb")}
+
+
+def differing_runbooks(notebooks: Iterable[Path]) -> list[Path]:
+    """Return the copies of runbooks that lack a cell of this version. Parameters, outputs and added cells are fine."""
+    differing = []
+    for path in sorted(notebooks):
+        original = shared("notebooks") / "runbooks" / path.name
+        if path.parent.name == "runbooks" and original.is_file() and _fixed_cells(original) - _fixed_cells(path):
+            differing.append(path)
+    return differing
+
+
+def _fixed_cells(path: Path) -> set[str]:
+    """Return the sources of a notebook's cells, without the parameters. A damaged notebook has none."""
+    sources = set()
+    with suppress(OSError, ValueError, LookupError, TypeError, AttributeError):
+        for cell in json.loads(path.read_bytes())["cells"]:
+            if "parameters" not in cell["metadata"].get("tags", ()):
+                sources.add("".join(cell["source"]).strip())
+    return sources
 
 
 def trust(notebooks: Iterable[Path]) -> None:
