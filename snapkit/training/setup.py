@@ -55,6 +55,7 @@ def _original(path: Path) -> bytes:
     """Return the content that a notebook of the course has in a new copy."""
     notebook = notebook_for_this_python(shared("notebooks") / "training" / path.name)
     if not _is_in_lab(path.parent):
+        notebook = notebook.replace("](../../docs/", f"]({REFERENCE}/docs/")
         notebook = notebook.replace("](../", f"]({REFERENCE}/notebooks/")
     return notebook.replace(NOT_KEPT, "").encode()  # the stored outputs are from a checkout, which keeps no progress
 

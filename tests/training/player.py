@@ -41,6 +41,10 @@ class Player:
         *story, links = alert.details
         assert all(Path(url).is_file() for _, url, _ in links.links)
         assert disaster not in f"{alert.text} {story}", "a surprise must not give its name away"
+        assert not any(description for _, _, description in links.links)
+        assert DISASTERS[disaster].runbook in alert.hints[-1]
+        assert not any(hint in repr(alert) for hint in alert.hints)
+        assert alert._repr_html_().count("<details>") == len(alert.hints)
         self.still_has(problem)
         return repr(alert)
 
@@ -73,6 +77,7 @@ class Player:
         checked = self.cluster.check(timeout=PATIENCE)
         assert checked, checked
         assert checked.seconds > 0
+        return checked.text
 
 
 def processes_of(folder):

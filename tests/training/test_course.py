@@ -95,7 +95,7 @@ def test_a_copy_has_the_other_notebooks_and_each_link_leads_to_a_file(copy: Path
     assert len(notebooks) == len(list(shared("notebooks").rglob("*.ipynb")))
     for path in notebooks:
         texts = [cell.source for cell in nbformat.read(path, 4).cells if cell.cell_type == "markdown"]
-        for link in re.findall(r"\]\(([^):#]+\.(?:ipynb|snap))\)", "\n".join(texts)):
+        for link in re.findall(r"\]\(([^):#]+\.(?:ipynb|snap|md))[)#]", "\n".join(texts)):
             target = (path.parent / link).resolve()
             assert target.is_file(), (path, link)
             assert target.is_relative_to(copy), (path, link)

@@ -11,16 +11,9 @@ from typing import Any
 
 from snapkit.bundled import notebook_for_this_python, shared
 from snapkit.runbooks.verdict import Links
+from snapkit.training.game_day.disasters import DISASTERS
 
-#: The runbooks to choose from -> when to use each.
-CHOICES = {
-    "recover-objects": "jobs, variables or a namespace were deleted",
-    "restore-cluster": "no server has its disk",
-    "undo-restore": "a restore was a mistake",
-    "lost-quorum": "there is no leader, and a server has survived",
-    "server-will-not-start": "a server exits at startup",
-    "lost-token": "a token is lost or has leaked",
-}
+CHOICES = sorted({disaster.runbook for disaster in DISASTERS.values()})
 _ASSIGNMENT = re.compile(r"^(\w+) = .*$", re.MULTILINE)
 _NO_REGION = 'import os\n\nos.environ.pop("NOMAD_REGION", None)  # The practice cluster is not in that region.\n\n'
 
@@ -29,12 +22,12 @@ def write_copies(folder: Path, parameters: Mapping[str, object], shown_as: Path)
     """Copy the runbooks to a new directory with these parameters filled in, and return links to `shown_as`."""
     folder.mkdir()
     links = []
-    for name, purpose in CHOICES.items():
+    for name in CHOICES:
         file_name = f"{name}.ipynb"
         notebook = json.loads(notebook_for_this_python(shared("notebooks") / "runbooks" / file_name))
         _prepare(notebook["cells"], parameters)
         (folder / file_name).write_text(json.dumps(notebook, indent=1, ensure_ascii=False), encoding="utf-8")
-        links.append((name, (shown_as / file_name).as_posix(), purpose))
+        links.append((name, (shown_as / file_name).as_posix(), ""))
     return Links(links)
 
 

@@ -12,7 +12,7 @@ from snapkit.client.agents import Agent, inherited_environment
 from snapkit.client.client import Client
 from snapkit.runbooks.verdict import Code
 from snapkit.training.game_day.machines import KEYS_IN_RAFT, NODE_POOLS, Machines, server_directory
-from snapkit.training.game_day.workload import SHOP, PracticeJobs
+from snapkit.training.game_day.workload import SHOP, TODAYS_WEB, PracticeJobs
 from snapkit.training.game_day.world import Goal, World
 
 ON_CALL = "on-call-laptop"  # the name of the trainee's token
@@ -93,9 +93,9 @@ def set_scene(machines: Machines, folder: Path) -> Scene:
         keystore = shutil.copytree(server_directory(machines.servers[0]) / "keystore", folder / "keystore")
 
     workload.take_orders(api)
-    workload.run_web(api, "v2")
+    workload.run_web(api, TODAYS_WEB)
     workload.run(api, "promo", "service")
     api.put("/v1/job/report/periodic/force", {}, namespace=SHOP)
-    today = Goal("v2", has_day=True)
+    today = Goal(TODAYS_WEB, has_day=True)
     reach("today's deployments", today)
     return Scene(machines, workload, admin, token, today, backups, keystore, folder / "incident")

@@ -24,6 +24,7 @@ ORDERS_PATH = "orders/today"
 DAY_WRITES = 500  # Clients ignore restored servers until these have made up for the lost writes.
 NAMESPACES = {"web": SHOP, "report": SHOP, "logs": "default", "promo": "default"}
 WEB_COUNT = 2
+TODAYS_WEB = "v2"  # the release that no backup has
 SECOND = 10**9
 
 __getattr__ = with_moved_names(__name__)

@@ -20,6 +20,7 @@ from snapkit.training.game_day.workload import (
     NAMESPACES,
     ORDERS_PATH,
     SHOP,
+    TODAYS_WEB,
     WEB_COUNT,
     PracticeJobs,
 )
@@ -96,13 +97,32 @@ class World:
             return True
         return self._machines.has_leader() and (NAMESPACES["promo"], "promo") in self._registered()
 
+    def _web_version(self) -> str:
+        """Return the version of web that must run. If today's was lost, it may have been deployed again."""
+        if self._goal.web != TODAYS_WEB and self._machines.has_leader():
+            job = self._api.find("/v1/job/web", namespace=SHOP)
+            if job and TODAYS_WEB in job.value["TaskGroups"][0]["Tasks"][0]["Config"].get("args", ()):
+                return TODAYS_WEB
+        return self._goal.web
+
+    def losses(self) -> list[str]:
+        """Return the day's work that a repaired cluster lacks."""
+        losses = []
+        if (version := self._web_version()) != TODAYS_WEB:
+            losses.append(f"today's release of `web` (it runs {version}, not {TODAYS_WEB})")
+        if not self._needs_promo():
+            losses.append("the job `promo`")
+        if self._api.find(f"/v1/var/{ORDERS_PATH}") is None:
+            losses.append("today's orders")
+        return losses
+
     def reset_files(self) -> list[str]:
         servers = self._machines.servers
         left = [server for server in servers if (server_directory(server) / "acl-bootstrap-reset").exists()]
         return [f"{server.name} still has the file acl-bootstrap-reset." for server in left]
 
     def processes(self) -> list[str]:
-        wanted = Counter({f"web {self._goal.web}": WEB_COUNT, "logs v1": len(self._machines.clients)})
+        wanted = Counter({f"web {self._web_version()}": WEB_COUNT, "logs v1": len(self._machines.clients)})
         wanted["promo v1"] = int(self._needs_promo())
         alive = [each for each in self._workload.processes() if each.is_alive and each.job in _LISTENING_JOBS]
         running = Counter(f"{each.job} {each.version}" for each in alive)
