@@ -170,9 +170,9 @@ class RecoverObjects(Runbook):
     def _ask_for_objects(self) -> NoReturn:
         """Stop with the line to paste, if the backup shows what was deleted."""
         message = "The parameter `objects` is empty."
-        by_name = "Set it to names from the table above. Then run all cells again."
+        by_name = "Set `objects` to names from the table above. Then run all cells again."
         if self._doubts:
-            self._pause(message, "First check that this is the right backup.", *self._doubts)
+            self._pause(message, "First check that this is the right backup.", *self._doubts, f"If it is: {by_name}")
         if not self._deleted:
             advice = "Nothing was deleted since this backup. If something is missing, set `backup` to an older file."
             to_revert = "To revert a changed object, put its name into `objects`, and set `overwrite = True`."

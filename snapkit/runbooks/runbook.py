@@ -538,7 +538,7 @@ class Runbook(StepRunner):
         summary = replace(summary, details=(*summary.details, self._timeline.table(self._name)))
         if summary.status == "failed":
             show(summary)
-            raise step_failure("Summary", summary, is_shown=True)
+            raise step_failure("Summary", summary)
         return summary
 
 

@@ -45,11 +45,16 @@ def scroll_here() -> None:
 
 def show(verdict: Verdict) -> None:
     """Display a verdict in a notebook before its cell ends, and scroll to it."""
+    show_in_place(verdict)
+    scroll_here()
+
+
+def show_in_place(verdict: Verdict) -> None:
+    """Display a verdict without scrolling."""
     if in_notebook():
         from IPython.display import display
 
         display(verdict)  # type: ignore[no-untyped-call]
-        scroll_here()
 
 
 def clear_cell() -> None:

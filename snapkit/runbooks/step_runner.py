@@ -19,7 +19,7 @@ from snapkit.report.text import format_time
 from snapkit.restore.planning.plan import ConfirmationError
 from snapkit.runbooks.inputs import is_attended
 from snapkit.runbooks.next_runbook import with_next_runbook
-from snapkit.runbooks.screen import quiet_stop, show
+from snapkit.runbooks.screen import quiet_stop, show, show_in_place
 from snapkit.runbooks.timeline import CONFIRMED, WRITTEN, Entry, Timeline
 from snapkit.runbooks.verdict import Detail, StepFailedError, Verdict
 
@@ -32,11 +32,10 @@ class DeclinedError(ConfirmationError):
     """The operator has pressed Enter at a confirmation."""
 
 
-def step_failure(title: str, verdict: Verdict, *, is_shown: bool = False) -> StepFailedError:
-    """Return the error that stops Run All and papermill. `is_shown`: the cell has displayed the verdict."""
+def step_failure(title: str, verdict: Verdict) -> StepFailedError:
+    """Return the error that stops Run All and papermill, after the cell has displayed the verdict."""
     # papermill prints only the traceback, so there it has to repeat the reason.
-    is_quiet = is_shown and is_attended()
-    error = quiet_stop(verdict.text, title) if is_quiet else StepFailedError(verdict.text, title)
+    error = quiet_stop(verdict.text, title) if is_attended() else StepFailedError(verdict.text, title)
     error.verdict = verdict
     return error
 
@@ -81,10 +80,11 @@ class StepRunner:
             failed = error.verdict if isinstance(error, StepFailedError) else None
             is_declined = isinstance(error, DeclinedError)
             verdict = record(failed or Verdict("failed", with_next_runbook(error), needs_action=is_declined))
-            is_shown = not isinstance(error, OutOfOrderError)  # Otherwise the earlier step stays on the screen.
-            if is_shown:
+            if isinstance(error, OutOfOrderError):  # The earlier step stays on the screen.
+                show_in_place(verdict)
+            else:
                 self._show_stop(verdict)
-            raise step_failure(title, verdict, is_shown=is_shown) from error
+            raise step_failure(title, verdict) from error
         except KeyboardInterrupt as interrupt:
             written = "It has written nothing."
             if self._may_have_written:

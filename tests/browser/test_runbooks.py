@@ -61,7 +61,7 @@ def test_a_failed_step_is_on_the_screen(lab: Lab, browser: object, with_extensio
         expect(page.locator(PANEL).get_by_text("The run has stopped here.")).to_be_in_viewport()
         wait_until_idle(page)
         assert "scrollIntoView" not in saved(page)
-        expect(page.locator(PANEL).get_by_text("FAILED (practice)")).to_be_in_viewport()
+        expect(page.locator(PANEL).get_by_text("FAILED (practice)").first).to_be_in_viewport()
         assert '"output_type": "error"' not in saved(page)
         picture(page, "failed-step")
 
@@ -94,8 +94,8 @@ def test_without_objects_run_all_stops_at_the_line_to_paste(lab: Lab, browser: o
         parameters += f"\nimport os; os.environ['NOMAD_TOKEN'] = '{cluster.token}'"
         with lab.page(browser, copy_of(lab, "recover-objects", "empty", parameters, with_extension=True)) as page:
             start_run_all(page)
-            expect(page.locator(PANEL).get_by_text("ACTION NEEDED")).to_be_in_viewport()
-            expect(page.locator(f"{PANEL} .jp-OutputArea pre").filter(has_text="objects = [")).to_be_in_viewport()
+            expect(page.locator(PANEL).get_by_text("ACTION NEEDED").first).to_be_in_viewport()
+            expect(page.locator(f"{PANEL} .jp-OutputArea pre").filter(has_text="objects = [").first).to_be_in_viewport()
             wait_until_idle(page)
             assert '"output_type": "error"' not in saved(page)
             picture(page, "action-needed")

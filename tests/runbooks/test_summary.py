@@ -147,12 +147,12 @@ def test_a_notebook_shows_only_the_answer_in_bold() -> None:
     assert "<p>It is back.</p>" in summary._repr_html_()
 
 
-@pytest.mark.parametrize(("is_shown", "is_attended"), [(True, True), (True, False), (False, True)])
-def test_a_reason_is_repeated_unless_a_person_has_it_on_the_screen(is_shown, is_attended, monkeypatch) -> None:
+@pytest.mark.parametrize("is_attended", [True, False])
+def test_a_reason_is_repeated_unless_a_person_has_it_on_the_screen(is_attended, monkeypatch) -> None:
     monkeypatch.setattr("snapkit.runbooks.step_runner.is_attended", lambda: is_attended)
-    error = step_failure("Plan", Verdict("failed", "No backup."), is_shown=is_shown)
+    error = step_failure("Plan", Verdict("failed", "No backup."))
     assert "No backup." in str(error)
-    assert ("No backup." in error._render_traceback_()[0]) != (is_shown and is_attended)
+    assert ("No backup." in error._render_traceback_()[0]) != is_attended
 
 
 def test_a_practice_run_shows_the_prompt_and_does_not_wait(monkeypatch: pytest.MonkeyPatch) -> None:
