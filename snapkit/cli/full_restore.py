@@ -17,7 +17,7 @@ import typer
 from snapkit.cli.app import app
 from snapkit.cli.inputs import require_free, source_of
 from snapkit.cli.options import Identity, Json, Keystore, Overwrite, argument, option
-from snapkit.cli.output import echo, print_json, print_text, prompt, write_document
+from snapkit.cli.output import echo, print_json, print_text, write_document
 from snapkit.errors import SnapshotError
 from snapkit.progress import phase
 from snapkit.report.text import listed
@@ -42,7 +42,7 @@ MIN_REPEATS = 4  # findings with one text, which then share a line
 def restore(
     file: Annotated[str | None, argument("The snapshot; - for standard input.")] = None,
     plan_: Annotated[bool, option("Show the restore plan without changing anything.")] = False,
-    all_: Annotated[bool, option("With --plan: list every object, finding and detail.")] = False,
+    all_: Annotated[bool, option("With --plan: list every job, object, finding and detail.")] = False,
     apply_: Annotated[Path | None, option("Apply the plan in this file.", "PLAN")] = None,
     resume_: Annotated[
         Path | None, option("Resume the restore in this journal from the cluster's current state.", "JOURNAL")
@@ -115,7 +115,9 @@ def restore(
     """
     modes = {"--apply": apply_, "--plan": plan_, "--resume": resume_, "--rollback": rollback}
     _require_one_mode([name for name, value in modes.items() if value], file, output)
+    from snapkit.cli.restore_plan import prompt_for_restore
     from snapkit.client.client import Client
+    from snapkit.restore.planning.node_effects import DATA_LOST
     from snapkit.restore.restore import Plan, apply, plan
 
     client = Client.from_env()
@@ -160,10 +162,13 @@ def restore(
         if plan_:
             _show_plan(planned, [file, *keys], output, overwrite, json_, all_)
             return
-        if confirm is None:
-            confirm, accepted = _confirm_at_prompt(planned, client.address, accepted)
-        elif errors := planned.errors(accepted):
+        tolerated = [*accepted, DATA_LOST] if confirm is None else accepted  # A prompt can accept that loss.
+        if errors := planned.errors(tolerated):
             raise _stopped(planned.to_text(), errors)
+        if confirm is None:
+            confirm, accepted = prompt_for_restore(
+                planned, [file, *keys], client.address, accepted, new_journal, is_saved=apply_ is not None
+            )
         with _advise_after_interrupt(new_journal, keys), _exit_on_preflight_error(), phase("Restoring"):
             outcome = apply(
                 client,
@@ -187,22 +192,6 @@ def _key_options(identity: str | None, keystore: Path | None) -> list[str]:
     if keystore:
         options.append(f"--keystore={keystore}")
     return options
-
-
-def _confirm_at_prompt(planned: Plan, address: str, accepted: list[str]) -> tuple[str, list[str]]:
-    """Show the plan, and prompt. Return the confirmation, and the checks whose errors are accepted with it."""
-    from snapkit.restore.planning.node_effects import DATA_LOST, about_data_loss, about_possible_loss
-
-    if errors := planned.errors([*accepted, DATA_LOST]):
-        raise _stopped(planned.to_text(), errors)
-    print_text(planned.to_text(), err=True)
-    echo(f"This replaces the whole state of {address}, ACL tokens included.", err=True)
-    if possible_loss := about_possible_loss(planned.report.finding_list):
-        echo(possible_loss, err=True)
-    if data_loss := about_data_loss(planned.errors()):
-        echo(data_loss, err=True)
-        accepted = [*accepted, DATA_LOST]  # only because the prompt has named the groups
-    return _prompt_for_cluster_id(), accepted
 
 
 @contextmanager
@@ -256,38 +245,16 @@ def _show_plan(
 
     `backup` has the file as it was typed, and the options that open it.
     """
+    from snapkit.cli.restore_plan import print_plan
+
     if output is not None:
         planned.save(output, overwrite=overwrite)
     if json_:
         print_json(planned.to_json())
     else:
-        print_text(planned.to_text(details=details))
-        echo(_after_plan(planned, ["snapkit", "restore", *backup], output))
+        print_plan(planned, backup, output, details)
     if not planned.report.ok:
         raise typer.Exit(1)
-
-
-def _after_plan(planned: Plan, restore_backup: list[str], output: Path | None) -> str:
-    """Return the line with the next command, which begins with the words `restore_backup`."""
-    from snapkit.restore.planning.node_effects import DATA_LOST
-
-    plan_again = [*restore_backup, "--plan", "-o", str(output or "plan.json")]
-    if planned.errors([DATA_LOST]):
-        if output is not None:
-            plan_again.append("--overwrite")
-        return f"Fix the errors that block the restore, then create a new plan: {shlex.join(plan_again)}"
-    if output is None:
-        return f"To restore, save the plan first: {shlex.join(plan_again)}"
-
-    command = [*restore_backup, "--apply", str(output), "--confirm", planned.confirmation]
-    checks = {finding.check for finding in planned.report.finding_list}
-    if "preflight.new-servers" in checks:  # The system jobs are repaired before the agents are restarted.
-        command.append("--restart-lost")
-    if planned.errors():
-        command += ["--accept", DATA_LOST]
-    if DATA_LOST in checks:
-        return f"Save the sticky data first. Then: {shlex.join(command)}"
-    return f"To restore: {shlex.join(command)}"
 
 
 def _stopped(report: str, errors: Sequence[Finding]) -> typer.Exit:
@@ -296,10 +263,6 @@ def _stopped(report: str, errors: Sequence[Finding]) -> typer.Exit:
     for finding in errors:
         echo(f"snapkit: nothing was sent: {finding}", err=True)
     return typer.Exit(1)
-
-
-def _prompt_for_cluster_id() -> str:
-    return prompt("To continue, type the first 8 characters of the cluster ID")
 
 
 @contextmanager
@@ -329,7 +292,7 @@ def _exit_on_preflight_error() -> Iterator[None]:
 
 def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) -> Outcome:
     """Resume a restore, or roll it back. Prompt for confirmation if required."""
-    from snapkit.restore.planning.plan import prompt_lines
+    from snapkit.cli.restore_plan import prompt_for_rollback
     from snapkit.restore.restore import ConfirmationError, resume
 
     try:
@@ -338,8 +301,7 @@ def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) 
     except ConfirmationError as error:
         if confirm is not None or not sys.stdin.isatty():
             raise
-        echo(*prompt_lines(error), err=True)
-        return _resume(client, journal, _prompt_for_cluster_id(), **options)
+        return _resume(client, journal, prompt_for_rollback(error), **options)
 
 
 def _show_outcome(outcome: Outcome, json_: bool, is_rollback: bool = False) -> None:

@@ -17,6 +17,8 @@ from snapkit.errors import SnapshotError
 from snapkit.files import atomic, open_regular
 from snapkit.manual import manual_page
 from snapkit.report.shell import shell_line
+from snapkit.restore.planning.job_effect import JobEffect, StickyDisk
+from snapkit.restore.wording import put_disk_command, save_disk_command
 
 #: The first line of each file. snapkit replaces no file that lacks it.
 HEADER = "# Commands for sticky data, written by snapkit. Paste one block at a time."
@@ -32,7 +34,7 @@ def node_blocks(*stages: Iterable[NodeCommand]) -> list[str]:
     """Return the commands of each stage in turn, with a block for each node."""
     lines = [
         "# In each shell, set DATA_DIR to the data_dir of the agent, and SAVE_DIR to the absolute path",
-        "# of a directory outside it that each node has. Be root on the nodes. Stop at the first error.",
+        "# of an existing directory outside it. Be root on the nodes. Stop at the first error.",
     ]
     for stage in stages:
         by_node = defaultdict(list)
@@ -43,6 +45,32 @@ def node_blocks(*stages: Iterable[NodeCommand]) -> list[str]:
             name = node if node == WORKSTATION else shell_line([node])
             lines += ["", f"# On {name}:", *commands]
     return lines
+
+
+def save_commands(jobs: Iterable[JobEffect]) -> list[str]:
+    """Return the commands that save the disks that an upload deletes, and unpack those for which that is safe now."""
+    saves = []
+    transfers = []
+    unpacks = []
+    for job in jobs:
+        for disk in job.disks:
+            saves.append(NodeCommand(disk.node, save_disk_command(disk.allocation)))
+            if disk.to_node:
+                transfers.append(NodeCommand(WORKSTATION, _transfer_command(disk)))
+            if disk.to_allocation and not disk.is_late:
+                unpack = put_disk_command(disk.allocation, disk.to_allocation)
+                unpacks.append(NodeCommand(disk.to_node or disk.node, unpack))
+    return node_blocks(saves, transfers, unpacks) if saves else []
+
+
+def _transfer_command(disk: StickyDisk) -> str:
+    """Return the command that copies a saved disk to its new node. Unlike `cat`, tar notices a broken connection."""
+    source = shell_line([f"root@{disk.node}"])
+    target = shell_line([f"root@{disk.to_node}"])
+    file = shell_line([shell_line([f"./{disk.allocation}.tar"])])  # for this shell, and for that of the node
+    pack = f"ssh {source} \"tar -C '${{SAVE_DIR:?}}' -cf -\" {file} </dev/null"
+    unpack = f"ssh {target} \"mkdir -p '$SAVE_DIR' && tar -C '$SAVE_DIR' -xpf -\""
+    return f"{pack} | {unpack}"
 
 
 def sticky_recipe(backup: str, nodes: Iterable[str]) -> list[str]:

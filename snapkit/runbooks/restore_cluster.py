@@ -6,6 +6,7 @@ import os
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
 
@@ -13,26 +14,26 @@ from snapkit.archive import RereadableSource, age
 from snapkit.client.result import is_unwritten_since
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.parameters import as_flag, as_list, as_text, expand_home, normalize_arguments
+from snapkit.remedies import remedy
+from snapkit.report.findings import Finding
 from snapkit.report.text import counted, format_time, key_text, listed
 from snapkit.restore.clients import raised_index
 from snapkit.restore.clients.client_probe import Probed
+from snapkit.restore.disk_commands import write_beside
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
 from snapkit.restore.opening import begin
 from snapkit.restore.options import RestoreOptions
 from snapkit.restore.planning.impact import effects
-from snapkit.restore.planning.node_effects import (
-    DATA_LOST,
-    NODE_CHECKS,
-    WHAT_STOPS,
-    about_data_loss,
-    about_possible_loss,
-)
-from snapkit.restore.planning.plan import ConfirmationError, expected_checks, plan_from
+from snapkit.restore.planning.node_effects import DATA_LOST
+from snapkit.restore.planning.plan import ConfirmationError, plan_from
+from snapkit.restore.planning.plan_screen import expected_checks, plan_screen
 from snapkit.restore.planning.preflight_inputs import collect_inputs
+from snapkit.restore.planning.screen import Screen
 from snapkit.restore.restore import Plan
 from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.wording import STOPS_NEWER_TASKS
 from snapkit.runbooks.backups import ListedBackup
+from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.restore_steps import (
     AFTER_REPLACE,
@@ -42,15 +43,11 @@ from snapkit.runbooks.restore_steps import (
     deleted_objects,
     effects_table,
     newest_journal,
-    nodes_table,
 )
 from snapkit.runbooks.runbook import step
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.verdict import Verdict
 from snapkit.snapshot import Snapshot
-
-#: The table of objects already covers these checks.
-_SAME_AS_EFFECTS = ("preflight.jobs", "preflight.variables", "preflight.namespaces", "preflight.others")
 
 
 class RestoreCluster(RestoreSteps):
@@ -203,51 +200,38 @@ class RestoreCluster(RestoreSteps):
             collect_inputs(self.client, source, self.options(), self._current_state) as inputs,  # type: ignore[arg-type]
         ):
             self.planned = plan_from(inputs)
-        hidden = {*_SAME_AS_EFFECTS, *NODE_CHECKS}
-        if expected := expected_checks(self.planned):
-            note = "The cluster has no jobs and no variables, like new servers. It will get the backup's cluster ID."
-            hidden.update(expected)
-        findings = [f for f in self.planned.report.finding_list if f.check not in hidden]
-        table = self.findings(
-            "Findings", (f for f in findings if f.check.startswith("preflight.") or f.severity == "error")
-        )
-        objects = effects_table(self.planned.effects)
-        nodes = nodes_table(self.planned.report.finding_list)
+        screen = self._plan_screen()
+        file = write_beside(self.work / "plan.json", screen.commands) if screen.has_long_commands else None
+        details = [*screen_details(screen, file), effects_table(self.planned.effects, collapsed=True)]
         # A prompt can accept the loss of sticky data, and a practice cluster has none.
         tolerated = [DATA_LOST] if self.practice or self._confirm == "" else []
         if errors := self.planned.errors([*self._accept, *tolerated]):
-            self.fail(f"{errors[0].check}: {errors[0].located}", errors[0].advice, nodes, table, objects)
+            first = errors[0]
+            advice = first.advice
+            if first.check == DATA_LOST:  # Its own advice has the commands inside sentences.
+                advice = f"Save it as shown below. Then {remedy('accept_data_loss')}."
+            self.fail(f"{first.check}: {first.located}", advice, *details)
         if self._raises_index:
             raised_index.require_raisable(self.planned)
-        text = f"Nothing prevents the restore. {self.planned.summary}."
-        deleted = deleted_objects(self.planned.effects)
-        if deleted and not self.planned.live["empty"]:
-            text = f"The restore will delete {listed(deleted, 5)}. {self.planned.summary}."
-            note += " If you only need some objects back, stop here, and use the runbook recover-objects."
-        if self.planned.errors(self._accept):
-            text = f"Save the sticky data before you go on: the first table shows how. {self.planned.summary}."
-        elif about_possible_loss(self.planned.report.finding_list):
-            text = f"Save the sticky data before you go on. {self.planned.summary}."
-        return self.ok(
-            f"{text} {self._on_nodes()}".strip(),
-            note.strip(),
-            token_note,
-            nodes,
-            objects,
-            table,
-            warn=table.rows or nodes.rows,
-        )
+        text = screen.decision
+        if screen.data_loss:
+            text = f"Save the sticky data before you go on. {text}"
+        deletes_objects = deleted_objects(self.planned.effects) and not self.planned.live["empty"]
+        alternative = remedy("recover_some") if screen.alternative or deletes_objects else ""
+        return self.ok(text, note, token_note, *details, alternative, warn=self._has_warnings())
 
-    def _on_nodes(self) -> str:
-        """Return sentences about the tasks that the restore stops and the data that it deletes, or ""."""
+    def _plan_findings(self) -> tuple[Finding, ...]:
+        """Return the findings without the warnings about the file, which the step before has shown."""
         findings = self.planned.report.finding_list
-        sentences = []
-        if any(finding.check == "preflight.new-servers" for finding in findings):
-            sentences.append(WHAT_STOPS)
-        elif stopping := [finding.place for finding in findings if finding.check == "preflight.allocs-stop"]:
-            sentences.append(f"Running tasks of {listed(stopping, 5)} will stop.")
-        sentences += [about_data_loss(findings), about_possible_loss(findings)]
-        return " ".join(filter(None, sentences))
+        return tuple(each for each in findings if each.check.startswith("preflight.") or each.severity != "warning")
+
+    def _has_warnings(self) -> bool:
+        harmless = expected_checks(self.planned)
+        return any(each.severity != "note" and each.check not in harmless for each in self._plan_findings())
+
+    def _plan_screen(self) -> Screen:
+        report = replace(self.planned.report, finding_list=self._plan_findings())
+        return plan_screen(replace(self.planned, report=report), accept=self._accept)
 
     @step(REPLACE, after="Plan")
     def restore(self, allow_changes: bool = False) -> Verdict:
@@ -286,7 +270,8 @@ class RestoreCluster(RestoreSteps):
         sentences = [f"This replaces its whole state with {self.chosen.name}.", f"{self.planned.summary}."]
         if deleted:
             sentences.append(f"It removes {listed(deleted, 5)}.")
-        sentences.append(self._on_nodes())
+        screen = self._plan_screen()
+        sentences += [screen.decision, screen.data_loss]
         return " ".join(filter(None, sentences))
 
     def _note_replacement(self) -> str:

@@ -33,7 +33,6 @@ from snapkit.restore.journal import JournalEntry, moved_with, newest_restore, re
 from snapkit.restore.opening import reopen, replacement_of
 from snapkit.restore.options import TIMEOUT, RestoreOptions
 from snapkit.restore.planning.impact import Effect
-from snapkit.restore.planning.node_effects import NODE_CHECKS
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, Plan
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.run import Outcome
@@ -85,11 +84,11 @@ def begin_entry(journal: Path) -> JournalEntry:
     return entries[0]
 
 
-def effects_table(effects: Iterable[Effect], title: str = "Objects that change") -> Table:
+def effects_table(effects: Iterable[Effect], title: str = "Objects that change", *, collapsed: bool = False) -> Table:
     """Return the objects that a restore changes, beginning with those that it removes."""
     ordered = sorted(effects, key=lambda effect: effect.happens != "goes away")
     rows = [(effect.happens, effect.table, key_text(effect.key) + effect.label, effect.text) for effect in ordered]
-    return Table(title, ("Change", "Table", "Object", "Fields"), rows)
+    return Table(title, ("Change", "Table", "Object", "Fields"), rows, collapsed)
 
 
 def deleted_objects(effects: Iterable[Effect]) -> list[str]:
@@ -100,17 +99,6 @@ def deleted_objects(effects: Iterable[Effect]) -> list[str]:
 def _tasks_of(findings: Table) -> list[str]:
     """Return the rows of a table of findings as tasks for the summary."""
     return [f"{message} {advice}".strip() for _, _, message, advice in findings.rows]
-
-
-def nodes_table(findings: Iterable[Finding]) -> Table:
-    """Return all that a restore does on the nodes, beginning with the loss of data. Advice is not repeated."""
-    rows = []
-    advice = ""
-    on_nodes = [finding for finding in findings if finding.check in NODE_CHECKS]
-    for finding in sorted(on_nodes, key=lambda found: NODE_CHECKS.index(found.check)):
-        rows.append((finding.check, finding.located, as_sentence(finding.advice) if finding.advice != advice else ""))
-        advice = finding.advice
-    return Table("On the nodes", ("Check", "Effect", "Advice"), rows, always_open=True)
 
 
 class RestoreSteps(Runbook):
@@ -374,7 +362,7 @@ class RestoreSteps(Runbook):
             )
             self.fail(text, advice, *details)
         if any(finding.severity == "error" for finding in asleep):
-            self.fail(f"{text} {asleep[0].message}", RESTART_CLIENTS, *details)
+            self._pause(f"{text} {asleep[0].message}", RESTART_CLIENTS, *details)
 
         if not_probed := [probe.name for probe in probes if probe.result == "not probed"]:
             text += f" Not probed: {listed(not_probed, 10)}."
@@ -390,7 +378,7 @@ class RestoreSteps(Runbook):
         if steps and self._may_unpack and self._confirm == "":
             self._may_unpack = False
             message = "Saved sticky data has to be unpacked before its jobs are restarted."
-            self.fail(message, "Follow the steps below. Then run this cell again.", *steps)
+            self._pause(message, "Follow the steps below. Then run this cell again.", *steps)
         return steps
 
     def _findings_of(self, check: str) -> list[Finding]:
@@ -405,7 +393,7 @@ class RestoreSteps(Runbook):
         problem = self._about_ignoring(ignoring)
         for finding in self._findings_of(waking.NOT_RAISED):
             problem += f" The index was not raised. {as_sentence(finding.message)} {as_sentence(finding.advice)}"
-        self.fail(problem, FOLLOW_THE_LIST, *numbered(self.outcome.next_steps))
+        self._pause(problem, FOLLOW_THE_LIST, *numbered(self.outcome.next_steps))
 
     def _about_ignoring(self, ignoring: Iterable[Probed]) -> str:
         problem = f"These clients respond, but ignore the scheduler: {listed([probe.name for probe in ignoring], 10)}."
@@ -444,7 +432,8 @@ class RestoreSteps(Runbook):
             steps = numbered(self.outcome.next_steps)
             advice = FOLLOW_THE_LIST if steps else "See the findings. Then run this cell again."
             advice += " You can run the next cells in the meantime."
-            self.fail(f"{report.workloads.summary} {report.problem}", advice, *steps, report.table, findings)
+            stop = self._pause if steps else self.fail
+            stop(f"{report.workloads.summary} {report.problem}", advice, *steps, report.table, findings)
         return self.ok(
             report.text,
             report.table,

@@ -11,10 +11,9 @@ from typing import Any
 from snapkit.parameters import check_arguments
 from snapkit.report.text import counted, format_time, key_text, listed
 from snapkit.restore.journal import CHANGED_NOTHING, moved_with, read, state_of
-from snapkit.restore.planning.impact import effects
-from snapkit.restore.planning.node_effects import about_data_loss, data_at_risk, stopped_by
 from snapkit.restore.restore import apply, plan
-from snapkit.restore.state.rollback import refuse_empty_state
+from snapkit.restore.state.rollback import preview, refuse_empty_state, write_commands
+from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.restore_steps import (
     AFTER_REPLACE,
@@ -24,7 +23,6 @@ from snapkit.runbooks.restore_steps import (
     deleted_objects,
     effects_table,
     newest_journal,
-    nodes_table,
 )
 from snapkit.runbooks.runbook import INCIDENTS, Runbook, step
 from snapkit.runbooks.summary import Goal
@@ -109,17 +107,12 @@ class UndoRestore(RestoreSteps):
         if state == "rolled back":
             return self.ok(f"{origin} It has already been rolled back. The next step only checks the cluster.")
         refuse_empty_state(self.client, self._plan, self._wanted)
-        with self.client.snapshot() as live:
-            changes = effects(live, self._wanted)
-            stopping = [key_text(job) for job in sorted(stopped_by(live, self._wanted))]
-            disks = list(data_at_risk(live, self._wanted))
+        screen, (changes, jobs) = preview(self.client, self._plan, self._wanted)
+        file = write_commands(journal, screen) if screen.has_long_commands else None
         deleted = self._deleted = deleted_objects(changes)
-        self._sticky = [finding.place for finding in disks]
-        text = f"A rollback changes {counted(len(changes), 'object')}, and removes {len(deleted):,} of them."
-        if stopping:
-            text += f" Running tasks of {listed(stopping, 5)} will stop."
-        if disks:
-            text += f" {about_data_loss(disks)}"
+        self._sticky = [key_text(job.key) for job in jobs if job.disks]
+        text = f"{screen.decision} It changes {counted(len(changes), 'object')}, and removes {len(deleted):,} of them."
+        text = f"{text} {screen.data_loss}".strip()
         self._change = f"This replaces its whole state with the one from before the restore. {text}"
         if deleted:
             self._change += f" It removes {listed(deleted, 5)}."
@@ -127,9 +120,9 @@ class UndoRestore(RestoreSteps):
             f"{origin} {text}",
             f"The journal is `{journal}`.",
             token_note,
-            effects_table(changes),
-            nodes_table(disks),
-            warn=deleted or stopping or disks,
+            *screen_details(screen, file),
+            effects_table(changes, collapsed=True),
+            warn=deleted or any(job.stopping or job.disconnected or job.disks for job in jobs),
         )
 
     def _note_replacement(self) -> str:

@@ -1,6 +1,6 @@
 """Plays the person on call, who has the manual, the screen, and the names of the backup and the nodes.
 
-Nothing here reads the scenario, Nomad's API or snapkit's files. Each ID and path comes from what a command has printed.
+Nothing here reads the scenario or Nomad's API. Each ID and path comes from the screen, or from a file that it names.
 """
 
 import re
@@ -12,10 +12,12 @@ from tests.containers import manual
 SAVE = "save-the-sticky-data"
 PUT_BACK = "put-the-sticky-data-back"
 #: What the output asks the operator to set on a node. The first is the `data_dir` of the usual packages.
-ON_NODES = "export DATA_DIR=/var/lib/nomad SAVE_DIR=/var/lib/saved; mkdir -p $SAVE_DIR"
+DIRECTORIES = "export DATA_DIR=/var/lib/nomad SAVE_DIR=/var/lib/saved"
+ON_NODES = f"{DIRECTORIES}; mkdir -p $SAVE_DIR"
 LIST_TITLE = "What is left to do, in this order:"
-#: A command for a node, or the request to carry the file that it has written to another node.
-COPY = re.compile(r"On (?P<node>\S+): `(?P<command>[^`]*)`|Copy that file into SAVE_DIR of (?P<target>[\w-]+)")
+COMMANDS_FILE = re.compile(r"\S+\.disks\.txt")
+#: The commands for one machine, in that file.
+BLOCK = re.compile(r"^# On (.+):\n((?:[^#\n].*\n)+)", re.M)
 
 
 @dataclass(frozen=True)
@@ -52,19 +54,9 @@ class OnCall:
 
     def save_data(self, screen):
         """Do what a plan or a prompt says about sticky data."""
-        self._follow_references(screen.text)
-        copies = list(COPY.finditer(screen.text))
-        if copies:
+        if "Stop the writes" in screen.text:
             self._incident.stop_writes()
-        source = None
-        for copy in copies:
-            if copy["target"]:
-                pack = _over_ssh(source, "tar -C $SAVE_DIR -c .")
-                unpack = _over_ssh(copy["target"], "tar -C $SAVE_DIR -x")
-                self._run(f"{pack} | {unpack}")
-            else:
-                source = copy["node"]
-                self._run(_over_ssh(source, copy["command"]))
+        self._follow_references(screen.text)
 
     def restore(self, plan, *, raise_index=False):
         """Paste the last command of the plan, and return the outcome."""
@@ -82,7 +74,7 @@ class OnCall:
         command = re.search(r"snapkit restore --rollback .*", outcome.text)[0]
         prompt = self._paste(command)
         self.save_data(prompt)
-        cluster_id = re.search(r"type ([0-9a-f]{8})\b", prompt.text)
+        cluster_id = re.search(r"Type ([0-9a-f]{8})\b", prompt.text)
         assert cluster_id, f"the prompt does not say what to type:\n{prompt.text}"
         return self._paste(command, answer=cluster_id[1])
 
@@ -108,6 +100,9 @@ class OnCall:
 
     def _follow_references(self, text):
         """Paste the parts of the recipe that a text refers to, each only once. Return whether it refers to any."""
+        if file := COMMANDS_FILE.search(text):
+            self._paste_from((self._terminal.folder / file[0]).read_text(), is_first_part="part 1" in text)
+            return True
         anchors = re.findall(r"sticky-data\.md#([\w-]+)", text)
         # A plan also announces the second part, whose time has not come.
         anchor = next((anchor for anchor in anchors if anchor in (SAVE, PUT_BACK)), None)
@@ -116,6 +111,18 @@ class OnCall:
             for block in manual.pastes(anchor):
                 self._run(self._filled_in(block))
         return anchor is not None
+
+    def _paste_from(self, commands, *, is_first_part):
+        """Paste the blocks for each node, or one part of the recipe, unchanged."""
+        for machine, lines in BLOCK.findall(commands):
+            for line in lines.splitlines():
+                self._run(f"{DIRECTORIES}; {line}" if machine == "your machine" else _over_ssh(machine, line))
+        first, _, second = commands.partition("\n# PART 2")
+        part, blocks = (SAVE, first) if is_first_part else (PUT_BACK, f"#{second}")
+        if second and part not in self._done:
+            self._done.add(part)
+            for block in blocks.split("\n\n"):
+                self._run(block)
 
     def _filled_in(self, block):
         block = re.sub(r"^BACKUP=\S+", f"BACKUP={self._backup}", block)

@@ -8,10 +8,12 @@ from unittest import mock
 import pytest
 
 import snapkit
+from snapkit.restore.disk_commands import save_commands
 from snapkit.restore.journal import read
 from snapkit.restore.planning import impact, preflight
-from snapkit.restore.planning.node_effects import DATA_LOST, about_possible_loss, disk_lines, late_disks, node_effects
-from snapkit.restore.planning.plan import prompt_lines
+from snapkit.restore.planning.node_effects import DATA_LOST, job_effects, late_disks
+from snapkit.restore.planning.node_findings import node_findings
+from snapkit.restore.planning.plan import prompt_of
 from snapkit.restore.restore import ConfirmationError, PreflightError
 from snapkit.runbooks.verdict import StepFailedError
 from tests.conftest import ROOT
@@ -47,7 +49,8 @@ def state(allocs, **tables):
 
 def effects(live, backup, *, are_new_servers=False):
     with snapkit.open(live) as now, snapkit.open(backup) as then:
-        return list(node_effects(now, then, are_new_servers=are_new_servers))
+        jobs = job_effects(now, then, (), are_new_servers=are_new_servers)
+    return list(node_findings(jobs, has_unknown_clients=are_new_servers))
 
 
 def of_check(findings, check):
@@ -113,10 +116,10 @@ def test_a_disk_is_unpacked_after_the_upload_if_the_client_may_empty_the_directo
     (finding,) = of_check(effects(live, backup), DATA_LOST).values()
     assert finding.advice.count(" -xpf ") == (0 if is_late else 1)
     assert "Copy that file into SAVE_DIR of one." in finding.advice
-    lines = disk_lines([finding, finding])
-    assert max(line.count("`") for line in lines) == 2
-    assert (sum("Leave out" in line for line in lines), sum("accept=" in line for line in lines)) == (is_late, 1)
+    assert ("Leave out" in finding.advice) == is_late
     with snapkit.open(live) as replaced, snapkit.open(backup) as restored:
+        commands = save_commands(job_effects(replaced, restored, ()))
+        assert sum("--recursive-unlink" in line for line in commands) == (0 if is_late else 1)
         assert late_disks(replaced, restored) == ([(("default", "db"), "new", "old", "one")] if is_late else [])
 
 
@@ -147,7 +150,6 @@ def test_new_servers_warn_of_all_sticky_groups_and_static_ports():
     findings = effects(samples.archive({}), backup, are_new_servers=True)
     assert {place: each.severity for place, each in of_check(findings, DATA_LOST).items()} == {"db, group g": "warning"}
     assert list(of_check(findings, "preflight.needs-agent-restart")) == ["ingress"]
-    assert "job default/db, group g" in about_possible_loss(findings)
     (advice,) = [finding.advice for finding in findings if finding.check == DATA_LOST]
     assert advice == f"Save this data before the restore: {ROOT}/docs/sticky-data.md#save-the-sticky-data"
 
@@ -254,9 +256,13 @@ def test_a_restore_needs_acceptance_and_a_rollback_only_warns(friday, tmp_path):
     assert list(tmp_path.iterdir()) == []
     snapkit.apply_restore(client, plan, THURSDAY, accept=[DATA_LOST], restart_lost=True, **options)
 
-    with pytest.raises(ConfirmationError, match=r"sticky disks of job shop/web, group .* tar -cf ") as caught:
+    with pytest.raises(ConfirmationError, match=r"sticky disks of shop/web\. .*/j-rollback\.disks\.txt") as caught:
         snapkit.rollback_restore(client, tmp_path / "j", timeout=0)
-    assert prompt_lines(caught.value)[-1] == f"To confirm, type {CONFIRM}."
+    confirmation, screen, file = prompt_of(caught.value)
+    assert confirmation == CONFIRM
+    assert screen.table.rows[0][:2] == ("!", "shop/web")
+    assert "Disks that the restore deleted do NOT come back." in screen.lines()
+    assert " tar -cf " in file.read_text()
     outcome = snapkit.rollback_restore(client, tmp_path / "j", confirm=CONFIRM, timeout=0)
     assert (outcome.status, outcome.state_ok) == ("rolled back", True)
     assert "check.data-lost" in set(outcome.to_frame()["Check"])
@@ -289,7 +295,7 @@ def test_only_a_prompt_that_names_the_groups_accepts_the_loss_in_the_runbook(fri
         return
     assert run.plan().status == "warning"
     run.restore()
-    assert "sticky disks of job shop/web, group " in " ".join(prompts[0].split())
+    assert "sticky disks of shop/web." in " ".join(prompts[0].split())
     assert read(run.journal)[0].about["accepted"] == [DATA_LOST]
 
 

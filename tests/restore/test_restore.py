@@ -429,9 +429,9 @@ def test_a_plan_is_a_table_a_text_and_a_file(friday: ServedCluster, tmp_path: Pa
     assert planned.confirmation == CONFIRM
     assert re.fullmatch("[0-9a-f]{64}", planned.id)
     text = planned.to_text()
-    assert "  jobs: 1 restored (payments/payments)\n" in text
+    assert "  variables: 1 restored (payments/psp/credentials)\n" in text
     assert planned.id not in text
-    assert text.index("Warnings:") < text.index("What changes"), "what to do comes before facts"
+    assert text.index("payments/payments") < text.index("! nodes: ") < text.index("Plan: "), "the decision is last"
     text = planned.to_text(details=True)
     assert planned.id in text
     assert planned.archive["sha256"] in text

@@ -201,7 +201,7 @@ def test_without_the_option_new_servers_get_one_upload_and_the_advice_to_restart
         assert "the agents need a restart" in outcome.message
         assert [step.restart_nodes for step in outcome.next_steps] == [(), ("client0", "client1", "client2"), ()]
         assert not outcome.can_roll_back
-        assert plan.to_text().startswith("The restore can start. The servers are new and empty")
+        assert "into NEW, EMPTY servers" in plan.to_text().splitlines()[0]
         assert ["preflight.other-cluster" in plan.to_text(details=details) for details in (False, True)] == [
             False,
             True,

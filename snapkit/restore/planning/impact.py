@@ -24,6 +24,14 @@ from snapkit.snapshot import Snapshot
 
 ChangeKind: TypeAlias = Literal["comes back", "goes away", "changes"]
 CHANGE_KINDS: Mapping[str, ChangeKind] = {"added": "comes back", "removed": "goes away", "changed": "changes"}
+#: The value of `Effect.happens` -> its word in a sentence.
+PARTICIPLES: Mapping[ChangeKind, str] = {"comes back": "restored", "goes away": "deleted", "changes": "changed"}
+#: A snapshot has only the record of a volume.
+VOLUME_MESSAGES: Mapping[ChangeKind, str] = {
+    "comes back": "Only its record returns. If its storage was deleted, its jobs will not start.",
+    "goes away": "Nomad forgets this volume. Its storage stays, and may stay attached.",
+    "changes": "The restore reverts its record, and not its storage.",
+}
 
 #: User-managed table -> the check that reports its changes.
 MANAGED: Mapping[str, str] = {kind.table: kind.preflight for kind in TYPES if kind.preflight}
@@ -49,6 +57,11 @@ class Effect:
     def text(self) -> str:
         """The fields that change. Plans of earlier versions have fewer values."""
         return self.values or self.what
+
+    @property
+    def has_finding(self) -> bool:
+        """Whether the check of its table reports it. Other checks report the cluster's ID, and missing clients."""
+        return self.table != "cluster_metadata" and (self.table != "nodes" or self.happens == "changes")
 
     @property
     def label(self) -> str:

@@ -8,7 +8,7 @@ that may be affected.
 from __future__ import annotations
 
 import re
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -16,29 +16,26 @@ import msgspec
 
 from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.records import Alloc, Job, JobGroup, decoded
-from snapkit.remedies import remedy
 from snapkit.report.findings import Finding
 from snapkit.report.text import counted, key_text, listed
-from snapkit.restore.planning.deployments import UnfinishedDeployment, unfinished_deployments
-from snapkit.restore.wording import (
-    CHECKS,
-    FREE_CSI_VOLUME,
-    SAVE_THE_DATA,
-    SET_DIRECTORIES,
-    put_disk_command,
-    save_disk_command,
+from snapkit.restore.planning.deployments import unfinished_deployments
+from snapkit.restore.planning.impact import Effect
+from snapkit.restore.planning.job_effect import (
+    NONE,
+    AgentRestart,
+    Allocations,
+    CsiClaims,
+    DeploymentEffect,
+    JobEffect,
+    JobState,
+    StickyDisk,
+    VolumeEffect,
 )
+from snapkit.restore.wording import CHECKS
 from snapkit.snapshot import Snapshot
 
 DATA_LOST = "preflight.data-lost"
-#: The checks that predict what happens on the nodes. Nothing else names these jobs, so a plan lists all of them.
-NODE_CHECKS = (
-    *(DATA_LOST, "preflight.new-servers", "preflight.allocs-stop", "preflight.allocs-ghost"),
-    *("preflight.needs-agent-restart", "preflight.csi-claim", "preflight.deployment"),
-)
 MAX_LISTED = 20  # names in one sentence
-WHAT_STOPS = "Tasks that were started since the backup will stop, and their directories will be deleted."
-HOW_TO_SAVE = f"To keep the data, stop its writer. {SET_DIRECTORIES}"
 
 JobKey = tuple[str, str]
 
@@ -48,96 +45,178 @@ class _Disk(msgspec.Struct, gc=False):
     Migrate: bool = False
 
 
-def node_effects(live: Snapshot, backup: Snapshot, *, are_new_servers: bool) -> Iterator[Finding]:
-    """Yield the findings about tasks, disks and deployments."""
-    now = Evidence(live)
-    restored = Evidence(backup)
-    deployments = unfinished_deployments(backup)
-    yield from _lost_disks(now, restored)
-    yield from _removed_allocations(now, restored)
-    if not are_new_servers:
-        yield from _in_place(now, restored, deployments)
-    elif any(node.Status == "ready" for node in restored.nodes.values()):
-        yield from _on_new_servers(restored, deployments)
-    for deployment in deployments:
-        text, command = deployment.way_out
-        advice = f"If the job is down after the restore: {text} `{command}`"
-        yield CHECKS["preflight.deployment"].finding(_place(deployment.job), deployment.prediction, advice)
+class _StoredJob(Job, gc=False):
+    Status: str = ""
 
 
-def _in_place(now: Evidence, restored: Evidence, deployments: Sequence[UnfinishedDeployment]) -> Iterator[Finding]:
-    ghosts = _ghosts(now, restored)
-    for job, allocs in _by_job(ghosts).items():
-        message = f"Nomad will list {counted(len(allocs), 'allocation')} as running, without a process."
-        yield CHECKS["preflight.allocs-ghost"].finding(_place(job), message)
-    yield from _on_lost_nodes(now, restored)
-    # A client forgets what the servers have collected, and then reports a stop as usual.
-    remembered = [ghost for ghost in ghosts if ghost.ID in now.allocs_by_id]
-    yield from _agent_restarts(remembered, restored, deployments, is_certain=True)
-    yield from _csi_claims(ghosts, restored, is_certain=True)
+def job_effects(
+    live: Snapshot, backup: Snapshot, changes: Sequence[Effect], *, are_new_servers: bool = False
+) -> tuple[JobEffect, ...]:
+    """Return the effect on each job that runs, or that the restore touches. `changes`: its effects on the objects."""
+    prediction = _Prediction(live, backup, changes, are_new_servers)
+    jobs = map(prediction.effect_on, prediction.job_keys())
+    return tuple(job for job in jobs if job.is_affected or job.running or job.finished)
 
 
-def _on_new_servers(restored: Evidence, deployments: Sequence[UnfinishedDeployment]) -> Iterator[Finding]:
-    """Name all that may be affected. Only the nodes know which allocations have been replaced since the backup."""
-    running = [alloc for alloc in restored.allocs if alloc.is_live]
-    yield CHECKS["preflight.new-servers"].finding("the clients", WHAT_STOPS)
-    advice = f"Save this data before the restore: {SAVE_THE_DATA}"
-    for place, allocs in _by_group(filter(_is_sticky, running)).items():
-        nodes = _node_names(allocs, restored)
-        message = f"Its data is deleted if it was replaced since the backup, which has it on {nodes}."
-        yield CHECKS[DATA_LOST].finding(place, message, advice, "warning")
-    yield from _agent_restarts(running, restored, deployments, is_certain=False)
-    yield from _csi_claims(running, restored, is_certain=False)
+def has_ready_clients(backup: Snapshot) -> bool:
+    return any(node.Status == "ready" for node in Evidence(backup).nodes.values())
 
 
-def data_at_risk(live: Snapshot, restored: Snapshot) -> Iterator[Finding]:
-    """Yield an error for each task group with a sticky disk that the clients will delete in a rollback."""
-    return _lost_disks(Evidence(live), Evidence(restored), can_be_accepted=False)
+def client_names(backup: Snapshot) -> list[str]:
+    """Return the names of the clients that are not down."""
+    return sorted({node.Name for node in Evidence(backup).nodes.values() if node.Status != "down"})
+
+
+class _Prediction:
+    """The differences between two states, by job."""
+
+    def __init__(self, live: Snapshot, backup: Snapshot, changes: Sequence[Effect], are_new_servers: bool) -> None:
+        now = self._now = Evidence(live)
+        restored = self._restored = Evidence(backup)
+        self._has_unknown_clients = are_new_servers and has_ready_clients(backup)
+        self._live_jobs = _stored_jobs(live)
+        self._restored_jobs = _stored_jobs(backup)
+        self._definitions = {change.key: change.happens for change in changes if change.table == "jobs"}
+        self._volumes = _changed_volumes(changes)
+        self._removed = _by_job(_removed(now, restored))
+        self._dead = {} if are_new_servers else _by_job(_ghosts(now, restored))
+        self._on_lost_nodes = {} if are_new_servers else _by_job(_on_lost_nodes(now, restored))
+        self._disk_holders = _by_job(_disk_holders(now, restored))
+        self._deployments = {
+            each.job: DeploymentEffect(each.status, each.prediction, *each.way_out)
+            for each in unfinished_deployments(backup)
+        }
+
+    def job_keys(self) -> list[JobKey]:
+        # The allocations of a purged job outlive its record.
+        return sorted({*self._live_jobs, *self._restored_jobs, *self._now.allocs_of, *self._restored.allocs_of})
+
+    def effect_on(self, key: JobKey) -> JobEffect:
+        now = self._now
+        restored = self._restored
+        removed = self._removed.get(key, [])
+        dead = self._dead.get(key, [])
+        running = self._running(key)
+        wanted = [alloc for alloc in restored.allocs_of.get(key, ()) if alloc.is_live]
+        unseen = wanted if self._has_unknown_clients else []
+        # A client forgets what the servers have collected, and then reports a stop as usual.
+        remembered = [alloc for alloc in dead if alloc.ID in now.allocs_by_id]
+        collected = {alloc.ID for alloc in dead if alloc.ID not in now.allocs_by_id and _is_sticky(alloc)}
+        disks = tuple(self._disks(key))
+        state = _state(self._live_jobs.get(key), running)
+        return JobEffect(
+            *key,
+            type=self._type(key),
+            now="unknown" if self._has_unknown_clients and state == "absent" else state,
+            after=_state(self._restored_jobs.get(key), wanted),
+            definition=self._definitions.get(key),
+            running=_summary(running, now),
+            restored=_summary(wanted, restored),
+            stopping=_summary([alloc for alloc in removed if alloc.is_live and not _is_cut_off(alloc, now)], now),
+            disconnected=_summary([alloc for alloc in removed if _is_cut_off(alloc, now)], now),
+            finished=_summary([alloc for alloc in removed if not alloc.is_live], now),
+            dead=_summary(dead, restored),
+            on_lost_nodes=_summary(self._on_lost_nodes.get(key, []), restored),
+            may_be_replaced=bool(unseen),
+            disks=disks,
+            possible_disks=tuple(_sticky_disk(alloc, restored) for alloc in unseen if _is_sticky(alloc)),
+            may_lack_disk=bool(collected - {disk.to_allocation for disk in disks}),
+            agent_restart=_agent_restart(unseen or remembered, restored, is_deploying=key in self._deployments),
+            csi_claims=_csi_claims(unseen or dead, restored),
+            volumes=tuple(dict.fromkeys(self._volumes_of(key))),
+            deployment=self._deployments.get(key),
+        )
+
+    def _running(self, key: JobKey) -> list[Alloc]:
+        """Return the allocations that run now, without newer ones whose nodes are gone."""
+        kept = [alloc for alloc in self._now.allocs_of.get(key, ()) if alloc.ID in self._restored.allocs_by_id]
+        return [alloc for alloc in (*kept, *self._removed.get(key, ())) if alloc.is_live]
+
+    def _type(self, key: JobKey) -> str:
+        if job := self._restored_jobs.get(key) or self._live_jobs.get(key):
+            return job.Type
+        allocs = self._restored.allocs_of.get(key) or self._now.allocs_of[key]
+        return _job(allocs[0]).Type
+
+    def _disks(self, key: JobKey) -> Iterator[StickyDisk]:
+        holders = self._disk_holders.get(key, [])
+        heirs = _heirs(holders, self._now, self._restored)
+        for holder in holders:
+            disk = _sticky_disk(holder, self._now)
+            if heir := heirs.get(holder.ID):
+                to_node = "" if heir.NodeID == holder.NodeID else _node_name(heir, self._restored)
+                is_late = _may_rebuild_directory(heir, self._now)
+                disk = msgspec.structs.replace(disk, to_allocation=heir.ID, to_node=to_node, is_late=is_late)
+            yield disk
+
+    def _volumes_of(self, key: JobKey) -> Iterator[VolumeEffect]:
+        if not self._volumes:
+            return
+        for job in filter(None, (self._live_jobs.get(key), self._restored_jobs.get(key))):
+            for group in job.TaskGroups or ():
+                for request in group.volumes:
+                    yield from self._volumes.get((f"{request.Type}_volumes", job.Namespace, request.Source), ())
+
+
+def _stored_jobs(snapshot: Snapshot) -> dict[JobKey, _StoredJob]:
+    """Return the jobs that can be decoded. A corrupt one may be the reason for the restore."""
+    jobs = (decoded(record, _StoredJob) for record in snapshot.records("jobs").values())
+    return {job.key: job for job in jobs if job is not None}
+
+
+def _changed_volumes(changes: Iterable[Effect]) -> Mapping[tuple[str, str, str], list[VolumeEffect]]:
+    """Return the changes to volumes by their table, their namespace, and the source by which a job asks for them."""
+    volumes = defaultdict(list)
+    for change in changes:
+        if change.table not in ("csi_volumes", "host_volumes"):
+            continue
+        name = change.key[-1] if change.table == "csi_volumes" else change.name
+        source = re.sub(r"\[\d+]$", "", name)  # With `per_alloc`, each replica has its own.
+        volume = VolumeEffect(change.table, change.key, name, change.happens)
+        volumes[change.table, change.key[0], source].append(volume)
+    return volumes
+
+
+def _state(job: _StoredJob | None, running: Sequence[Alloc]) -> JobState:
+    if running:
+        return "running"
+    if job is None:
+        return "absent"
+    if job.Stop:
+        return "stopped"
+    is_parameterized = decoded(job.ParameterizedJob, dict) is not None and not job.Dispatched
+    is_periodic = decoded(job.Periodic, dict) is not None
+    if is_parameterized or is_periodic or not any(group.Count for group in job.TaskGroups or ()):
+        return "idle"
+    return "finished" if job.is_batch and job.Status == "dead" else "down"
+
+
+def _summary(allocs: Sequence[Alloc], evidence: Evidence) -> Allocations:
+    if not allocs:
+        return NONE
+    versions = sorted({alloc.version[1] for alloc in allocs})
+    return Allocations(len(allocs), tuple(versions), _node_names(allocs, evidence))
+
+
+def _sticky_disk(alloc: Alloc, evidence: Evidence) -> StickyDisk:
+    return StickyDisk(alloc.TaskGroup, alloc.ID, _node_name(alloc, evidence))
 
 
 def deleted_data(replaced: Snapshot, restored: Snapshot) -> Iterator[Finding]:
     """Yield a warning for each task group with a sticky disk that an upload has removed."""
     before = Evidence(replaced)
     for place, allocs in _by_group(_disk_holders(before, Evidence(restored))).items():
-        removed = f"{counted(len(allocs), 'allocation')} with sticky data on {_node_names(allocs, before)}"
+        nodes = listed(_node_names(allocs, before), MAX_LISTED)
+        removed = f"{counted(len(allocs), 'allocation')} with sticky data on {nodes}"
         message = f"The upload has removed {removed}. A client deletes that data as soon as it notices."
         yield CHECKS["check.data-lost"].finding(place, message)
-
-
-def groups_at_risk(findings: Iterable[Finding], severity: str) -> list[str]:
-    """Return the groups whose sticky data will be deleted (`error`), or may be (`warning`)."""
-    return [finding.place for finding in findings if (finding.check, finding.severity) == (DATA_LOST, severity)]
-
-
-def about_data_loss(findings: Iterable[Finding]) -> str:
-    """Return a sentence for a prompt that names the groups of these errors, or "" if there are none."""
-    groups = groups_at_risk(findings, "error")
-    if not groups:
-        return ""
-    return f"It deletes the data on the sticky disks of {'; '.join(groups)}, unless you have copied it."
-
-
-def about_possible_loss(findings: Iterable[Finding]) -> str:
-    """Return sentences for a prompt that name the sticky groups that new servers can't judge, or ""."""
-    groups = groups_at_risk(findings, "warning")
-    if not groups:
-        return ""
-    return (
-        "It deletes the sticky data of these groups if they were released or rescheduled since the backup: "
-        f"{'; '.join(groups)}. Save it before the restore: {SAVE_THE_DATA}."
-    )
-
-
-def stopped_by(live: Snapshot, restored: Snapshot) -> Counter[JobKey]:
-    """Count, by job, the running allocations that a restored state lacks. Their clients stop them."""
-    return Counter(_job_of(alloc) for alloc in _removed(Evidence(live), Evidence(restored)) if alloc.is_live)
 
 
 def _job_of(alloc: Alloc) -> JobKey:
     return alloc.Namespace, alloc.JobID
 
 
-def _place(job: JobKey, group: str = "") -> str:
+def job_place(job: JobKey, group: str = "") -> str:
     return f"job {key_text(job)}, group {group}" if group else f"job {key_text(job)}"
 
 
@@ -168,14 +247,14 @@ def _node_name(alloc: Alloc, evidence: Evidence) -> str:
     return node.Name if node is not None else alloc.NodeID
 
 
-def _node_names(allocs: Iterable[Alloc], evidence: Evidence) -> str:
-    return listed(sorted({_node_name(alloc, evidence) for alloc in allocs}), MAX_LISTED)
+def _node_names(allocs: Iterable[Alloc], evidence: Evidence) -> tuple[str, ...]:
+    return tuple(sorted({_node_name(alloc, evidence) for alloc in allocs}))
 
 
 def _by_group(allocs: Iterable[Alloc]) -> Mapping[str, list[Alloc]]:
     groups = defaultdict(list)
     for alloc in allocs:
-        groups[_place(_job_of(alloc), alloc.TaskGroup)].append(alloc)
+        groups[job_place(_job_of(alloc), alloc.TaskGroup)].append(alloc)
     return dict(sorted(groups.items()))
 
 
@@ -203,33 +282,6 @@ def _is_cut_off(alloc: Alloc, now: Evidence) -> bool:
     return alloc.is_live and (is_disconnected or alloc.ClientStatus == "unknown")
 
 
-def _removed_allocations(now: Evidence, restored: Evidence) -> Iterator[Finding]:
-    stopped = []
-    cut_off = []
-    ended = []
-    for alloc in _removed(now, restored):
-        if _is_cut_off(alloc, now):
-            cut_off.append(alloc)
-        elif alloc.is_live:
-            stopped.append(alloc)
-        else:
-            ended.append(alloc)
-    for job, allocs in _by_job(stopped).items():
-        message = f"{counted(len(allocs), 'allocation')} will be stopped and deleted."
-        yield CHECKS["preflight.allocs-stop"].finding(_place(job), message)
-    advice = (
-        "These clients are disconnected, and Nomad will no longer list these allocations. So that none runs twice, "
-        "snapkit restarts such a service or batch job only when its client is back, or if you name the job"
-    )
-    for job, allocs in _by_job(cut_off).items():
-        message = f"{counted(len(allocs), 'allocation')} may keep running on {_node_names(allocs, now)}."
-        yield CHECKS["preflight.allocs-stop"].finding(_place(job), message, advice)
-    if ended:
-        jobs = [key_text(job) for job in _by_job(ended)]
-        message = f"{counted(len(ended), 'finished allocation')} will be deleted, of {listed(jobs, MAX_LISTED)}."
-        yield CHECKS["preflight.allocs-deleted"].finding("the clients", message)
-
-
 def _ghosts(now: Evidence, restored: Evidence) -> list[Alloc]:
     """Return the allocations that a restored state lists as running, and that have ended since."""
     running = {alloc.ID for alloc in now.allocs if _is_listed(alloc)}
@@ -239,57 +291,19 @@ def _ghosts(now: Evidence, restored: Evidence) -> list[Alloc]:
     return [alloc for alloc in listed_allocs if alloc.ID not in running and alloc.NodeID in connected]
 
 
-def _on_lost_nodes(now: Evidence, restored: Evidence) -> Iterator[Finding]:
-    """Name the services that the restored state runs on nodes that are gone."""
+def _on_lost_nodes(now: Evidence, restored: Evidence) -> list[Alloc]:
+    """Return the allocations of services that the restored state runs on nodes that are gone."""
     present = {node.ID for node in now.nodes.values() if node.Status != "down"}
     if not present:  # The servers are cut off, and the clients may still run everything.
-        return
+        return []
     lost = {node.ID for node in restored.nodes.values() if node.Status == "ready"} - present
-    by_job = defaultdict(list)
-    for alloc in restored.allocs:
-        if alloc.is_live and alloc.NodeID in lost and _job(alloc).Type == "service":
-            by_job[_job_of(alloc)].append(alloc)
-    for job, allocs in by_job.items():
-        nodes = _node_names(allocs, restored)
-        message = f"{counted(len(allocs), 'allocation')} will not run, because the backup has them on {nodes}."
-        advice = "These nodes are gone. Nomad notices that after about 5 minutes, and then replaces the allocations"
-        yield CHECKS["preflight.allocs-ghost"].finding(_place(job), message, advice)
+    stranded = [alloc for alloc in restored.allocs if alloc.is_live and alloc.NodeID in lost]
+    return [alloc for alloc in stranded if _job(alloc).Type == "service"]
 
 
 def _disk_holders(now: Evidence, restored: Evidence) -> list[Alloc]:
     """Return the removed allocations whose directories have sticky data."""
     return [alloc for alloc in _removed(now, restored) if _is_sticky(alloc) and not _has_passed_data(alloc, now)]
-
-
-def _lost_disks(now: Evidence, restored: Evidence, *, can_be_accepted: bool = True) -> Iterator[Finding]:
-    holders = _disk_holders(now, restored)
-    heirs = _heirs(holders, now, restored)
-    for place, allocs in _by_group(holders).items():
-        nodes = _node_names(allocs, now)
-        message = f"The sticky data of {counted(len(allocs), 'allocation')} on {nodes} will be deleted."
-        sentences = [HOW_TO_SAVE]
-        sentences += [_how_to_copy(alloc, heirs.get(alloc.ID), now, restored) for alloc in allocs]
-        if any(_may_rebuild_directory(heirs[alloc.ID], now) for alloc in allocs if alloc.ID in heirs):
-            sentences.append(remedy("restart_after_unpacking"))
-        if can_be_accepted:
-            sentences.append(f"Then {remedy('accept_data_loss')}.")
-        yield CHECKS[DATA_LOST].finding(place, message, " ".join(sentences))
-
-
-def disk_lines(findings: Iterable[Finding]) -> list[str]:
-    """Return errors about sticky disks for a terminal: each command on its own line, and what they share only once."""
-    closings = (f"Then {remedy('accept_data_loss')}.", remedy("restart_after_unpacking"))  # the last one first
-    lines = [HOW_TO_SAVE]
-    shared = set()
-    for finding in findings:
-        advice = finding.advice.removeprefix(HOW_TO_SAVE).strip()
-        for closing in closings:
-            if advice.endswith(closing):
-                shared.add(closing)
-                advice = advice.removesuffix(closing).strip()
-        lines.append(f"  {finding.located}")
-        lines += [f"    {part}" for part in re.split(r"(?<=`\.) |(?<=\.) (?=On \S+: `)", advice)]
-    return lines + [f"  {closing}" for closing in reversed(closings) if closing in shared]
 
 
 class LateDisk(NamedTuple):
@@ -346,22 +360,6 @@ def _has_passed_data(alloc: Alloc, now: Evidence) -> bool:
     return successor.NodeID == alloc.NodeID or _disk(successor).Migrate
 
 
-def _how_to_copy(alloc: Alloc, heir: Alloc | None, now: Evidence, restored: Evidence) -> str:
-    """Return the commands that save the data of an allocation, and that give it to its heir if that is safe now."""
-    save = save_disk_command(alloc.ID)
-    node = _node_name(alloc, now)
-    if heir is None:
-        return f"On {node}: `{save}`."
-    target = _node_name(heir, restored)
-    transfer = "" if heir.NodeID == alloc.NodeID else f" Copy that file into SAVE_DIR of {target}."
-    if _may_rebuild_directory(heir, now):
-        return f"On {node}: `{save}`.{transfer}"
-    hand_over = put_disk_command(alloc.ID, heir.ID)
-    if not transfer:
-        return f"On {node}: `{save} && {hand_over}`."
-    return f"On {node}: `{save}`.{transfer} On {target}: `{hand_over}`."
-
-
 def _still_runs(alloc: Alloc, now: Evidence) -> bool:
     current = now.allocs_by_id.get(alloc.ID)
     return current is not None and current.is_live
@@ -371,41 +369,26 @@ def _csi_volumes(alloc: Alloc) -> list[str]:
     return [volume.Source for volume in _group(alloc).volumes if volume.Type == "csi"]
 
 
-def _csi_claims(ghosts: Iterable[Alloc], restored: Evidence, *, is_certain: bool) -> Iterator[Finding]:
-    """Name the jobs whose ghosts claim CSI volumes. Nomad frees a claim only when the client reports the end."""
-    claiming = [ghost for ghost in ghosts if _csi_volumes(ghost)]
-    advice = f"If such a job stays down, {FREE_CSI_VOLUME}"
-    subject = "Its" if is_certain else "If it was replaced since the backup, its"
-    for job, allocs in _by_job(claiming).items():
-        volumes: set[str] = set()
-        for alloc in allocs:
-            volumes.update(_csi_volumes(alloc))
-        names = listed(sorted(volumes), MAX_LISTED)
-        message = f"{subject} dead allocation on {_node_names(allocs, restored)} will claim the CSI volume {names}."
-        yield CHECKS["preflight.csi-claim"].finding(_place(job), message, advice)
+def _csi_claims(dead: Iterable[Alloc], restored: Evidence) -> CsiClaims | None:
+    """Return the claims of dead allocations. Nomad frees a claim only when the client reports the end."""
+    claiming = [alloc for alloc in dead if _csi_volumes(alloc)]
+    if not claiming:
+        return None
+    volumes: set[str] = set()
+    for alloc in claiming:
+        volumes.update(_csi_volumes(alloc))
+    return CsiClaims(tuple(sorted(volumes)), _node_names(claiming, restored))
 
 
-def _agent_restarts(
-    ghosts: Iterable[Alloc], restored: Evidence, deployments: Iterable[UnfinishedDeployment], *, is_certain: bool
-) -> Iterator[Finding]:
-    """Name the jobs whose replacements wait until a client reports the end of a ghost."""
-    deploying = {deployment.job for deployment in deployments}
-    for job, allocs in _by_job(ghosts).items():
-        with_ports = [alloc for alloc in allocs if _group(alloc).static_ports]
-        if with_ports:
-            is_pinned = any(_is_sticky(alloc) or _job(alloc).is_system for alloc in with_ports)
-            verb = "will"
-            reason = "static port" if is_pinned else "static port, unless another node has it free"
-        elif any(map(_csi_volumes, allocs)):
-            verb = "may"
-            reason = "claim on a CSI volume"
-        elif job in deploying or not all(alloc.is_live for alloc in allocs):
-            verb = "may"
-            reason = "a replacement on another node waits for it"
-        else:
-            continue
-        nodes = _node_names(with_ports or allocs, restored)
-        message = f"It {verb} be down until you restart the Nomad agent of {nodes} ({reason})."
-        if not is_certain:  # New servers need one restart of all agents anyway.
-            message = f"If it was replaced since the backup, it may need a second restart of {nodes} ({reason})."
-        yield CHECKS["preflight.needs-agent-restart"].finding(_place(job), message)
+def _agent_restart(dead: Sequence[Alloc], restored: Evidence, *, is_deploying: bool) -> AgentRestart | None:
+    """Return why the replacements of a job wait until a client reports the end of a dead allocation, if they do."""
+    if not dead:
+        return None
+    if with_ports := [alloc for alloc in dead if _group(alloc).static_ports]:
+        is_pinned = any(_is_sticky(alloc) or _job(alloc).is_system for alloc in with_ports)
+        return AgentRestart("pinned-port" if is_pinned else "static-port", _node_names(with_ports, restored))
+    if any(map(_csi_volumes, dead)):
+        return AgentRestart("csi-claim", _node_names(dead, restored))
+    if is_deploying or not all(alloc.is_live for alloc in dead):
+        return AgentRestart("predecessor", _node_names(dead, restored))
+    return None

@@ -5,31 +5,35 @@ from __future__ import annotations
 import json
 import os
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypedDict, Unpack
+from typing import TYPE_CHECKING, Any, NamedTuple, TypedDict, Unpack
 
 import msgspec
 
 from snapkit.archive import RereadableSource, Source
 from snapkit.client.client import Client
-from snapkit.errors import SnapshotError, SourceError, as_sentence
+from snapkit.errors import SnapshotError, SourceError
 from snapkit.files import atomic
 from snapkit.formats import PLAN
 from snapkit.parameters import check_arguments, normalize_arguments
 from snapkit.progress import phase
-from snapkit.report.findings import COPY, TABLE, Finding, Report, fragment
+from snapkit.report.findings import Finding, Report, fragment
 from snapkit.report.frames import typed_frame
 from snapkit.report.hash_chain import canonical, digest
 from snapkit.report.html import display, page, plain, render
-from snapkit.report.text import counted, format_time, listed
+from snapkit.report.text import counted, format_time
 from snapkit.restore.options import PreflightOptions, RestoreOptions
-from snapkit.restore.planning.impact import MANAGED, Effect, effects
-from snapkit.restore.planning.node_effects import DATA_LOST, NODE_CHECKS, disk_lines, groups_at_risk
-from snapkit.restore.planning.preflight import are_new_servers, run_checks
+from snapkit.restore.planning.impact import MANAGED, PARTICIPLES, Effect
+from snapkit.restore.planning.job_effect import JobEffect
+from snapkit.restore.planning.job_table import job_table
+from snapkit.restore.planning.node_effects import client_names
+from snapkit.restore.planning.plan_screen import plan_screen
+from snapkit.restore.planning.preflight import are_new_servers, predict, run_checks
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs
+from snapkit.restore.planning.screen import Screen
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.cluster_identity import server_ids
 
@@ -38,14 +42,6 @@ if TYPE_CHECKING:
 
 CONFIRMATION_LENGTH = 8  # characters of the live ClusterID that the user types to confirm a restore
 MAX_ROWS = 30  # rows of a plan shown in a notebook cell
-MAX_LISTED = 5  # objects or locations listed in one line of text
-#: The value of `Effect.happens` -> its word in a sentence.
-_PARTICIPLES = {"comes back": "restored", "goes away": "deleted", "changes": "changed"}
-#: These checks always have findings on new servers without jobs and variables, and need no action there.
-_EXPECTED_IF_EMPTY = (
-    *("preflight.other-cluster", "preflight.node-ghost", "preflight.watchers"),
-    *("preflight.root-keys", "preflight.tokens", "preflight.policies"),
-)
 
 
 class RestoreError(SnapshotError):
@@ -59,16 +55,23 @@ class PlanChangedError(RestoreError):
 class ConfirmationError(RestoreError):
     """The confirmation is not the first eight characters of the live cluster's ID. Nothing was sent."""
 
-    _lines: Sequence[str] = ()  # what a prompt shows, if the message is too long for one line
+    _prompt: RollbackPrompt | None = None
 
 
-def prompt_lines(error: ConfirmationError) -> Sequence[str]:
-    """Return what to show before a prompt for the missing confirmation."""
-    return error._lines or [as_sentence(error.message)]
+class RollbackPrompt(NamedTuple):
+    """What a terminal shows before it asks for the confirmation of a rollback."""
+
+    confirmation: str
+    screen: Screen | None  # None if the cluster does not respond
+    commands_file: Path | None
+
+
+def prompt_of(error: ConfirmationError) -> RollbackPrompt | None:
+    return error._prompt
 
 
 class PlannedArchive(TypedDict, total=False):
-    """What a plan records of the backup. Plans of earlier versions lack `server_ids`."""
+    """What a plan records of the backup. Plans of earlier versions lack `server_ids` and `clients`."""
 
     source: str  #: Its path or URL
     sha256: str  #: Of the file
@@ -77,6 +80,7 @@ class PlannedArchive(TypedDict, total=False):
     created: str | None
     cluster_id: str | None
     server_ids: list[str]
+    clients: list[str]  #: The names of those that are not down
     keystore: str  #: Only if one was given
 
 
@@ -105,6 +109,8 @@ class Plan:
     #: For each table that servers and clients write: its name, and its record counts live and in the backup
     counts: tuple[tuple[str, int, int], ...]
     report: Report  #: The report of the preflight checks
+    #: What happens to each job that runs, or that the restore touches. Plans of earlier versions have none
+    jobs: tuple[JobEffect, ...] = ()
 
     @property
     def id(self) -> str:
@@ -144,7 +150,7 @@ class Plan:
         """Such as `3 objects will be restored, 1 deleted, 2 changed`."""
         counts = Counter(str(effect.happens) for effect in self.effects)
         parts: list[str] = []
-        for happens, participle in _PARTICIPLES.items():
+        for happens, participle in PARTICIPLES.items():
             if counts[happens]:
                 subject = f"{counts[happens]:,}" if parts else f"{counted(counts[happens], 'object')} will be"
                 parts.append(f"{subject} {participle}")
@@ -155,59 +161,21 @@ class Plan:
 
     @normalize_arguments
     def to_text(self, *, details: bool = False) -> str:
-        """Return the plan as text: whether the restore can start, blocking errors, warnings, then the changes.
+        """Return the plan as text: blocking errors, a row for each affected job, warnings, and last the decision.
 
         Args:
-            details: Add every object, finding and fact, for example for a change ticket.
+            details: Add every job, command, object, finding and fact, for example for a change ticket.
         """
-        return "".join(f"{plain(line)}\n" for line in self._lines(details))
-
-    def _lines(self, details: bool) -> Iterator[str]:
-        yield " ".join(answer(self))
-        yield from self._about_copy()
-        yield f"Plan: restore {self.archive['source']} into {self.live['address']}"
-        if errors := self.errors():
-            yield "Errors that block the restore:"
-            yield from _grouped(error for error in errors if error.check != DATA_LOST)
-        if disks := [error for error in errors if error.check == DATA_LOST]:
-            preparation, *lines = disk_lines(disks)
-            yield f"  {DATA_LOST}: {preparation}"
-            yield from (f"  {line}" for line in lines)
-        if warnings := self._warnings():
-            yield "Warnings:"
-            yield from _grouped(warnings)
-        yield f"What changes: {self.summary}"
-        groups: dict[tuple[str, str], list[Effect]] = {}
-        for effect in self.effects:
-            groups.setdefault((effect.table, effect.happens), []).append(effect)
-        for (name, happens), group in groups.items():
-            keys = ["/".join(effect.key) + effect.label for effect in group]
-            line = f"  {name}: {len(keys):,} {_PARTICIPLES[happens]}"
-            if any(keys):  # the single record of cluster_metadata has none
-                line += f" ({listed(keys, MAX_LISTED)})"
-            yield line
-        if details:
-            yield from self._details()
-        yield f"To confirm, type {self.confirmation}: the beginning of the live cluster's ID."
-
-    def _about_copy(self) -> list[str]:
-        """Return the note that the backup is a redacted or salvaged copy, if it is one."""
-        return [as_sentence(finding.message) for finding in self.report.finding_list if finding.check == COPY]
-
-    def _warnings(self) -> list[Finding]:
-        """Return those that may need an action: first about the cluster, then those from `verify` about the file."""
-        expected = expected_checks(self)
-        warnings = [finding for finding in self.report.finding_list if finding.severity == "warning"]
-        warnings = [warning for warning in warnings if warning.check not in expected]
-        return sorted(warnings, key=lambda warning: not warning.check.startswith("preflight."))
+        lines = plan_screen(self, every_job=details).lines(all_commands=details)
+        return "".join(f"{plain(line)}\n" for line in (*lines, *closing_lines(self, details)))
 
     def _details(self) -> Iterator[str]:
         yield f"Plan ID: {self.id}"
         for name, value in self._facts():
             yield f"{name}: {value}"
-        yield "All changed objects:"
+        yield f"All changed objects: {self.summary}"
         for effect in self.effects:
-            line = f"  {_PARTICIPLES[effect.happens]}: {effect.place}{effect.label}"
+            line = f"  {PARTICIPLES[effect.happens]}: {effect.place}{effect.label}"
             if effect.text:
                 line += f": {effect.text}"
             yield line
@@ -245,12 +213,12 @@ class Plan:
 
     def _fragment(self, limit: int | None) -> str:
         """Return the plan as an HTML fragment, with at most `limit` objects, or all for None."""
+        screen = plan_screen(self)
         return render(
             "plan.html",
             plan=self,
-            answer=answer(self),
-            about_copy=self._about_copy(),
-            urgent=_by_advice([*self.errors(), *self._warnings()]),
+            screen=screen,
+            every_job=job_table(self.jobs, every_job=True) if screen.table.is_folded and limit is None else None,
             known=list(self._facts()),
             most=limit,
             report=fragment(self.report, limit),
@@ -267,6 +235,7 @@ class Plan:
             "effects": [asdict(effect) | {"key": list(effect.key)} for effect in self.effects],
             "counts": [list(count) for count in self.counts],
             "report": self.report.to_json(),
+            "jobs": json.loads(json.dumps(msgspec.to_builtins(self.jobs))),  # with lists for tuples
         }
 
     @normalize_arguments
@@ -327,63 +296,12 @@ class Plan:
         return self.table
 
 
-def answer(planned: Plan) -> list[str]:
-    """Return the sentences that a plan begins with. The first says whether the restore can start."""
-    findings = planned.report.finding_list
-    if blocking := planned.errors([DATA_LOST]):
-        return [f"The restore is blocked by {counted(len(blocking), 'error')}."]
-    if groups := groups_at_risk(findings, "error"):
-        sentences = [f"Save the sticky data of {counted(len(groups), 'group')} first: the restore deletes it."]
-    elif groups := groups_at_risk(findings, "warning"):
-        sentences = [f"Save the sticky data of {counted(len(groups), 'group')} first: the restore may delete it."]
-    else:
-        sentences = ["The restore can start."]
-    if expected_checks(planned):
-        sentences.append("The servers are new and empty, and get the backup's cluster ID.")
-    else:
-        sentences.append(f"{planned.summary}.")
-    if jobs := {finding.place for finding in findings if finding.check == "preflight.allocs-stop"}:
-        sentences.append(f"It removes running tasks of {counted(len(jobs), 'job')}.")
-    return sentences
-
-
-def expected_checks(planned: Plan) -> Collection[str]:
-    """Return the checks whose warnings only follow from the fact that the servers are new and empty."""
-    is_other_cluster = planned.archive["cluster_id"] != planned.live["cluster_id"]
-    return _EXPECTED_IF_EMPTY if is_other_cluster and planned.live.get("empty") else ()
-
-
-def _by_advice(findings: Iterable[Finding]) -> dict[tuple[str, str], list[Finding]]:
-    """Group findings by their check and their advice."""
-    groups: dict[tuple[str, str], list[Finding]] = {}
-    for finding in findings:
-        groups.setdefault((finding.check, as_sentence(finding.advice)), []).append(finding)
-    return groups
-
-
-def _by_message(findings: Iterable[Finding]) -> list[str]:
-    """Return a line for each message, with all the places that have it."""
-    groups: dict[str, list[Finding]] = {}
-    for finding in findings:
-        groups.setdefault(finding.message, []).append(finding)
-    lines = []
-    for message, group in groups.items():
-        places = "; ".join(finding.place.removeprefix(TABLE) for finding in group)
-        lines.append(group[0].located if len(group) == 1 else f"{places}, each: {message}")
-    return lines
-
-
-def _grouped(findings: Iterable[Finding]) -> Iterator[str]:
-    """Return one line for each check, with its first locations. Effects on nodes and volumes are all listed."""
-    for (check, advice), group in _by_advice(findings).items():
-        if check in (*NODE_CHECKS, "preflight.volumes") and len(group) > 1:
-            yield f"  {check}: {advice}"
-            yield from (f"    {line}" for line in _by_message(group))
-            continue
-        locations = [finding.located.removesuffix(".") for finding in group[:MAX_LISTED]]
-        if len(group) > MAX_LISTED:
-            locations.append(f"and {len(group) - MAX_LISTED:,} more")
-        yield f"  {check}: {as_sentence('; '.join(locations))} {advice}"
+def closing_lines(planned: Plan, details: bool) -> Iterator[str]:
+    """Yield what follows the screen in the text of a plan. Scripts read the last line."""
+    if details:
+        yield ""
+        yield from planned._details()
+    yield f"To confirm, type {planned.confirmation}: the beginning of the live cluster's ID."
 
 
 def _utc(timestamp: Any) -> str:
@@ -435,6 +353,7 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         "created": backup.meta.created.isoformat() if backup.meta.created is not None else None,
         "cluster_id": backup.meta.cluster_id,
         "server_ids": sorted(server_ids(backup.meta.servers)),
+        "clients": client_names(backup),
     }
     if keystore := inputs.options.get("keystore"):
         archive_facts["keystore"] = str(Path(keystore).absolute())
@@ -450,8 +369,9 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         "new_servers": are_new_servers(live, backup),
         "empty": not live.records("jobs") and not live.records("variables"),
     }
-    changes = tuple(effects(live, backup))
-    return Plan(archive_facts, live_facts, changes, _counts(live, backup), run_checks(inputs, changes))
+    predicted = predict(live, backup)
+    report = run_checks(inputs, predicted)
+    return Plan(archive_facts, live_facts, predicted.effects, _counts(live, backup), report, predicted.jobs)
 
 
 def _counts(live: Snapshot, backup: Snapshot) -> tuple[tuple[str, int, int], ...]:

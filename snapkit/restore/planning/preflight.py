@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Unpack
+from typing import TYPE_CHECKING, Any, NamedTuple, Unpack
 
 from snapkit.analysis.health.records import Periodic
 from snapkit.analysis.health.schedule import next_run
@@ -22,8 +22,10 @@ from snapkit.remedies import remedy
 from snapkit.report.findings import MORE_FINDINGS, SEVERITIES, Finding, Report, Severity, by_kind
 from snapkit.report.text import counted, duration_text, format_time
 from snapkit.restore.options import PreflightOptions, RestoreOptions
-from snapkit.restore.planning.impact import MANAGED, ChangeKind, Effect, effects
-from snapkit.restore.planning.node_effects import node_effects
+from snapkit.restore.planning.impact import MANAGED, VOLUME_MESSAGES, ChangeKind, Effect, effects
+from snapkit.restore.planning.job_effect import JobEffect
+from snapkit.restore.planning.node_effects import has_ready_clients, job_effects
+from snapkit.restore.planning.node_findings import node_findings
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs, release, settings_text
 from snapkit.restore.wording import CHECKS
 from snapkit.snapshot import Snapshot
@@ -44,9 +46,20 @@ def preflight(client: Client, src: Source, **options: Unpack[PreflightOptions]) 
         return run_checks(inputs)
 
 
+class Predicted(NamedTuple):
+    effects: tuple[Effect, ...]
+    jobs: tuple[JobEffect, ...]
+
+
+def predict(live: Snapshot, backup: Snapshot) -> Predicted:
+    """Return the effects of a restore on the objects and on the jobs."""
+    changes = tuple(effects(live, backup))
+    return Predicted(changes, job_effects(live, backup, changes, are_new_servers=are_new_servers(live, backup)))
+
+
 @phase("Running the preflight checks")
-def run_checks(inputs: PreflightInputs, changes: Iterable[Effect] | None = None) -> Report:
-    """Return the report for collected inputs. `changes`: the effects of the restore, if already known.
+def run_checks(inputs: PreflightInputs, predicted: Predicted | None = None) -> Report:
+    """Return the report for collected inputs. `predicted`: the effects of the restore, if already known.
 
     Checks whose input is unreadable are skipped, because the inputs already have a finding for that.
     """
@@ -68,9 +81,9 @@ def run_checks(inputs: PreflightInputs, changes: Iterable[Effect] | None = None)
         if live is not None:
             findings += [*_recovery_point(inputs, live, backup), *_clients(live, backup)]
             findings += [*_watchers(live, backup), *_unsaved(inputs)]
-            on_nodes += node_effects(live, backup, are_new_servers=are_new_servers(live, backup))
-            if changes is None:
-                changes = effects(live, backup)
+            changes, on_jobs = predicted or predict(live, backup)
+            has_unknown_clients = are_new_servers(live, backup) and has_ready_clients(backup)
+            on_nodes += node_findings(on_jobs, has_unknown_clients=has_unknown_clients)
             findings += _effects(changes)
     # The preflight key checks replace these, because they also consider the keys of the live servers.
     merged = [finding for finding in verified if finding.check not in ("refs.variable-key", "refs.identity-key")]
@@ -351,20 +364,14 @@ _MESSAGES: Mapping[ChangeKind, str] = {
     "goes away": "It is not in the backup, so it will be deleted.",
     "changes": "The restore reverts it.",
 }
-#: A snapshot has only the record of a volume.
-_VOLUME_MESSAGES: Mapping[ChangeKind, str] = {
-    "comes back": "Only its record returns. If its storage was deleted, its jobs will not start.",
-    "goes away": "Nomad forgets this volume. Its storage stays, and may stay attached.",
-    "changes": "The restore reverts its record, and not its storage.",
-}
 
 
 def _effects(changes: Iterable[Effect]) -> Iterator[Finding]:
     """Yield a finding for each object that changes. A deletion is a warning, because only the cluster has it."""
     for effect in changes:
-        if effect.table == "cluster_metadata" or (effect.table == "nodes" and effect.happens != "changes"):
-            continue  # other checks report these
-        messages = _VOLUME_MESSAGES if MANAGED[effect.table] == "preflight.volumes" else _MESSAGES
+        if not effect.has_finding:
+            continue
+        messages = VOLUME_MESSAGES if MANAGED[effect.table] == "preflight.volumes" else _MESSAGES
         message = messages[effect.happens]
         if effect.text:
             message += f" Fields: {effect.text}."

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -15,11 +16,15 @@ from snapkit.report.text import counted, listed
 from snapkit.restore.clients.client_probe import wait_for_connections
 from snapkit.restore.clients.stubs import list_allocations, should_run
 from snapkit.restore.confirmation import confirms_rollback
+from snapkit.restore.disk_commands import write_beside
 from snapkit.restore.journal import newest_restore
-from snapkit.restore.planning.impact import effects
-from snapkit.restore.planning.node_effects import about_data_loss, data_at_risk, disk_lines
-from snapkit.restore.planning.plan import ConfirmationError, Plan, RestoreError
+from snapkit.restore.planning.impact import Effect, effects
+from snapkit.restore.planning.node_effects import job_effects
+from snapkit.restore.planning.plan import ConfirmationError, Plan, RestoreError, RollbackPrompt
+from snapkit.restore.planning.plan_screen import rollback_screen
+from snapkit.restore.planning.preflight import Predicted
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
+from snapkit.restore.planning.screen import Screen
 from snapkit.restore.run import RestoreRun
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import NextStep, Replacement
@@ -132,35 +137,52 @@ def _begin(replacement: Replacement, confirm: str | None, saved: Path) -> None:
         return
     is_finished = newest == "end"
     if is_finished and not confirms_rollback(confirm, run.plan):
-        message = "A rollback of this restore has to be confirmed."
-        if confirm is not None:
-            message = f"The confirmation {confirm!r:.40} is wrong."
-        lines = [message, *_losses(replacement), f"The current state will be saved to {saved} first."]
-        advice = remedy("confirm", text=run.plan.confirmation)
-        error = ConfirmationError(" ".join(line.strip() for line in lines), "", advice)
-        error._lines = [*lines, f"To confirm, type {run.plan.confirmation}."]
-        raise error
+        raise _not_confirmed(replacement, confirm, saved)
     run.journal.write("rollback", "begun", confirmed=run.plan.confirmation)
 
 
-def _losses(replacement: Replacement) -> list[str]:
-    """Return sentences about what a rollback destroys. There are none if the cluster does not respond."""
+def preview(client: Client, plan: Plan, before: Snapshot) -> tuple[Screen, Predicted]:
+    """Return what a rollback to the state from before a plan's restore would do now."""
+    with client.snapshot() as live:
+        changes = tuple(effects(live, before))
+        jobs = job_effects(live, before, changes)
+    return rollback_screen(plan, client.address, changes, jobs), Predicted(changes, jobs)
+
+
+def write_commands(journal: Path, screen: Screen) -> Path | None:
+    """Write the commands that save the disks. The file of the restore's own commands stays."""
+    if not screen.commands:
+        return None
+    return write_beside(journal.with_name(f"{journal.stem}-rollback.jsonl"), screen.commands)
+
+
+def _not_confirmed(replacement: Replacement, confirm: str | None, saved: Path) -> ConfirmationError:
+    """Return an error that says what the rollback destroys."""
     run = replacement.run
-    # Raft continues from the higher index.
-    restored = max(int(run.plan.archive["index"] or 0), int(run.plan.live["index"] or 0))
+    sentences = ["A rollback of this restore has to be confirmed."]
+    if confirm is not None:
+        sentences = [f"The confirmation {confirm!r:.40} is wrong."]
+    screen = None
+    file = None
     try:
-        with run.find_client().snapshot() as live:
-            changes = effects(live, replacement.sent)
-            disks = list(data_at_risk(live, replacement.sent))
+        screen, predicted = preview(run.find_client(), run.plan, replacement.sent)
     except SnapshotError:
-        return []
-    sentences = []
-    if newer := [f"{effect.table} {'/'.join(effect.key)}" for effect in changes if (effect.live or 0) > restored]:
-        sentences.append(f"It reverts these changes since the restore: {listed(newer, MAX_LISTED)}.")
-    if disks:
-        sentences.append(about_data_loss(disks))
-        sentences += disk_lines(disks)
-    return sentences
+        sentences.append("Its effects are unknown, because the state of the cluster can't be read.")
+    else:
+        sentences += [screen.decision, _about_newer_writes(run.plan, predicted.effects), screen.data_loss]
+        if file := write_commands(run.journal.path, screen):
+            sentences.append(f"The commands that save them are in {file}.")
+    sentences.append(f"The current state will be saved to {saved} first.")
+    error = ConfirmationError(" ".join(filter(None, sentences)), "", remedy("confirm", text=run.plan.confirmation))
+    error._prompt = RollbackPrompt(run.plan.confirmation, screen, file)
+    return error
+
+
+def _about_newer_writes(plan: Plan, changes: Iterable[Effect]) -> str:
+    # Raft continues from the higher index.
+    restored = max(int(plan.archive["index"] or 0), int(plan.live["index"] or 0))
+    newer = [f"{effect.table} {'/'.join(effect.key)}" for effect in changes if (effect.live or 0) > restored]
+    return f"It reverts these changes since the restore: {listed(newer, MAX_LISTED)}." if newer else ""
 
 
 def _save_current_state(run: RestoreRun, replacement: Replacement, path: Path) -> dict[str, Any]:

@@ -1,0 +1,86 @@
+"""What the command `restore` shows before an upload: the plan with its next command, and the prompts."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TextIO
+
+from snapkit.cli.output import echo, prompt, width
+from snapkit.report.shell import shell_line
+from snapkit.restore.disk_commands import write_beside
+from snapkit.restore.planning.node_effects import DATA_LOST
+from snapkit.restore.planning.plan import ConfirmationError, Plan, closing_lines, prompt_of
+from snapkit.restore.planning.plan_screen import has_unknown_clients, plan_screen
+
+
+def print_plan(planned: Plan, backup: Sequence[str], output: Path | None, details: bool) -> None:
+    """Print the plan and the next command. `backup` has the file as it was typed, and the options that open it."""
+    screen = plan_screen(planned, backup=backup, every_job=details)
+    file = write_beside(output, screen.commands) if output and screen.commands else None
+    echo(*screen.lines(file=file, all_commands=details or output is not None, width=_width_of(sys.stdout)))
+    echo(*closing_lines(planned, details))
+
+    is_terminal = sys.stdout.isatty()
+    will_prompt = is_terminal and sys.stdin.isatty() and backup[0] != "-"
+    label, options = _next_command(planned, output, will_prompt)
+    command = shell_line(["snapkit", "restore", *backup, *options])
+    if is_terminal:
+        echo(f"{label}:", f"    {command}")
+    else:  # Scripts read this line.
+        echo(f"{label}: {command}")
+
+
+def _next_command(planned: Plan, output: Path | None, will_prompt: bool) -> tuple[str, list[str]]:
+    """Return the words that introduce the next command, and its options."""
+    plan_again = ["--plan", "-o", str(output or "plan.json")]
+    if planned.errors([DATA_LOST]):
+        if output is not None:
+            plan_again.append("--overwrite")
+        return "Fix the errors that block the restore, then create a new plan", plan_again
+    if output is None:
+        return "To restore, save the plan first", plan_again
+
+    options = ["--apply", str(output)]
+    if not will_prompt:
+        options += ["--confirm", planned.confirmation]
+    if has_unknown_clients(planned):  # The system jobs are repaired before the agents are restarted.
+        options.append("--restart-lost")
+    if planned.errors() and not will_prompt:
+        options += ["--accept", DATA_LOST]
+    if any(finding.check == DATA_LOST for finding in planned.report.finding_list):
+        return "Save the sticky data first. Then", options
+    return "To restore", options
+
+
+def prompt_for_restore(
+    planned: Plan, backup: Sequence[str], address: str, accepted: Sequence[str], journal: Path, *, is_saved: bool
+) -> tuple[str, list[str]]:
+    """Return the typed confirmation, and the checks whose errors are accepted. A saved plan was shown before."""
+    screen = plan_screen(planned, backup=backup, accept=accepted)
+    if is_saved:
+        echo(f"This replaces the whole state of {address}, ACL tokens included.", err=True)
+        echo(screen.data_loss or screen.decision, err=True)
+    else:
+        file = write_beside(journal, screen.commands) if screen.has_long_commands else None
+        echo(*screen.lines(file=file, all_commands=True, width=_width_of(sys.stderr)), err=True)
+    if any(error.check == DATA_LOST for error in planned.errors()):
+        accepted = [*accepted, DATA_LOST]  # only because the lines above have named the loss
+    return prompt(f"Type {planned.confirmation} to restore"), list(accepted)
+
+
+def prompt_for_rollback(error: ConfirmationError) -> str:
+    """Show what the rollback that raised this error would do, and return the typed confirmation."""
+    shown = prompt_of(error)
+    if shown is None:
+        raise error
+    if shown.screen is None:
+        echo(error.message, err=True)
+    else:
+        echo(*shown.screen.lines(file=shown.commands_file, all_commands=True, width=_width_of(sys.stderr)), err=True)
+    return prompt(f"Type {shown.confirmation} to roll back")
+
+
+def _width_of(stream: TextIO) -> int:
+    return width() if stream.isatty() else 0

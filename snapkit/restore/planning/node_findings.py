@@ -1,0 +1,160 @@
+"""Derives the preflight findings about tasks, disks and deployments from the effects on the jobs."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from snapkit.remedies import remedy
+from snapkit.report.findings import Finding
+from snapkit.report.text import counted, key_text, listed
+from snapkit.restore.planning.job_effect import JobEffect, RestartReason, StickyDisk
+from snapkit.restore.planning.node_effects import DATA_LOST, MAX_LISTED, job_place
+from snapkit.restore.wording import (
+    CHECKS,
+    FREE_CSI_VOLUME,
+    SAVE_THE_DATA,
+    SET_DIRECTORIES,
+    put_disk_command,
+    save_disk_command,
+)
+
+NEW_SERVERS = "preflight.new-servers"
+WHAT_STOPS = "Tasks that were started since the backup will stop, and their directories will be deleted."
+DISCONNECTED = (
+    "These clients are disconnected, and Nomad will no longer list these allocations. So that none runs twice, "
+    "snapkit restarts such a service or batch job only when its client is back, or if you name the job"
+)
+LOST_NODES = "These nodes are gone. Nomad notices that after about 5 minutes, and then replaces the allocations"
+#: The reason for the restart of an agent -> whether the job will or may be down until then, and why.
+_RESTARTS: Mapping[RestartReason, tuple[str, str]] = {
+    "pinned-port": ("will", "static port"),
+    "static-port": ("will", "static port, unless another node has it free"),
+    "csi-claim": ("may", "claim on a CSI volume"),
+    "predecessor": ("may", "a replacement on another node waits for it"),
+}
+
+
+def node_findings(jobs: Sequence[JobEffect], *, has_unknown_clients: bool = False) -> Iterator[Finding]:
+    """Yield the findings, by check. `has_unknown_clients`: the servers are new, and the backup has ready clients."""
+    yield from _lost_disks(jobs)
+    yield from _removed_allocations(jobs)
+    if has_unknown_clients:
+        yield CHECKS[NEW_SERVERS].finding("the clients", WHAT_STOPS)
+    yield from _possible_disks(jobs)
+    yield from _dead_allocations(jobs)
+    yield from _agent_restarts(jobs)
+    yield from _csi_claims(jobs)
+    for job in jobs:
+        if deployment := job.deployment:
+            advice = f"If the job is down after the restore: {deployment.advice} `{deployment.command}`"
+            yield CHECKS["preflight.deployment"].finding(job_place(job.key), deployment.prediction, advice)
+
+
+def _names(names: Iterable[str]) -> str:
+    return listed(sorted(set(names)), MAX_LISTED)
+
+
+def _by_group(disks: Iterable[StickyDisk]) -> list[tuple[str, list[StickyDisk]]]:
+    groups = defaultdict(list)
+    for disk in disks:
+        groups[disk.group].append(disk)
+    return sorted(groups.items())
+
+
+def _lost_disks(jobs: Iterable[JobEffect]) -> Iterator[Finding]:
+    for job in jobs:
+        for group, disks in _by_group(job.disks):
+            nodes = _names(disk.node for disk in disks)
+            message = f"The sticky data of {counted(len(disks), 'allocation')} on {nodes} will be deleted."
+            sentences = ["To keep the data, stop its writer.", SET_DIRECTORIES, *map(_how_to_copy, disks)]
+            if any(disk.is_late for disk in disks):
+                sentences.append(remedy("restart_after_unpacking"))
+            sentences.append(f"Then {remedy('accept_data_loss')}.")
+            yield CHECKS[DATA_LOST].finding(job_place(job.key, group), message, " ".join(sentences))
+
+
+def _how_to_copy(disk: StickyDisk) -> str:
+    """Return the commands that save a disk, and that unpack it if that is safe before the upload."""
+    save = save_disk_command(disk.allocation)
+    transfer = f" Copy that file into SAVE_DIR of {disk.to_node}." if disk.to_node else ""
+    if disk.is_late or not disk.to_allocation:
+        return f"On {disk.node}: `{save}`.{transfer}"
+    unpack = put_disk_command(disk.allocation, disk.to_allocation)
+    if not transfer:
+        return f"On {disk.node}: `{save} && {unpack}`."
+    return f"On {disk.node}: `{save}`.{transfer} On {disk.to_node}: `{unpack}`."
+
+
+def _possible_disks(jobs: Iterable[JobEffect]) -> Iterator[Finding]:
+    advice = f"Save this data before the restore: {SAVE_THE_DATA}"
+    for job in jobs:
+        for group, disks in _by_group(job.possible_disks):
+            nodes = _names(disk.node for disk in disks)
+            message = f"Its data is deleted if it was replaced since the backup, which has it on {nodes}."
+            yield CHECKS[DATA_LOST].finding(job_place(job.key, group), message, advice, "warning")
+
+
+def _removed_allocations(jobs: Sequence[JobEffect]) -> Iterator[Finding]:
+    check = CHECKS["preflight.allocs-stop"]
+    for job in jobs:
+        if job.stopping:
+            message = f"{counted(job.stopping.count, 'allocation')} will be stopped and deleted."
+            yield check.finding(job_place(job.key), message)
+    for job in jobs:
+        if cut_off := job.disconnected:
+            message = f"{counted(cut_off.count, 'allocation')} may keep running on {_names(cut_off.nodes)}."
+            yield check.finding(job_place(job.key), message, DISCONNECTED)
+    if names := [key_text(job.key) for job in jobs if job.finished]:
+        count = sum(job.finished.count for job in jobs)
+        message = f"{counted(count, 'finished allocation')} will be deleted, of {listed(names, MAX_LISTED)}."
+        yield CHECKS["preflight.allocs-deleted"].finding("the clients", message)
+
+
+def _dead_allocations(jobs: Sequence[JobEffect]) -> Iterator[Finding]:
+    check = CHECKS["preflight.allocs-ghost"]
+    any_waits_for_data = any(job.waits_for_data for job in jobs)
+    for job in jobs:
+        if job.dead:
+            message = f"Nomad will list {counted(job.dead.count, 'allocation')} as running, without a process."
+            yield check.finding(job_place(job.key), message, _restart_advice(job, any_waits_for_data))
+    for job in jobs:
+        if lost := job.on_lost_nodes:
+            nodes = _names(lost.nodes)
+            message = f"{counted(lost.count, 'allocation')} will not run, because the backup has them on {nodes}."
+            yield check.finding(job_place(job.key), message, LOST_NODES)
+
+
+def _restart_advice(job: JobEffect, any_waits_for_data: bool) -> str:
+    """Return the advice for a job with dead allocations, or "" if it may be restarted right after the upload."""
+    if job.gets_saved_data:
+        return "Leave it down until its saved data is unpacked, or it gets an old or empty disk"
+    if job.disconnected and job.type != "system":
+        return "Leave it down until its disconnected client is back, or it may run twice"
+    if job.is_batch:
+        return "It may have finished its work, so snapkit restarts a batch job only if you name it"
+    if any_waits_for_data:  # One option restarts all jobs.
+        return "Restart it when the outcome says so. That deletes its old directories, with the logs"
+    return ""
+
+
+def _agent_restarts(jobs: Iterable[JobEffect]) -> Iterator[Finding]:
+    for job in jobs:
+        if job.agent_restart is None:
+            continue
+        verb, reason = _RESTARTS[job.agent_restart.reason]
+        nodes = _names(job.agent_restart.nodes)
+        message = f"It {verb} be down until you restart the Nomad agent of {nodes} ({reason})."
+        if job.may_be_replaced:  # New servers need one restart of all agents anyway.
+            message = f"If it was replaced since the backup, it may need a second restart of {nodes} ({reason})."
+        yield CHECKS["preflight.needs-agent-restart"].finding(job_place(job.key), message)
+
+
+def _csi_claims(jobs: Iterable[JobEffect]) -> Iterator[Finding]:
+    advice = f"If such a job stays down, {FREE_CSI_VOLUME}"
+    for job in jobs:
+        if claims := job.csi_claims:
+            subject = "If it was replaced since the backup, its" if job.may_be_replaced else "Its"
+            volumes = _names(claims.volumes)
+            message = f"{subject} dead allocation on {_names(claims.nodes)} will claim the CSI volume {volumes}."
+            yield CHECKS["preflight.csi-claim"].finding(job_place(job.key), message, advice)

@@ -1,0 +1,316 @@
+"""Builds the screens of a plan and of a rollback: the steps before it, and the decision."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from snapkit.errors import as_sentence
+from snapkit.remedies import remedy
+from snapkit.report.findings import COPY
+from snapkit.report.shell import shell_line
+from snapkit.report.text import counted, format_time, key_text, listed
+from snapkit.restore.disk_commands import save_commands, sticky_recipe
+from snapkit.restore.planning.impact import Effect
+from snapkit.restore.planning.job_effect import JobEffect
+from snapkit.restore.planning.job_table import JobTable, job_names, job_table
+from snapkit.restore.planning.node_effects import DATA_LOST
+from snapkit.restore.planning.node_findings import NEW_SERVERS
+from snapkit.restore.planning.screen import Line, Screen
+from snapkit.restore.planning.screen_warnings import (
+    deployment_lines,
+    error_lines,
+    not_shown,
+    object_lines,
+    warning_lines,
+)
+from snapkit.restore.wording import SAVE_THE_DATA
+
+if TYPE_CHECKING:
+    from snapkit.restore.planning.plan import Plan
+
+MAX_LISTED = 5  # names in a step
+MAX_IN_PROMPT = 20  # jobs that lose data
+#: These checks always have findings on new servers without jobs and variables. One sentence stands for them.
+_EXPECTED_IF_EMPTY = (
+    *("preflight.other-cluster", "preflight.node-ghost", "preflight.watchers"),
+    *("preflight.root-keys", "preflight.tokens", "preflight.policies"),
+)
+#: `recover` brings the objects of these tables back as they were. Tokens and roles would get new secrets and IDs.
+_RECOVERED_UNCHANGED = ("jobs", "variables", "namespaces", "node_pools", "acl_policies")
+#: The errors that stop a restore, but not `recover`.
+_ONLY_OF_RESTORE = (DATA_LOST, "preflight.token-lost", "preflight.disk")
+
+
+def plan_screen(
+    plan: Plan, *, backup: Sequence[str] = (), accept: Collection[str] = (), every_job: bool = False
+) -> Screen:
+    """Return the screen of a plan.
+
+    Args:
+        plan: The plan. One of an earlier version has no jobs, so all its findings become lines.
+        backup: The backup as it was typed, and the options that open it.
+        accept: The checks whose errors are shown as warnings.
+        every_job: Give each job its own row.
+    """
+    location = _location(plan)
+    backup = backup or [plan.archive["source"]]
+    expected = expected_checks(plan)
+    table = job_table(plan.jobs, every_job=every_job)
+    objects = object_lines(plan.effects, plan.jobs, expected)
+    blocking = plan.errors([DATA_LOST, *accept])
+    findings = [error for error in plan.errors([DATA_LOST]) if error.check in accept]
+    findings += not_shown(plan.report.finding_list, plan.jobs, plan.effects)
+    findings = [finding for finding in findings if finding.check not in expected]
+
+    commands = save_commands(plan.jobs)
+    steps = list(_steps(plan.jobs, "A rollback does not bring deleted disks back. First:"))
+    if has_unknown_clients(plan):
+        steps += _steps_on_new_servers(plan)
+    if any(job.possible_disks for job in plan.jobs):
+        commands += sticky_recipe(location, plan.archive.get("clients", ()))
+    return Screen(
+        title=_title(plan, backup[0]),
+        preface=list(_preface(plan)),
+        errors=list(error_lines(blocking)),
+        table=table,
+        rest=_rest(plan.jobs, table, objects, every_job),
+        warnings=[*_warnings(plan.jobs, objects), *warning_lines(findings, backup[0] if location else "")],
+        steps=steps,
+        commands=commands,
+        alternative=list(_alternative(plan, backup if location else (), is_large=table.is_folded)),
+        decision=f"Blocked by {counted(len(blocking), 'error')}." if blocking else f"Plan: {_decision(plan)}",
+        data_loss=_data_loss(plan.jobs) or _data_loss_of_findings(plan),
+    )
+
+
+def rollback_screen(plan: Plan, address: str, effects: Sequence[Effect], jobs: Sequence[JobEffect]) -> Screen:
+    """Return the screen for the rollback of a plan's restore. The effects are those of the rollback."""
+    table = job_table(jobs)
+    objects = object_lines(effects, jobs)
+    preface = [Line("All writes since are reverted, ACL tokens included. The current state is saved first.")]
+    if any(finding.check == DATA_LOST for finding in plan.report.finding_list):
+        preface.append(Line("Disks that the restore deleted do NOT come back."))
+    return Screen(
+        title=f"Roll back {address} to just before the restore",
+        preface=preface,
+        errors=(),
+        table=table,
+        rest=_rest(jobs, table, objects, can_unfold=False),
+        warnings=_warnings(jobs, objects),
+        steps=list(_steps(jobs, "First, in another terminal:")),
+        commands=save_commands(jobs),
+        alternative=(),
+        decision=f"Rollback: {_consequences(jobs, effects)}",
+        data_loss=_data_loss(jobs),
+    )
+
+
+def has_unknown_clients(plan: Plan) -> bool:
+    """Whether the servers are new, and the backup has clients whose tasks they can't see."""
+    return any(finding.check == NEW_SERVERS for finding in plan.report.finding_list)
+
+
+def expected_checks(plan: Plan) -> Collection[str]:
+    """Return the checks whose warnings only follow from the fact that the servers are new and empty."""
+    return _EXPECTED_IF_EMPTY if _is_empty_cluster(plan) else ()
+
+
+def _is_empty_cluster(plan: Plan) -> bool:
+    return plan.archive["cluster_id"] != plan.live["cluster_id"] and bool(plan.live.get("empty"))
+
+
+def _location(plan: Plan) -> str:
+    """Return the backup's path or URL, or "" if it was a stream."""
+    source = plan.archive["source"]
+    return source if "://" in source or Path(source).is_absolute() else ""
+
+
+def _title(plan: Plan, name: str) -> str:
+    try:
+        created = datetime.fromisoformat(plan.archive["created"] or "").astimezone(UTC)
+        taken = f"{format_time(created, seconds=False)} UTC"
+    except (ValueError, OverflowError):
+        taken = "age unknown"
+    if _is_empty_cluster(plan):
+        return f"Restore {name} ({taken}) into NEW, EMPTY servers at {plan.live['address']}"
+    cluster = f", cluster {plan.confirmation}" if plan.live["cluster_id"] else ""
+    return f"Restore {name} ({taken}) into {plan.live['address']}{cluster}"
+
+
+def _preface(plan: Plan) -> Iterator[Line]:
+    if _is_empty_cluster(plan):
+        yield Line("They get its cluster ID, clients, ACLs and keys.")
+    else:
+        yield Line("All writes since are reverted, ACL tokens included.")
+    if has_unknown_clients(plan):
+        yield Line("What runs now is unknown. A row applies only IF its job was released or rescheduled since.")
+    for finding in plan.report.finding_list:
+        if finding.check == COPY:
+            yield Line(as_sentence(finding.message), "warning")
+
+
+def _rest(
+    jobs: Sequence[JobEffect],
+    table: JobTable,
+    objects: Sequence[Line],
+    every_job: bool = False,
+    *,
+    can_unfold: bool = True,
+) -> list[Line]:
+    others = [job for job in jobs if not job.is_affected]
+    noun = "other job" if table.rows else "job"
+    sentences = []
+    if not every_job and (running := sum(bool(job.running) for job in others)):
+        sentences.append(f"{_subject(running, noun, 'keep')} running.")
+    if finished := sum(bool(job.finished) for job in others):
+        sentences.append(f"{_subject(finished, noun, 'lose')} the logs of finished allocations.")
+    if any(job.stopping and (job.volumes or job.csi_claims) for job in jobs):
+        sentences.append("Each job that stops loses its logs.")
+    if table.is_folded and can_unfold:
+        sentences.append(remedy("every_job"))
+    lines = [Line(" ".join(sentences), "item")] if sentences else []
+    return lines + [line for line in objects if line.kind != "warning"]
+
+
+def _warnings(jobs: Sequence[JobEffect], objects: Sequence[Line]) -> list[Line]:
+    return [*deployment_lines(jobs), *(line for line in objects if line.kind == "warning")]
+
+
+def _subject(count: int, noun: str, verb: str) -> str:
+    """Return `1 job stops` or `2 jobs stop`."""
+    return f"{counted(count, noun)} {verb}{'s' if count == 1 else ''}"
+
+
+def _few(names: Sequence[str], noun: str) -> str:
+    return ", ".join(names) if len(names) <= MAX_LISTED else counted(len(names), noun)
+
+
+def _numbered(steps: Sequence[str]) -> list[Line]:
+    return [Line(f"{number}. {step}", "item") for number, step in enumerate(steps, 1)]
+
+
+def _steps(jobs: Sequence[JobEffect], heading: str) -> Iterator[Line]:
+    """Yield what to do before the upload, for the effects that are certain."""
+    names = job_names(jobs)
+    nodes: set[str] = set()
+    for job in jobs:
+        if job.agent_restart and not job.may_be_replaced:
+            nodes.update(job.agent_restart.nodes)
+    steps = []
+    if nodes:
+        steps.append(f"Check that you can restart the agents of {_few(sorted(nodes), 'node')}.")
+    writers = [names[job.key] for job in jobs if job.disks]
+    if not writers:
+        yield from map(Line, steps)
+        return
+    steps.append(f"Stop the writes to {_few(writers, 'job')}.")
+    save = f"Save {counted(sum(len(job.disks) for job in jobs), 'disk')}."
+    if any(job.waits_for_data for job in jobs):
+        save += f" {remedy('restart_no_job_yet')}"
+    yield Line(heading)
+    yield from _numbered([*steps, save])
+
+
+def _steps_on_new_servers(plan: Plan) -> Iterator[Line]:
+    """Yield the five steps. The outcomes and the manual refer to their numbers."""
+    save = f"If newer jobs have sticky data, save it: {SAVE_THE_DATA}"
+    put_back = "Put saved data back."
+    if any(job.possible_disks for job in plan.jobs):
+        save = "Save the sticky data: part 1 of the commands."
+        put_back = "Put it back: part 2."
+    elif not plan.jobs:
+        save = f"Save the sticky data: {SAVE_THE_DATA}"
+    clients = _few(plan.archive.get("clients", ()), "client") or "all clients"
+    yield Line("RESTART NO AGENT yet: that deletes its tasks' data.")
+    yield from _numbered(
+        [save, "Restore.", f"Restart the agents of {clients}.", put_back, "Restart the remaining jobs."]
+    )
+
+
+def _alternative(plan: Plan, backup: Sequence[str], *, is_large: bool) -> Iterator[Line]:
+    """Point to `recover` if the cluster works. There is a command only if it reverts all that the restore would."""
+    is_copy = any(finding.check == COPY for finding in plan.report.finding_list)
+    is_disconnected = any(job.disconnected for job in plan.jobs)
+    if plan.has_new_servers or is_copy or is_disconnected or plan.errors(_ONLY_OF_RESTORE):
+        return
+    effects = [effect for effect in plan.effects if effect.table != "scaling_policies"]  # A job has its policies.
+    runs_again = {job.key for job in plan.jobs if job.is_batch and job.after != "idle"}
+    objects = []
+    for effect in effects:
+        is_safe = effect.table != "jobs" or effect.key not in runs_again
+        if is_safe and effect.table in _RECOVERED_UNCHANGED and effect.happens != "goes away":
+            objects.append(key_text((effect.table, *effect.key)))
+    if not objects:
+        return
+    if backup and len(objects) == len(effects) <= MAX_LISTED:
+        yield Line("This would do, without a restore:")
+        yield Line(shell_line(["snapkit", "recover", *backup, *objects, "--overwrite"]), "command")
+    elif is_large or not any(job.definition == "goes away" for job in plan.jobs):  # `recover` deletes nothing.
+        yield Line(remedy("recover_some"))
+
+
+def _decision(plan: Plan) -> str:
+    if not plan.jobs:
+        return f"{plan.summary}. {_data_loss_of_findings(plan)}".strip()
+    if not has_unknown_clients(plan):
+        return _consequences(plan.jobs, plan.effects)
+    sentences = []
+    if any(job.running or job.disks for job in plan.jobs):  # The servers have jobs of their own.
+        sentences.append(_consequences(plan.jobs, plan.effects))
+    if possible := sum(len(job.possible_disks) for job in plan.jobs):
+        sentences.append(f"{counted(possible, 'sticky disk')} may be DELETED unless saved.")
+    sentences.append("Jobs stopped since start again. Newer jobs stop for good: collect their files.")
+    return " ".join(sentences)
+
+
+def _consequences(jobs: Sequence[JobEffect], effects: Sequence[Effect]) -> str:
+    stopping = [job for job in jobs if job.stopping and not job.kept]
+    parts = []
+    if stopping:
+        for_good = sum(job.ends for job in stopping)
+        parts.append(_subject(len(stopping), "job", "stop") + (f" ({for_good:,} for good)" if for_good else ""))
+    if partly := sum(bool(job.stopping and job.kept) for job in jobs):
+        parts.append(f"{_subject(partly, 'job', 'stop')} in part")
+    if disconnected := sum(bool(job.disconnected) for job in jobs):
+        parts.append(f"{counted(disconnected, 'job')} may keep running unlisted")
+    if not parts:
+        parts.append("no running job stops")
+    if starting := sum(job.starts_again for job in jobs):
+        parts.append(f"{_subject(starting, 'job', 'start')} again")
+    if disks := sum(len(job.disks) for job in jobs):
+        parts.append(f"{counted(disks, 'sticky disk')} {'is' if disks == 1 else 'are'} DELETED unless saved")
+
+    text = f"{', '.join(parts)}."
+    if volumes := sum(effect.table in ("csi_volumes", "host_volumes") for effect in effects):
+        return f"{text} Check the storage of {counted(volumes, 'volume')} first."
+    if any(job.disks or job.possible_disks or job.may_lack_disk for job in jobs):
+        return text
+    return f"{text} No sticky disk is deleted."
+
+
+def _data_loss(jobs: Sequence[JobEffect]) -> str:
+    names = job_names(jobs)
+    return _about_loss(
+        [names[job.key] for job in jobs if job.disks], [names[job.key] for job in jobs if job.possible_disks]
+    )
+
+
+def _data_loss_of_findings(plan: Plan) -> str:
+    losses = [finding for finding in plan.report.finding_list if finding.check == DATA_LOST]
+    certain = [loss.place for loss in losses if loss.severity == "error"]
+    possible = [loss.place for loss in losses if loss.severity != "error"]
+    return _about_loss(certain, possible)
+
+
+def _about_loss(certain: Sequence[str], possible: Sequence[str]) -> str:
+    sentences = []
+    if certain:
+        sentences.append(f"It DELETES the sticky disks of {listed(certain, MAX_IN_PROMPT)}.")
+    if possible:
+        sentences.append(f"It may DELETE the sticky disks of {listed(possible, MAX_IN_PROMPT)}.")
+    if sentences:
+        sentences.append("snapkit can't tell whether you saved them.")
+    return " ".join(sentences)

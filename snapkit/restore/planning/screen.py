@@ -1,0 +1,96 @@
+"""What the operator reads before a restore or a rollback. A terminal, a page and a runbook lay out the same screen."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+from snapkit.remedies import remedy
+from snapkit.report.html import plain, render
+from snapkit.report.text import aligned
+from snapkit.restore.planning.job_table import JobTable
+
+MAX_COMMAND_LINES = 30  # More would push the table off a terminal.
+_PREFIXES = {"text": "", "item": "  ", "warning": "! ", "command": "    "}
+
+
+class Line(NamedTuple):
+    text: str
+    kind: Literal["text", "item", "warning", "command"] = "text"
+
+
+@dataclass(frozen=True, slots=True)
+class Screen:
+    """The parts, in their order."""
+
+    title: str
+    preface: Sequence[Line]
+    errors: Sequence[Line]
+    table: JobTable
+    rest: Sequence[Line]  # the jobs and objects without a row
+    warnings: Sequence[Line]
+    steps: Sequence[Line]
+    commands: Sequence[str]  # those that keep the sticky data
+    alternative: Sequence[Line]
+    decision: str
+    data_loss: str  # for a prompt: sentences that name the jobs whose sticky data is at risk
+
+    @property
+    def has_long_commands(self) -> bool:
+        return len(self.commands) > MAX_COMMAND_LINES
+
+    def lines(self, *, file: Path | None = None, all_commands: bool = False, width: int = 0) -> list[str]:
+        """Return the screen as text.
+
+        Args:
+            file: The file that has the commands. It is named in their place.
+            all_commands: Without a file, show the commands even if they are long.
+            width: Wrap sentences at this column. Commands and rows are never wrapped.
+        """
+        paragraphs = [
+            [self.title, *laid_out(self.preface, width)],
+            [*laid_out(self.errors, width)],
+            [*self._table_lines(), *laid_out(self.rest, width)],
+            [*laid_out(map(Line, self.table.footnotes), width)],
+            [*laid_out(self.warnings, width)],
+            [*laid_out(self.steps, width), *self._command_lines(file, all_commands)],
+            [*laid_out([*self.alternative, Line(self.decision)], width)],
+        ]
+        lines = []
+        for paragraph in filter(None, paragraphs):
+            lines += [*map(plain, paragraph), ""]
+        return lines[:-1]
+
+    def fragment(self) -> str:
+        """Return the screen as HTML."""
+        return render("plan_screen.html", screen=self)
+
+    def _table_lines(self) -> Iterator[str]:
+        if not self.table.rows:
+            return
+        rows = [[name.upper() for name in self.table.columns], *self.table.rows]
+        for line in aligned([(f"{mark:1} {name}", *cells) for mark, name, *cells in rows]):
+            yield line.rstrip()
+
+    def _command_lines(self, file: Path | None, all_commands: bool) -> list[str]:
+        if not self.commands:
+            return []
+        if file is not None:
+            return [f"The commands are in {file}"]
+        if self.has_long_commands and not all_commands:
+            return [remedy("disk_commands")]
+        return ["", *self.commands]
+
+
+def laid_out(lines: Iterable[Line], width: int) -> Iterator[str]:
+    for text, kind in lines:
+        line = _PREFIXES[kind] + plain(text)
+        if not width or kind == "command":
+            yield line
+        else:
+            yield from textwrap.wrap(
+                line, width, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False
+            )
