@@ -367,8 +367,13 @@ def _write_files(
 
 
 def _show_files(written: Sequence[ObjectFile], json_: bool) -> None:
-    rows = [{"Path": str(w.path), "Table": w.table, "Key": list(w.key), "Command": w.command} for w in written]
-    print_result(json_, rows, *(row["Command"] for row in rows))
+    rows = []
+    lines = []
+    for file in written:
+        row = {"Path": str(file.path), "Table": file.table, "Key": list(file.key), "Command": file.command}
+        rows.append(row | {"Notes": list(file.notes)})
+        lines += file.lines
+    print_result(json_, rows, *lines)
 
 
 @app.subcommand(

@@ -307,7 +307,7 @@ def recovered_files(snapshot: Snapshot, table: str, key: tuple[Any, ...]) -> Any
     write = partial(write_files, snapshot, [(table, *map(str, key))])
     folder, written = write_new(str(Path("recovered").absolute()), "", write)
     name = escaped(brief("/".join([table, *map(str, key)])))
-    commands = "\n".join(escaped(each.command) for each in written)
+    commands = "\n".join(escaped(line) for each in written for line in each.lines)
     return prose(
         f"<p>Wrote <b>{name}</b> from <b>{escaped(snapshot.meta.source)}</b> to the directory "
         f"<code>{escaped(str(folder))}</code>. Its files may contain secrets.</p>"

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
-import re
 import shlex
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
@@ -19,12 +19,17 @@ from snapkit.errors import SnapshotError, as_sentence
 from snapkit.files import atomic, refuse_existing
 from snapkit.parameters import check_arguments
 from snapkit.remedies import remedy
+from snapkit.report.html import plain
 from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_to_send
-from snapkit.restore.objects.job_files import flags_as_hcl
+from snapkit.restore.objects.job_notes import job_file_notes, lost_tag_notes
+from snapkit.restore.objects.job_variables import JobVariables, job_variables
 from snapkit.restore.objects.selection import TableAndKey
 from snapkit.restore.options import ObjectOptions
 from snapkit.restore.wording import nomad_command
+from snapkit.schema.codec import Mask
 from snapkit.snapshot import Snapshot, enter_snapshot
+
+_SUBMITTED_WITH = {"env": "NOMAD_VAR_", "var-file": "-var-file", "var": "-var or NOMAD_VAR_"}
 
 
 class LeftOutError(SnapshotError):
@@ -40,7 +45,14 @@ class ObjectFile:
     path: Path  #: The path of the file
     table: str  #: The table of the object
     key: tuple[str, ...]  #: The key of the object in the snapshot
-    command: str  #: The `nomad` command that loads the file
+    command: str  #: The `nomad` command that loads the file. A shell comment for a job's source and its variables
+    notes: tuple[str, ...] = ()  #: What to know before you use the file, such as that the job is stopped
+
+    @property
+    def lines(self) -> list[str]:
+        """The command, and the notes as shell comments."""
+        name = f"{self.table} {'/'.join(self.key)}"
+        return [self.command, *(plain(f"# Note on {name}: {note}") for note in self.notes)]
 
 
 @check_arguments(ObjectOptions)
@@ -74,7 +86,13 @@ def write_files(
     with ExitStack() as stack:
         snapshot = enter_snapshot(stack, src, identity=identity)
         converted = api_objects(snapshot, objects, **options)
-        files = [file for obj in converted if not obj.problem for file in _files_of(obj, folder)]
+        recoverable = [obj for obj in converted if not obj.problem]
+        tag_notes = lost_tag_notes(snapshot, recoverable)
+        files: list[tuple[ObjectFile, bytes]] = []
+        for obj in recoverable:
+            if obj.live_key in tag_notes:
+                obj = replace(obj, notes=(*obj.notes, tag_notes[obj.live_key]))
+            files += _files_of(obj, folder, snapshot.mask)
     with translate_write_errors(str(folder)):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     for file, _ in files:
@@ -100,27 +118,42 @@ def _stem(obj: ApiObject) -> str:
     return stem
 
 
-def _submitted_files(obj: ApiObject, stem: Path) -> Iterator[tuple[ObjectFile, bytes]]:
+def _variable_files(obj: ApiObject, variables: JobVariables, stem: Path) -> Iterator[tuple[ObjectFile, bytes]]:
+    """Yield the files with a job's variables. A later one overrides an earlier one."""
+    counts = Counter[str]()
+    for origin, content in variables.files:
+        counts[origin] += 1
+        number = f"-{counts[origin]}" if counts[origin] > 1 else ""
+        path = Path(f"{stem}-{origin}{number}.hcl")
+        comment = f"# The values that were submitted with {_SUBMITTED_WITH[origin]}: {shlex.quote(str(path))}"
+        yield ObjectFile(path, obj.table, obj.key, comment), content.encode()
+
+
+def _submitted_files(obj: ApiObject, stem: Path, mask: Mask) -> Iterator[tuple[ObjectFile, bytes]]:
     """Yield the files with a job's variables, and last its job file, with the command that uses them all."""
     assert obj.submission is not None
-    source = str(obj.submission["Source"])
-    command = ["nomad", "job", "run"]
-    if obj.target[0] != "default" and not re.search(r"^\s*namespace\s*=", source, re.MULTILINE):
-        command.append(f"-namespace={obj.target[0]}")
-    variables = {"-var-file": str(obj.submission.get("Variables") or ""), "-var": flags_as_hcl(obj.submission)}
-    for option, content in variables.items():  # the later file wins, as `-var` did
-        if content.strip():
-            path = Path(f"{stem}{option}.hcl")
-            command.append(f"-var-file={path}")
-            comment = f"# The values that were submitted with {option}: {shlex.quote(str(path))}"
-            yield ObjectFile(path, obj.table, obj.key, comment), content.encode()
+    variables = job_variables(obj.submission, {} if obj.needs_parsing else obj.body)
+    words = [f"-namespace={obj.target[0]}"]
+    for file, content in _variable_files(obj, variables, stem):
+        words.append(f"-var-file={file.path}")
+        yield file, content
     path = Path(f"{stem}.hcl")
     if str(path).startswith("-"):
-        command.append("--")
-    yield ObjectFile(path, obj.table, obj.key, shlex.join([*command, str(path)])), source.encode()
+        words.append("--")
+    arguments = shlex.join([*words, str(path)])
+    command = f"# To compare the submitted job file with the registered job: nomad job plan {arguments}"
+    notes = [*job_file_notes(obj, mask), *variables.notes]
+    if obj.needs_parsing:  # there is no job.json to prefer
+        if obj.target != obj.key:
+            notes.append("the job file is unchanged, so set the new name or namespace in it")
+        if obj.body.get("Stop"):
+            notes.append("a job file can't register a job as stopped")
+        command = f"nomad job {'plan' if notes else 'run'} {arguments}"
+        notes = list(dict.fromkeys([*obj.notes, *notes]))
+    yield ObjectFile(path, obj.table, obj.key, command, tuple(notes)), str(obj.submission["Source"]).encode()
 
 
-def _files_of(obj: ApiObject, folder: Path) -> Iterator[tuple[ObjectFile, bytes]]:
+def _files_of(obj: ApiObject, folder: Path, mask: Mask) -> Iterator[tuple[ObjectFile, bytes]]:
     """Yield the files of an object with their contents. Names are untrusted."""
     stem = _stem(obj)
     body = json.dumps(obj.body, indent=2, ensure_ascii=False)
@@ -128,7 +161,7 @@ def _files_of(obj: ApiObject, folder: Path) -> Iterator[tuple[ObjectFile, bytes]
     def new_file(suffix: str, content: str, command: str, *words: str, **flags: Any) -> tuple[ObjectFile, bytes]:
         path = folder / f"{stem}.{suffix}"
         line = nomad_command(command, *words, str(path), **flags)
-        return ObjectFile(path, obj.table, obj.key, line), content.encode()
+        return ObjectFile(path, obj.table, obj.key, line, obj.notes), content.encode()
 
     match obj.table:
         case "jobs" if obj.needs_parsing:
@@ -136,13 +169,11 @@ def _files_of(obj: ApiObject, folder: Path) -> Iterator[tuple[ObjectFile, bytes]
             if obj.submission["Format"] == "json":
                 yield new_file("job.json", str(obj.submission["Source"]), "job run -json")
             else:
-                yield from _submitted_files(obj, folder / f"{stem}.job")
+                yield from _submitted_files(obj, folder / f"{stem}.job", mask)
         case "jobs":
             yield new_file("job.json", json.dumps({"Job": job_to_send(obj)}, indent=2), "job run", json=True)
             if obj.submission is not None and obj.submission["Format"] == "hcl2":
-                *variables, (file, content) = _submitted_files(obj, folder / f"{stem}.submitted")
-                comment = "# The job file as submitted; its counts may differ"
-                yield from (*variables, (replace(file, command=f"{comment}: {file.command}"), content))
+                yield from _submitted_files(obj, folder / f"{stem}.submitted", mask)
         case "variables":
             file, content = new_file("var.json", body, "var put")
             yield replace(file, command=nomad_command("var put -in json", f"@{file.path}")), content

@@ -178,12 +178,14 @@ def test_to_writes_files_for_the_nomad_command(tmp_path: Path) -> None:
     assert text.splitlines() == [
         f"nomad var put -in json @{folder}/payments_psp%2Fcredentials.var.json",
         f"nomad job run -json {folder}/payments_payments.job.json",
-        f"# The job file as submitted; its counts may differ: nomad job run {folder}/payments_payments.submitted.hcl",
+        "# To compare the submitted job file with the registered job: "
+        f"nomad job plan -namespace=payments {folder}/payments_payments.submitted.hcl",
+        "# Note on jobs payments/payments: the job file is outdated. Changed since version 0: api Count 2 → 3",
     ]
     assert {stat.S_IMODE(path.stat().st_mode) for path in folder.iterdir()} == {0o600}
     assert "already exists" in failed(run("recover", "--to", folder, THURSDAY, *LOST))
     told = json.loads(output_of("recover", "--overwrite", "--json", "--to", folder, THURSDAY, *LOST[:3]))
-    assert [set(one) for one in told] == [{"Path", "Table", "Key", "Command"}] * 2
+    assert [set(one) for one in told] == [{"Path", "Table", "Key", "Command", "Notes"}] * 2
 
 
 def test_a_folder_gives_the_last_snapshot_that_has_the_objects(tmp_path: Path) -> None:

@@ -574,7 +574,7 @@ def test_a_job_of_which_only_the_source_remains_is_recovered_from_it(friday: Ser
     with snapkit.open(THURSDAY) as thursday:
         state = gone(thursday, "jobs", "job_versions", "allocs")
     (written,) = write_files(state, LOST[:1], tmp_path)
-    assert written.command == f"nomad job run {tmp_path}/payments_payments.job.hcl"
+    assert written.command == f"nomad job run -namespace=payments {tmp_path}/payments_payments.job.hcl"
     assert written.path.read_text().startswith('job "payments" {')
     with pytest.raises(SnapshotError, match="/v1/jobs/parse is not supported by a served snapshot"):
         recover(client_of(friday), state, LOST[:1])
@@ -621,7 +621,7 @@ def test_a_malformed_record_is_an_error_and_no_traceback(table: str, tmp_path: P
                     for obj in api_objects(other, [(table, *key)]):
                         assert list(module.differences(obj, None, other.mask)) is not None
                         assert list(module.differences(obj, dict(obj.body), other.mask)) == []
-                        assert list(object_files._files_of(obj, tmp_path))
+                        assert list(object_files._files_of(obj, tmp_path, None))
 
 
 def test_a_token_without_permission_is_refused(friday: ServedCluster) -> None:

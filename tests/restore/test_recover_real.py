@@ -192,8 +192,8 @@ def test_each_release_gets_back_what_it_saved(each_release: str, tmp_path: Path)
         assert api.shell(f"nomad job plan -no-color {original}").startswith('Job: "büro"')
 
         for file in write_files(backup, ["jobs/shop/büro"], tmp_path / "out"):
-            if (start := file.command.find("nomad job run")) >= 0:
-                command = file.command[start:].replace("job run", "job plan -no-color")
+            if (start := file.command.find("nomad job ")) >= 0:
+                command = re.sub("job (run|plan)", "job plan -no-color", file.command[start:])
                 assert api.shell(command).startswith('Job: "büro"'), command
 
     shutil.copytree(keystore, tmp_path / "fresh" / "data0" / "server" / "keystore")

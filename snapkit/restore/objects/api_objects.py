@@ -16,7 +16,11 @@ from typing import Any, TypeAlias, Unpack
 from snapkit.client.client import Client
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError, did_you_mean
 from snapkit.parameters import check_arguments
-from snapkit.restore.objects.job_files import flags_as_hcl, submission_of
+from snapkit.remedies import remedy
+from snapkit.report.text import listed
+from snapkit.restore.objects.job_files import submission_of
+from snapkit.restore.objects.job_variables import job_variables
+from snapkit.restore.objects.job_versions import before_stop, first_with_same_file, started
 from snapkit.restore.objects.older_states import older_copies
 from snapkit.restore.objects.selection import TABLES, TableAndKey, has_finished, is_pattern, matching, parse
 from snapkit.restore.options import ObjectOptions
@@ -40,6 +44,7 @@ _IMPLIED_CONSTRAINT = {"LTarget": "${attr.nomad.version}", "RTarget": ">= 1.7.0-
 
 NO_JOB_FILE = "the snapshot does not have its job file"
 _ONLY_JOB_FILE = "source of version "  # the origin of a job of which only the job file is left
+_STOPPED = "it is stopped, so nothing will run"
 REDACTED = "redacted"  # the server shows this instead of an auth method's secrets
 
 
@@ -62,6 +67,7 @@ class ApiObject:
     problem: str = ""  # the reason why it can't be recovered; empty if it can
     by_pattern: bool = False  # selected by a pattern, and not by name
     version: int = 0  # the version that a job has in the snapshot
+    submitted_as: Object | None = field(default=None, repr=False)  # an earlier version with the same job file
 
     @property
     def live_key(self) -> tuple[str, ...]:
@@ -286,22 +292,32 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> Ap
     version = int(record.get("Version") or 0)
     if origin.startswith(_ONLY_JOB_FILE):
         notes = ["only its job file is left, so it gets the counts in that file"]
+        if submission is not None:
+            notes += job_variables(submission, {}).notes
         namespace = ("namespaces", target[0])
-        return ApiObject("jobs", key, target, {}, origin, (namespace,), tuple(notes), submission, version=version)
+        state = {"Stop": True} if options.get("stopped") else {}
+        return ApiObject("jobs", key, target, state, origin, (namespace,), tuple(notes), submission, version=version)
     body = _renamed(job_body(record), key, target, options.get("stopped"))
+    if body.get("Stop"):
+        notes.append(_STOPPED if options.get("stopped") else f"{_STOPPED} unless you {remedy('recover_running')}")
+    elif record.get("Stop"):
+        body, unknown = started(body, before_stop(snapshot, key, record))
+        notes.append("it was stopped, and will run again")
+        if unknown:
+            reason = "the snapshot does not show whether it was on before the stop"
+            notes.append(f"autoscaling stays off for group {listed(unknown, most=5)}: {reason}")
+    elif has_finished(record):
+        notes.append("it was finished, and will run again")
     if submission is None:
         notes.append(NO_JOB_FILE)
     elif target != key:
         submission = None
         notes.append("its job file is omitted, because it contains the old name")
-    if has_finished(record | {"Stop": body.get("Stop")}):
-        notes.append("it was finished, and will run again")
-    if body.get("Stop"):
-        notes.append("stopped")
     needs = [("namespaces", target[0])]
     if (pool := record.get("NodePool")) and pool not in ("all", "default"):  # those exist, or the release has no pools
         needs.append(("node_pools", str(pool)))
-    return ApiObject("jobs", key, target, body, origin, tuple(needs), tuple(notes), submission, version=version)
+    obj = ApiObject("jobs", key, target, body, origin, tuple(needs), tuple(notes), submission, version=version)
+    return replace(obj, submitted_as=first_with_same_file(snapshot, key, record))
 
 
 def _renamed(body: Object, key: tuple[str, ...], target: tuple[str, ...], stopped: bool | None) -> Object:
@@ -318,12 +334,11 @@ def parse_source(client: Client, obj: ApiObject, stopped: bool | None) -> ApiObj
     """Return a job after the server has parsed its job file. Needed only if nothing but the job file is left."""
     assert obj.submission is not None
     source = str(obj.submission["Source"])
-    variables = str(obj.submission.get("Variables") or "")
     if obj.submission["Format"] == "json":
         body = json.loads(source)
         body = body.get("Job", body)
     else:
-        variables += f"\n{flags_as_hcl(obj.submission)}"
+        variables = job_variables(obj.submission, {}).merged()
         request = {"JobHCL": source, "Variables": variables, "Canonicalize": True}
         body = client.put("/v1/jobs/parse", request, namespace=obj.target[0]).value
     return replace(obj, body=_renamed(job_body(body), obj.key, obj.target, stopped))

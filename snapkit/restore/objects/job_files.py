@@ -9,6 +9,7 @@ from typing import Any
 from urllib.parse import quote_plus, unquote_plus
 
 from snapkit.errors import NotInSnapshotError
+from snapkit.restore.objects.hcl_text import as_expression
 from snapkit.snapshot import Snapshot
 
 
@@ -51,8 +52,7 @@ def flags_as_hcl(submission: Mapping[str, Any]) -> str:
         if not re.fullmatch(r"[\w-]+", name) or not re.search(rf"\b{name}\b", source):
             continue  # the nomad command also submits each NOMAD_VAR_ of its environment
         if not (value.lstrip().startswith(("[", "{")) and _is_collection(source, name)):
-            # In HCL, `$${` and `%%{` are escapes for the literal `${` and `%{`, which would begin an expression.
-            value = re.sub(r"([$%])\{", r"\1\1{", json.dumps(value, ensure_ascii=False))
+            value = as_expression(value)
         lines.append(f"{name} = {value}\n")
     return "".join(lines)
 

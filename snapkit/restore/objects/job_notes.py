@@ -1,16 +1,21 @@
-"""Notes on what a recovered job will lack: its other versions, and the variables and volumes that it needs."""
+"""Notes on what a recovered job will lack: its other versions, its variables and volumes, or a current job file."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import cache, partial
 
 from snapkit.analysis.health.records import Job, decoded
 from snapkit.analysis.why.reads import variables_read
 from snapkit.client.client import Client
+from snapkit.errors import RecordError
 from snapkit.report.text import key_text, listed
-from snapkit.restore.objects.api_objects import ApiObject, as_record
+from snapkit.restore.objects.api_objects import ApiObject, Object, as_record
+from snapkit.restore.objects.comparison import described_differences
+from snapkit.restore.objects.hcl_text import files_read
+from snapkit.restore.objects.job_versions import started
 from snapkit.restore.objects.live_objects import (
     lacks_csi_volume,
     lacks_host_volume,
@@ -18,7 +23,8 @@ from snapkit.restore.objects.live_objects import (
     offered_host_volumes,
 )
 from snapkit.restore.objects.recovery_result import SharedNote, Step, joined
-from snapkit.schema.codec import pack
+from snapkit.schema.codec import Mask, pack
+from snapkit.schema.credentials import mask_credentials
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot
 
@@ -38,18 +44,50 @@ def note_versions(steps: Sequence[Step]) -> None:
 
 
 def note_lost_tags(snapshot: Snapshot, steps: Sequence[Step]) -> None:
-    """Name the tags of the jobs that are created. Nomad's API can't write earlier versions."""
+    """Name the tags of the jobs that are created."""
     created = _created_jobs(steps)
-    if not created:
-        return
+    notes = lost_tag_notes(snapshot, [step.obj for step in created])
+    for step in created:
+        step.note = joined(step.note, notes.get(step.obj.live_key, ""))
+
+
+def lost_tag_notes(snapshot: Snapshot, objects: Sequence[ApiObject]) -> dict[tuple[str, ...], str]:
+    """Return a note for each job with tags, by its `live_key`. Nomad's API can't write earlier versions."""
+    jobs = [obj for obj in objects if obj.table == "jobs"]
+    if not jobs:
+        return {}
     tags: dict[tuple[str, ...], list[str]] = defaultdict(list)
     for version in snapshot.objects("job_versions", {"Namespace": None, "ID": None, "VersionTag": ["Name"]}):
         if version.get("VersionTag"):
             tags[str(version.get("Namespace")), str(version.get("ID"))].append(str(version["VersionTag"].get("Name")))
-    for step in created:
-        if lost := tags[step.obj.key]:
-            note = f"its earlier versions are not recovered, and these tags are lost: {listed(lost, MAX_LISTED)}"
-            step.note = joined(step.note, note)
+    note = "its earlier versions are not recovered, and these tags are lost"
+    return {job.live_key: f"{note}: {listed(tags[job.key], MAX_LISTED)}" for job in jobs if tags[job.key]}
+
+
+def job_file_notes(obj: ApiObject, mask: Mask) -> list[str]:
+    """Return the known reasons why the submitted job file would not give the job in the snapshot."""
+    assert obj.submission is not None
+    notes = []
+    files = [mask_credentials(name, mask) for name in files_read(str(obj.submission["Source"]))]
+    if files:
+        notes.append(f"the job file reads {listed(files, MAX_LISTED)}, which the snapshot lacks")
+    if obj.submitted_as is not None and (changes := _changes_since(obj, obj.submitted_as, mask)):
+        verdict = "may be outdated" if files else "is outdated"  # a change can come from these files
+        version = obj.submitted_as.get("Version")
+        notes.append(f"the job file {verdict}. Changed since version {version}: {listed(changes, MAX_LISTED)}")
+    return notes
+
+
+def _changes_since(obj: ApiObject, earlier: Object, mask: Mask) -> list[str]:
+    """Return how a job differs from an earlier version, apart from a stop."""
+    if obj.body.get("Stop"):
+        body, _ = started(obj.body, earlier)
+        obj = replace(obj, body=body)
+    try:
+        as_record(earlier, BY_TABLE["jobs"].type)
+        return described_differences(obj, earlier, mask)
+    except RecordError:  # a damaged version must not keep the job itself from being recovered
+        return []
 
 
 def _created_jobs(steps: Sequence[Step]) -> list[Step]:

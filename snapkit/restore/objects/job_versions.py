@@ -1,0 +1,96 @@
+"""Reads from the earlier versions of a job what a stop changed, and which version its job file was submitted for."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from copy import deepcopy
+from typing import Any
+
+from snapkit.errors import RecordError
+from snapkit.snapshot import Snapshot
+
+_SUBMITTED = ("Source", "Format", "Variables", "VariableFlags")
+
+
+def before_stop(snapshot: Snapshot, key: tuple[str, ...], job: Mapping[str, Any]) -> dict[str, Any] | None:
+    """Return the last version of a stopped job that was not stopped. None if the snapshot lacks it."""
+    return _first_not_stopped(snapshot, _earlier_keys(snapshot, key, job), job)
+
+
+def first_with_same_file(snapshot: Snapshot, key: tuple[str, ...], job: Mapping[str, Any]) -> dict[str, Any] | None:
+    """Return the oldest earlier version that has the same job file and variables, or None.
+
+    Nomad copies them to a version that comes without any: a stop, a scaling, a revert, or an edit through the API.
+    """
+    submitted = _submitted(snapshot, (*key, int(job.get("Version") or 0)))
+    if submitted is None:
+        return None
+    same = [earlier for earlier in _earlier_keys(snapshot, key, job) if _submitted(snapshot, earlier) == submitted]
+    return _first_not_stopped(snapshot, same[::-1], job)
+
+
+def _earlier_keys(snapshot: Snapshot, key: tuple[str, ...], job: Mapping[str, Any]) -> list[tuple[Any, ...]]:
+    """Return the keys of a job's earlier versions, newest first. A tagged one behind a gap says nothing about it."""
+    versions = snapshot.records("job_versions")
+    keys = []
+    number = int(job.get("Version") or 0) - 1
+    while (*key, number) in versions:
+        keys.append((*key, number))
+        number -= 1
+    return keys
+
+
+def _first_not_stopped(
+    snapshot: Snapshot, keys: list[tuple[Any, ...]], job: Mapping[str, Any]
+) -> dict[str, Any] | None:
+    for key in keys:
+        try:
+            version: dict[str, Any] = snapshot.get("job_versions", *key, reveal=True)
+        except RecordError:  # a damaged version must not keep the job itself from being recovered
+            return None
+        is_same_job = version.get("CreateIndex") == job.get("CreateIndex")  # a Raft log also has purged namesakes
+        if is_same_job and not version.get("Stop"):
+            return version
+    return None
+
+
+def _submitted(snapshot: Snapshot, key: tuple[Any, ...]) -> list[Any] | None:
+    if key not in snapshot.records("job_submissions"):
+        return None
+    submission = snapshot.get("job_submissions", *key, reveal=True)
+    return [submission.get(name) or None for name in _SUBMITTED]
+
+
+def started(job: dict[str, Any], running: Mapping[str, Any] | None) -> tuple[dict[str, Any], list[str]]:
+    """Undo the stop of a job. Also return the groups with a disabled scaling policy whose earlier state is unknown.
+
+    A stop sets `Stop`. Since Nomad 1.10.2 it also disables all scaling policies, so they are enabled as in `running`,
+    the version before the stop. Source: handleJobDeregister in nomad/fsm.go.
+    """
+    job = deepcopy(job) | {"Stop": False}
+    earlier = dict(_scaling_policies(running or {}))
+    unknown = []
+    for target, policy in _scaling_policies(job):
+        if policy.get("Enabled"):
+            continue
+        if target in earlier:
+            policy["Enabled"] = bool(earlier[target].get("Enabled"))
+        else:
+            unknown.append(target[0])
+    return job, list(dict.fromkeys(unknown))
+
+
+def _scaling_policies(job: Mapping[str, Any]) -> Iterator[tuple[tuple[str, ...], dict[str, Any]]]:
+    """Yield each scaling policy after what it scales: a group, or a resource of one of its tasks."""
+    for group in _objects(job, "TaskGroups"):
+        name = str(group.get("Name"))
+        if isinstance(group.get("Scaling"), dict):
+            yield (name,), group["Scaling"]
+        for task in _objects(group, "Tasks"):
+            for policy in _objects(task, "ScalingPolicies"):
+                yield (name, str(task.get("Name")), str(policy.get("Type"))), policy
+
+
+def _objects(owner: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
+    items = owner.get(name)
+    return [item for item in items if isinstance(item, dict)] if isinstance(items, list) else []
