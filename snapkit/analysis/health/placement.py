@@ -31,6 +31,7 @@ from snapkit.analysis.health.records import (
 )
 from snapkit.analysis.health.resources import CORES, CPU, DISK, MEMORY, UNITS, UNLIMITED, Resources, capacity
 from snapkit.analysis.health.words import name_or_count, reason
+from snapkit.report.text import counted, listed
 from snapkit.snapshot import Snapshot
 
 _PORT = re.compile(r"reserved port collision \S*?=(\d+)")
@@ -48,6 +49,7 @@ _CONSTRAINT = re.compile(r"(?P<left>\$\{[^}]+\}) (?P<operand>\S+) (?P<right>.*)"
 _ATTEMPTS = re.compile(r"maximum attempts reached \((\d+)\)")
 #: The scheduler's name of a resource -> ours.
 _DIMENSIONS = {"memory": MEMORY, "cpu": CPU, "cores": CORES, "disk": DISK}
+_MAX_ALLOCS = "max allocation exceeded"  # the dimension of a node that has reached its node_max_allocs
 CLASS_INELIGIBLE = "computed class ineligible"  # another node of the same class was infeasible
 
 
@@ -146,7 +148,34 @@ class Placement:
 
     def _shortage(self, job: Job, group: JobGroup, dimensions: Sequence[str]) -> tuple[str, str]:
         """Return the summary and the detail for the resources that the scheduler found exhausted."""
-        summary = f"{' and '.join(dimensions)} exhausted"
+        if _MAX_ALLOCS not in dimensions:
+            return self._resource_shortage(job, group, dimensions)
+        limit, limit_detail = self._allocation_limit(job, group)
+        resources = [each for each in dimensions if each != _MAX_ALLOCS]
+        if not resources:
+            return limit, limit_detail
+        summary, detail = self._resource_shortage(job, group, resources)
+        return reason(summary, limit), f"{detail} {limit_detail}".strip()
+
+    def _allocation_limit(self, job: Job, group: JobGroup) -> tuple[str, str]:
+        """Return the summary and the detail for the nodes that have as many allocations as they allow."""
+        eligible = [node for node in self._allowed_nodes(job, group) if node.is_eligible]
+        full = [node for node in eligible if 0 < node.NodeMaxAllocs <= len(self._resources.holders(node))]
+        if not full:  # an allocation has ended since the evaluation
+            return "a node reached its limit of allocations (node_max_allocs)", ""
+        limits = []
+        for node in full:
+            count = len(self._resources.holders(node))
+            limits.append(f"{node.Name} has node_max_allocs = {node.NodeMaxAllocs} and runs {count:,}")
+        detail = f"{listed(limits, 3)}."
+        if len(full) > 1:
+            return f"{len(full):,} nodes reached their limit of allocations (node_max_allocs)", detail
+        return f"{full[0].Name} allows {counted(full[0].NodeMaxAllocs, 'allocation')} (node_max_allocs)", detail
+
+    def _resource_shortage(self, job: Job, group: JobGroup, dimensions: Sequence[str]) -> tuple[str, str]:
+        names = [each for each in dimensions if " " not in each]
+        phrases = [each for each in dimensions if " " in each]  # such as `devices: no devices match request`
+        summary = reason(f"{' and '.join(names)} exhausted" if names else "", *phrases)
         ask = self._resources.ask(group)
         asked = [_DIMENSIONS[each] for each in dimensions if ask.get(_DIMENSIONS.get(each, ""))]
         eligible, _ = self._nodes_for(job)

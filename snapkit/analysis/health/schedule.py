@@ -51,6 +51,9 @@ def _is_parameterized(job: Job) -> bool:
 
 def parent_health(evidence: Evidence, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
     """Return the health of a parent job. `children` has each child job with its health, oldest first."""
+    if job.TaskGroups and not any(group.Count > 0 for group in job.TaskGroups):
+        why = "its count is 0, so runs start nothing"
+        return JobHealth("scaled down", why, (job.path,), faults=(Fault(Kind.STOPPED, why, job=job.ID),))
     runs = [health for _, health in children]
     if _is_parameterized(job):  # if it has a schedule, too, the schedule applies to its runs
         health = _stuck_run(children, evidence.now) or _parameterized_health(runs)

@@ -138,6 +138,7 @@ def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
         command=step.command_line,
         caveats=remarks,
         needs_attention=has_fault,
+        is_new=outage.is_new and not works,
     )
 
 

@@ -78,6 +78,9 @@ def _comparison(outage: Outage, suspects: Sequence[Suspect], *, is_explained: bo
         return
     if good is None and len(outage.observations) == 1:
         yield "A single snapshot has little history. Add one from a time when the job worked."
+    elif outage.is_new:
+        absent = [seen for seen in outage.observations if seen.spec is None]
+        yield f"It was registered after {absent[-1].source}, and no snapshot shows it working."
     elif good is None:
         yield "No snapshot shows it working. If it ever did, add a snapshot from that time."
     elif not is_explained:

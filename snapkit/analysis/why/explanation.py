@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit.analysis.health.words import state_word
 from snapkit.analysis.why.display import explanation_html
+from snapkit.errors import as_sentence
 from snapkit.report import html
 from snapkit.report.text import counted, format_time
 
@@ -84,6 +85,7 @@ class Explanation:
     command: str = ""  # the command of the next step, as one line for a shell; empty if it has none
     caveats: Sequence[str] = ()  # the notes without the next step
     needs_attention: bool = False  # whether it does not work, or a change can explain an outage
+    is_new: bool = False  # whether it was registered after the first snapshot, and none shows it working
 
     @property
     def cause(self) -> Change | None:
@@ -102,13 +104,25 @@ class Explanation:
         if self.works and now.state == "deploying":
             return "works, and its canary awaits a promotion."
         if cause is None:
-            return f"{state}. No change in these snapshots explains it." if self.works is False else f"{state}."
+            return self._without_cause(state) if self.works is False else f"{state}."
         reason = f"{cause.headline} ({cause.difference})" if cause.difference else cause.headline
         if cause.place == f"jobs/{self.job}" and cause.verb in ("stopped", "purged"):  # there is no doubt about these
             return f"{state}: somebody {cause.verb} it."
         if self.works is not False:
             return f"{state}. A change needs attention: {reason}."
         return f"{state}, {'because' if cause.role == 'cause' else 'probably because'} {reason}."
+
+    def _without_cause(self, state: str) -> str:
+        """Return the answer for a job that does not work, if no change is a cause."""
+        now = self.moments[-1]
+        if now.state not in ("absent", "stopped"):  # their reason repeats the state
+            state = f"{state}: {now.why}"
+        sentence = as_sentence(state, capital=False)
+        if self.is_new:
+            return f"is new, and {sentence}"
+        if self.last_worked is None:  # there was nothing to compare with
+            return sentence
+        return f"{sentence} No change in these snapshots explains it."
 
     @property
     def place(self) -> str:

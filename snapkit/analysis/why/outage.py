@@ -57,6 +57,12 @@ class Outage:
         return bytes(self.evidence.snapshot.records("jobs").get(self.key, b""))
 
     @property
+    def is_new(self) -> bool:
+        """Whether the job was registered after the first snapshot, and has not been seen working."""
+        is_added = self.observations[0].spec is None and self.now.spec is not None
+        return is_added and self.spec.CreateIndex > self.observations[0].index and self.last_good is None
+
+    @property
     def is_deploying(self) -> bool:
         """Whether nothing but a deployment in progress keeps the last snapshot from showing that the job works."""
         if self.now.works is not None or self.failures or self.reverted or self.lacks_runs:

@@ -17,6 +17,10 @@ def good(release="a", **fields):
     return version(release, stable=True, **fields)
 
 
+def with_idle_group(job):
+    return job | {"TaskGroups": [*job["TaskGroups"], {"Name": "idle", "Count": 0}]}
+
+
 def batch(release, **fields):
     return version(release, type="batch", **fields)
 
@@ -40,6 +44,7 @@ TARGETS = {
     "two bad releases": ([good(), version("b"), version("c")], [2], 0),
     "a bad release, and an attempt at a repair": ([good(), version("b"), version("c")], [1], 0),
     "a bad release, and a stop": ([good(), version("b"), version("b", stop=True)], [2], 0),
+    "one of two groups at 0": ([with_idle_group(good()), with_idle_group(version("b"))], [1], 0),
     "a stop": ([good(), good("b"), good("b", stop=True)], [2], 1),
     "a bad release, scaled to 0 and back": ([good(), version("b"), version("b", count=0), version("b")], [1], 0),
     "two causes that passed": ([good(), good("b"), good("c")], [2, 1], 0),
