@@ -145,7 +145,8 @@ def verify(
         )
         if on_input is not None:
             on_input(subject)
-        findings = sorted(_without_effects_of_redaction(content.findings + _run(subject, levels, most)), key=_sort_key)
+        findings = content.findings + _run(subject, levels, most)
+        findings = sorted(_without_foreign_format(_without_effects_of_redaction(findings)), key=_sort_key)
         checks = tuple(check.id for check in CHECKS.values() if _can_run(check, subject, levels))
         reported = [finding.check for finding in findings]
         checked_levels = {CHECKS[check].level for check in (*checks, *reported)}
@@ -221,6 +222,13 @@ def _without_effects_of_redaction(findings: list[Finding]) -> list[Finding]:
     if all(finding.check != "state.redacted" for finding in findings):
         return findings
     return [finding for finding in findings if not re.search("root[_ ]key", finding.place)]
+
+
+def _without_foreign_format(findings: list[Finding]) -> list[Finding]:
+    """Drop what Nomad's format says about a snapshot of Consul or Vault. Vault has other IDs and members."""
+    if all(finding.check != "state.foreign" for finding in findings):
+        return findings
+    return [finding for finding in findings if finding.check in ("state.foreign", "archive.digest")]
 
 
 def _sort_key(finding: Finding) -> tuple[int, int, bool]:

@@ -1,15 +1,19 @@
 """The job settings that a Nomad release ignores or rejects, although the earlier ones apply them.
 
-The sources are Nomad's upgrade guide and changelog. `verify`, the restore plan, the drill and `recover` use this table.
+The sources are Nomad's upgrade guide, its changelog, and the changes to its `Validate` functions since 1.4.0.
+`verify`, the restore plan, the drill and `recover` use this table.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import PurePosixPath
 from typing import Any
 
+from snapkit.report.text import listed
 from snapkit.snapshot.release import parse
 
 
@@ -17,11 +21,16 @@ from snapkit.snapshot.release import parse
 class RetiredSetting:
     """A setting of a group or its tasks that stops working."""
 
-    name: str  # as in a job file
+    name: str  # as in a job file. `{}` stands for what `is_used` returns
     since: str  # the first release in which it does not work
     effect: str  # what happens then
     instead: str  # what to do about it
     is_used: Callable[[Any, Any], object]  # takes a job and one of its groups
+    until: str = ""  # the first release in which it works again
+
+    def applies_to(self, release: tuple[int, ...]) -> bool:
+        works_again = self.until and release >= parse(self.until)
+        return release >= parse(self.since) and not works_again
 
     def __str__(self) -> str:
         return f"{self.name} does not work since Nomad {self.since}: {self.effect}. {self.instead}"
@@ -39,6 +48,11 @@ def _items(value: Any, name: str) -> list[Any]:
     return items if isinstance(items, list) else []
 
 
+def _number(value: Any, *names: str) -> int:
+    number = _get(value, *names)
+    return number if isinstance(number, int) else 0
+
+
 def _allows_no_replacement(job: Any, group: Any) -> bool:
     return bool(_get(group, "PreventRescheduleOnLost")) and _get(group, "Disconnect", "Replace") is not False
 
@@ -53,9 +67,9 @@ _REMOVED_FUNCTION = re.compile(
 )
 
 
-def _calls_removed_function(job: Any, group: Any) -> bool:
+def _in_template(pattern: re.Pattern[str], job: Any, group: Any) -> bool:
     templates = (template for task in _items(group, "Tasks") for template in _items(task, "Templates"))
-    return any(_REMOVED_FUNCTION.search(str(_get(template, "EmbeddedTmpl"))) for template in templates)
+    return any(pattern.search(str(_get(template, "EmbeddedTmpl"))) for template in templates)
 
 
 _RESCHEDULE_BLOCK = re.compile(r"^[ \t]*reschedule\s*\{", re.MULTILINE)
@@ -74,14 +88,174 @@ def _uses_renamed_attribute(job: Any, group: Any) -> bool:
     return _RENAMED_ATTRIBUTE.search(f"{_get(job, 'Constraints')} {group}") is not None
 
 
+def _constraints(job: Any, group: Any) -> Iterator[Any]:
+    tasks = _items(group, "Tasks")
+    devices = [device for task in tasks for device in _items(_get(task, "Resources"), "Devices")]
+    for owner in (job, group, *tasks, *devices):
+        yield from _items(owner, "Constraints")
+
+
 def _needs_free_bytes(job: Any, group: Any) -> bool:
-    constraints = (each for owner in (job, group, *_items(group, "Tasks")) for each in _items(owner, "Constraints"))
-    return any(
-        "attr.unique.storage.bytesfree" in f"{_get(each, 'LTarget')}{_get(each, 'RTarget')}" for each in constraints
-    )
+    targets = (f"{_get(each, 'LTarget')}{_get(each, 'RTarget')}" for each in _constraints(job, group))
+    return any("attr.unique.storage.bytesfree" in text for text in targets)
 
 
+_SUPPORTED_ATTRIBUTE = re.compile(
+    r"\$\{(node\.(unique\.id|unique\.name|datacenter|class|pool)|(attr|device|meta)\..*)\}", re.DOTALL
+)
+
+
+def _unsupported_attributes(job: Any, group: Any) -> str:
+    """Return the attributes of constraints that the scheduler can't resolve. Text without a leading `$` is literal."""
+    unsupported = []
+    for constraint in _constraints(job, group):
+        attribute = str(_get(constraint, "LTarget"))
+        is_resolved = attribute.startswith("$") and _get(constraint, "Operand") != "distinct_hosts"
+        if is_resolved and not _SUPPORTED_ATTRIBUTE.fullmatch(attribute):
+            unsupported.append(attribute)
+    return listed(list(dict.fromkeys(unsupported)), 3)
+
+
+def _services(group: Any) -> list[Any]:
+    return [service for owner in (group, *_items(group, "Tasks")) for service in _items(owner, "Services")]
+
+
+def _has_native_service_without_port(job: Any, group: Any) -> bool:
+    return any(_get(service, "Connect", "Native") and not _get(service, "PortLabel") for service in _services(group))
+
+
+def _has_wildcard_with_hosts(job: Any, group: Any) -> bool:
+    for service in _services(group):
+        for listener in _items(_get(service, "Connect", "Gateway", "Ingress"), "Listeners"):
+            if any(_get(each, "Name") == "*" and _get(each, "Hosts") for each in _items(listener, "Services")):
+                return True
+    return False
+
+
+def _skips_tls_in_nomad_check(job: Any, group: Any) -> bool:
+    services = [service for service in _services(group) if _get(service, "Provider") == "nomad"]
+    return any(_get(check, "TLSSkipVerify") for service in services for check in _items(service, "Checks"))
+
+
+def _has_per_alloc_volume_on_each_node(job: Any, group: Any) -> bool:
+    volumes = _get(group, "Volumes")
+    if _get(job, "Type") not in ("system", "sysbatch") or not isinstance(volumes, Mapping):
+        return False
+    return any(_get(volume, "PerAlloc") for volume in volumes.values())
+
+
+def _kills_after_deadline(job: Any, group: Any) -> bool:
+    deadline = _number(group, "Update", "ProgressDeadline")
+    timeouts = [_number(task, "KillTimeout") for task in _items(group, "Tasks")]
+    return _get(job, "Type") == "service" and 0 < deadline < max(timeouts, default=0)
+
+
+def _plugin_directories(group: Any) -> Iterator[tuple[str, str]]:
+    """Yield the stage_publish_base_dir and the mount_dir of each CSI plugin."""
+    for task in _items(group, "Tasks"):
+        stage = _get(task, "CSIPluginConfig", "StagePublishBaseDir")
+        mount = _get(task, "CSIPluginConfig", "MountDir")
+        if stage and mount:
+            yield str(stage), str(mount)
+
+
+def _stages_in_mount_dir(job: Any, group: Any) -> bool:
+    return any(PurePosixPath(stage).is_relative_to(mount) for stage, mount in _plugin_directories(group))
+
+
+def _stages_beside_mount_dir(job: Any, group: Any) -> bool:
+    has_prefix = any(stage.startswith(mount) for stage, mount in _plugin_directories(group))
+    return has_prefix and not _stages_in_mount_dir(job, group)
+
+
+def _has_invalid_default_identity(job: Any, group: Any) -> bool:
+    for task in _items(group, "Tasks"):
+        identity = _get(task, "Identity")
+        mode = _get(identity, "ChangeMode") or "noop"
+        valid_modes = ("signal",) if _get(identity, "ChangeSignal") else ("noop", "restart")
+        if _get(identity, "TTL") or mode not in valid_modes:
+            return True
+    return False
+
+
+DEFAULT_JOB_MAX_COUNT = 50_000
+
+
+def _exceeds_max_count(job: Any, group: Any) -> bool:
+    groups = _items(job, "TaskGroups")
+    return group is groups[0] and sum(_number(each, "Count") for each in groups) > DEFAULT_JOB_MAX_COUNT
+
+
+REJECTED = "servers reject the job when it is submitted again"
 RETIRED = (
+    RetiredSetting(
+        "a per_alloc volume in a system or sysbatch job",
+        "1.5.0",
+        REJECTED,
+        "Remove per_alloc",
+        _has_per_alloc_volume_on_each_node,
+    ),
+    RetiredSetting(
+        'hosts in an ingress service named "*"', "1.5.0", REJECTED, "Remove hosts", _has_wildcard_with_hosts
+    ),
+    RetiredSetting(
+        "a kill_timeout above the progress_deadline",
+        "1.5.6",
+        REJECTED,
+        "Raise update.progress_deadline",
+        _kills_after_deadline,
+    ),
+    RetiredSetting(
+        "tls_skip_verify in a check of a Nomad service",
+        "1.6.2",
+        REJECTED,
+        "Remove it, or upgrade to 1.9.6",
+        _skips_tls_in_nomad_check,
+        until="1.9.6",
+    ),
+    RetiredSetting(
+        "a stage_publish_base_dir inside the mount_dir",
+        "1.7.2",
+        REJECTED,
+        "Use separate directories",
+        _stages_in_mount_dir,
+    ),
+    RetiredSetting(
+        "a stage_publish_base_dir that begins like the mount_dir",
+        "1.7.2",
+        REJECTED,
+        "Rename one of them, or upgrade to 2.0.1",
+        _stages_beside_mount_dir,
+        until="2.0.1",
+    ),
+    RetiredSetting(
+        "a default identity with a ttl or an invalid change_mode",
+        "1.9.0",
+        REJECTED,
+        'Remove ttl, and use change_signal together with change_mode = "signal"',
+        _has_invalid_default_identity,
+    ),
+    RetiredSetting(
+        "a job file in HCL1",
+        "1.9.0",
+        "the nomad command has no -hcl1",
+        "Convert it to HCL2",
+        lambda job, group: _get(job, "Format") == "hcl1",
+    ),
+    RetiredSetting(
+        "a Connect Native service without a port",
+        "1.9.2",
+        REJECTED,
+        "Set service.port",
+        _has_native_service_without_port,
+    ),
+    RetiredSetting(
+        "executeTemplate in a template",
+        "1.9.4",
+        "clients deny the function by default",
+        "Use the template action, or set the clients' function_denylist",
+        partial(_in_template, re.compile(r"\bexecuteTemplate\b")),
+    ),
     RetiredSetting(
         "the attribute consul.addr.dns or nomad.advertise.address",
         "1.9.7",
@@ -124,14 +298,28 @@ RETIRED = (
         "1.10.2",
         "the task fails, because the template can't be parsed",
         "Use other functions, such as timestamp and env",
-        _calls_removed_function,
+        partial(_in_template, _REMOVED_FUNCTION),
     ),
     RetiredSetting(
         "reschedule in a sysbatch job",
         "1.11.0",
-        "servers reject the job when it is submitted again",
+        REJECTED,
         "Remove the block",
         _reschedules_sysbatch,
+    ),
+    RetiredSetting(
+        'a task named "alloc"',
+        "1.11.0",
+        REJECTED,
+        "Rename the task",
+        lambda job, group: any(_get(task, "Name") == "alloc" for task in _items(group, "Tasks")),
+    ),
+    RetiredSetting(
+        f"a total count above {DEFAULT_JOB_MAX_COUNT:,}",
+        "1.11.0",
+        REJECTED,
+        "Raise the servers' job_max_count",
+        _exceeds_max_count,
     ),
     RetiredSetting(
         "a constraint on unique.storage.bytesfree",
@@ -140,13 +328,20 @@ RETIRED = (
         "Use ephemeral_disk.size",
         _needs_free_bytes,
     ),
+    RetiredSetting(
+        "a constraint on {}",
+        "1.11.2",
+        REJECTED,
+        "Use a node attribute, such as ${node.unique.name}, ${attr.NAME} or ${meta.NAME}",
+        _unsupported_attributes,
+    ),
 )
 
 
 def retired_settings(job: Any, release: tuple[int, ...]) -> Iterator[tuple[str, RetiredSetting]]:
     """Yield each setting of a job that does not work in a release, with the name of its group."""
-    settings = [setting for setting in RETIRED if release >= parse(setting.since)]
+    settings = [setting for setting in RETIRED if setting.applies_to(release)]
     for group in _items(job, "TaskGroups"):
         for setting in settings:
-            if setting.is_used(job, group):
-                yield str(_get(group, "Name")), setting
+            if found := setting.is_used(job, group):
+                yield str(_get(group, "Name")), replace(setting, name=setting.name.format(found))

@@ -9,6 +9,7 @@ from snapkit.checks.job_settings import retired_settings
 from snapkit.checks.registry import PlaceAndMessage, check
 from snapkit.checks.state_bin import name_of
 from snapkit.checks.subject import CheckInput
+from snapkit.report.findings import JOB_SETTING
 from snapkit.report.text import counted
 from snapkit.schema.types import BY_BYTE, table_type
 from snapkit.snapshot.release import parse
@@ -94,18 +95,19 @@ def dropped(subject: CheckInput) -> Iterator[PlaceAndMessage]:
             yield f"table {table}", f"the target drops {subject.tables[table][1]:,} records that it no longer uses"
 
 
-JOB_SETTING = "target.job-setting"
 _JOB_COLUMNS = ("ParentID", "Type", "Version", "Constraints", "TaskGroups")
 
 
-@check(JOB_SETTING, {"jobs": _JOB_COLUMNS, "job_submissions": ("Source",)}, level="records")
+@check(JOB_SETTING, {"jobs": _JOB_COLUMNS, "job_submissions": ("Source", "Format")}, level="records")
 def job_setting(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     if subject.target is None:
         return
     sources = dict(subject.keyed("job_submissions", ["Source"]))
+    formats = dict(subject.keyed("job_submissions", ["Format"]))
     for key, *values in subject.keyed("jobs", _JOB_COLUMNS):
         job = dict(zip(_JOB_COLUMNS, values, strict=True))
         job["Source"] = sources.get((*key, job["Version"]))
+        job["Format"] = formats.get((*key, job["Version"]))
         if not job["ParentID"]:  # a child has the settings of its parent
             for group, setting in retired_settings(job, subject.target):
                 yield f"job {name_of(key)}, group {group}", str(setting)

@@ -372,6 +372,8 @@ def _show(
     is_one = len(reports) + len(unread) == 1
     lines = "".join(f"{report.to_line()}\n" for report in reports)
     if not is_one:
+        limits = dict.fromkeys(report.not_checked for report in reports if report.not_checked)
+        lines += "".join(f"not checked: {text}\n" for text in limits)
         lines += _total(reports, unread)
     if fmt == "json":
         text = json_text(document(reports, unread) | {each.name: each.details for each in extras}) + "\n"

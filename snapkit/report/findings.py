@@ -37,6 +37,8 @@ LEVELS = ("archive", "framing", "records", "references")  # the levels of checks
 MAX_SHOWN = 20  # findings in a notebook's cell; to_html() has all
 TABLE = "table "  # the start of the location of a table or record, as in `table jobs, shop/web`
 COPY = "archive.copy"  # a note that every display shows, because it changes what `OK` means
+JOB_SETTING = "target.job-setting"  # a job to change before an upgrade, so every display names each one
+JOB_REJECTED = "rehearse.job-rejected"  # the same, according to a real server
 MORE_FINDINGS = "and so on"  # the location of a finding that counts a check's omitted findings
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 JOB_LOST = "check.job-lost"  # after a restore: the state is correct, but a job is not running
@@ -105,8 +107,11 @@ def by_kind(findings: Iterable[Finding]) -> list[list[Finding]]:
 
 
 def _first_of_each_kind(findings: Iterable[Finding]) -> Iterator[str]:
-    """Yield a line for each kind of finding: the first one, and how many more there are."""
+    """Yield a line for each kind of finding: the first one, and how many more there are. Jobs are all named."""
     for first, *others in by_kind(findings):
+        if first.check in (JOB_SETTING, JOB_REJECTED):
+            yield from map(str, (first, *others))
+            continue
         if others:
             more = f"{len(others):,} more"
             if others[-1].place == MORE_FINDINGS:
@@ -206,6 +211,16 @@ class Report:
             return f"It would restore{into}{warnings}."
         return f"It would restore{into}{warnings}. Checked only: {', '.join(self.levels)}."
 
+    @property
+    def not_checked(self) -> str:
+        """What can break jobs on the target release without a finding. Empty unless jobs were checked for one."""
+        if not self.target or JOB_SETTING not in self.checks or "preflight" in self.levels:
+            return ""
+        text = "agent and driver configuration, and whether tasks and templates can authenticate to Consul and Vault"
+        if JOB_REJECTED in self.checks:
+            return text
+        return f"{text}. Jobs were only compared with known rules: `verify --rehearse` asks the new release's binary"
+
     def _cluster_verdict(self, warnings: str) -> str:
         if any(finding.check == UNREADABLE for finding in self.finding_list):
             return "The state of the cluster can't be read, so the outcome is unknown."
@@ -269,6 +284,8 @@ class Report:
                 lines.append(f"checked only: {', '.join(self.levels)}")
             shown = [finding for finding in self.finding_list if finding.severity != "note" or finding.check == COPY]
             lines += _first_of_each_kind(shown)
+            if self.not_checked:
+                lines.append(f"not checked: {self.not_checked}")
         if self.server is not None:
             lines += self.server.lines()
         return "\n".join(map(plain, lines)) + "\n"
@@ -303,6 +320,8 @@ class Report:
         if self.target:
             checked += f"; for a restore into {self.target}"
         yield "checked", checked
+        if self.not_checked:
+            yield "not checked", self.not_checked
         if self.server is not None and self.server.peers:
             yield "peers", ", ".join(f"{peer.id} at {peer.address}" for peer in self.server.peers)
 

@@ -27,6 +27,7 @@ from snapkit.files import memory_folder
 from snapkit.parameters import normalize_arguments
 from snapkit.report.findings import Finding, findings_frame
 from snapkit.report.text import counted, size_text
+from snapkit.restore.job_validation import validate_jobs
 from snapkit.restore.planning.preflight import limit_findings
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot, enter_snapshot, open_snapshot
@@ -35,6 +36,8 @@ from snapkit.snapshot.root_keys import IN_STATE
 
 MOVED = {"root_key_meta": "root_keys"}  # servers from 1.9 on convert these records, and store them in this table
 COMPUTED = frozenset({"Hash", "SigningKeyID"})  # fields of a record that each server computes itself
+#: Old copies of NodeResources and ReservedResources. No scheduler reads them, and Nomad drops them since 1.11.
+UNUSED_NODE_FIELDS = ("Resources", "Reserved")
 NOT_COMPARED = ("time_table", "indexes")  # each server writes its own
 COPIES = 5  # copies of the state on disk: our two archives, the server's spool files, and its Raft snapshot
 SERVER_BYTES = 32 << 20  # space for the server's other files
@@ -52,6 +55,7 @@ class Rehearsal:
     tables: int = 0  # the tables that these records are in
     keys: int = 0  # root keys that encrypt variables
     variables_read: tuple[str, ...] = ()  # `namespace/path` of the variables that the server decrypted, one per key
+    jobs_validated: int = 0  # jobs that the server accepted or rejected. Child jobs are not sent
 
     @property
     def ok(self) -> bool:
@@ -69,7 +73,8 @@ class Rehearsal:
             variables = f"Read a variable for {len(self.variables_read):,} of {counted(self.keys, 'root key')}."
         return (
             f"Nomad {self.release} restored the snapshot in {self.restore_seconds:.1f} s. "
-            f"Compared {counted(self.records, 'record')} in {counted(self.tables, 'table')}. {variables}"
+            f"Compared {counted(self.records, 'record')} in {counted(self.tables, 'table')}. "
+            f"Validated {counted(self.jobs_validated, 'job')}. {variables}"
         )
 
     def to_frame(self) -> pd.DataFrame:
@@ -86,7 +91,7 @@ def rehearse(
     identity: Identity | None = None,
     allow_plaintext: bool = False,
 ) -> list[Finding]:
-    """Return the findings of `run_rehearsal()`: none if the server has every record and can read the variables."""
+    """Return the findings of `run_rehearsal()`: none if the server has and accepts everything in the snapshot."""
     rehearsal = run_rehearsal(src, binary=binary, keystore=keystore, identity=identity, allow_plaintext=allow_plaintext)
     return list(rehearsal.findings)
 
@@ -101,6 +106,8 @@ def run_rehearsal(
     allow_plaintext: bool = False,
 ) -> Rehearsal:
     """Restore a snapshot into an isolated server, compare the server's state with it, and read a variable per root key.
+
+    The server also validates each job. One that it would refuse to register is a warning.
 
     Args:
         src: Anything that `open()` takes, or an open snapshot.
@@ -134,8 +141,9 @@ def run_rehearsal(
         counts = _compared_tables(snapshot)
         variables = _variable_per_key(snapshot)
         key_findings, read = _check_keys(server, snapshot, keyring, variables)
-        findings = tuple(limit_findings([*key_findings, *_compare(snapshot, live)]))
-        return Rehearsal(findings, release, seconds, sum(counts.values()), len(counts), len(variables), read)
+        job_findings, jobs = validate_jobs(server.client, snapshot, release)
+        findings = (*limit_findings([*key_findings, *_compare(snapshot, live)]), *job_findings)
+        return Rehearsal(findings, release, seconds, sum(counts.values()), len(counts), len(variables), read, jobs)
 
 
 def _parent_directory(snapshot: Snapshot, allow_plaintext: bool) -> Path | None:
@@ -252,6 +260,8 @@ def _compare(snapshot: Snapshot, live: Snapshot) -> Iterator[Finding]:
             if key not in restored:
                 yield CHECKS["rehearse.missing"].finding(place, "The restored server does not have it")
             elif int(restored[key].get("ModifyIndex") or 0) <= index and table not in MOVED:
+                if table == "nodes":
+                    item |= dict.fromkeys(UNUSED_NODE_FIELDS)
                 path = _difference(item, restored[key])
                 if path is not None:
                     message = f"The restored server has a different {path or 'value'}"

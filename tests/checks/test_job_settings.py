@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.checks.job_settings import RETIRED
+from snapkit.checks.job_settings import REJECTED, RETIRED
+from tests.reported_jobs import VAULT
 from tests.support import samples
 
 HOUR = 3600 * 10**9
@@ -15,8 +16,13 @@ def template(text):
     return {"Tasks": [{"Templates": [{"EmbeddedTmpl": text}]}]}
 
 
-#: In the order of the table: a group that uses the setting, a similar one that does not, and the last release with it.
+#: test_rejected_jobs.py has the other settings that servers reject. HCL1 is no setting of a group.
+SETTINGS = [
+    each for each in RETIRED if "reschedule" in each.name or (each.effect != REJECTED and "HCL1" not in each.name)
+]
+#: In the same order: a group that uses the setting, a similar one that does not, and the last release with it.
 GROUPS = [
+    (template('{{ executeTemplate "a" }}'), template('{{ template "a" }}'), "1.9.3"),
     (
         template('{{ env "attr.nomad.advertise.address" }}'),
         template('{{ env "attr.unique.advertise.address" }}'),
@@ -36,7 +42,7 @@ GROUPS = [
 ]
 
 
-@pytest.mark.parametrize(("setting", "groups"), list(zip(RETIRED, GROUPS, strict=True)))
+@pytest.mark.parametrize(("setting", "groups"), list(zip(SETTINGS, GROUPS, strict=True)))
 def test_a_retired_setting_is_a_warning_from_its_release_on(setting, groups):
     old, new, last = groups
     jobs = [
@@ -56,6 +62,20 @@ def test_a_retired_setting_is_a_warning_from_its_release_on(setting, groups):
 def test_a_file_that_nomad_redacted_has_one_finding_and_is_no_backup():
     report = snapkit.verify(Path(__file__).with_name("nomad-redacted.snap").read_bytes())
     assert [(each.check, each.severity) for each in report.finding_list] == [("state.redacted", "error")]
+
+
+def test_a_snapshot_of_vault_has_one_finding():
+    assert [each.check for each in snapkit.verify(VAULT).finding_list] == ["state.foreign"]
+
+
+@pytest.mark.parametrize(
+    ("form", "target", "count"), [("hcl1", "1.9.0", 1), ("hcl1", "1.8.4", 0), ("hcl2", "1.9.0", 0)]
+)
+def test_a_job_file_in_hcl1_is_a_warning(form, target, count):
+    job = {"Namespace": "default", "ID": "j", "Version": 1, "TaskGroups": [{"Name": "g"}]}
+    submission = {"Namespace": "default", "JobID": "j", "Version": 1, "Format": form}
+    report = snapkit.verify(samples.archive({"jobs": [job], "job_submissions": [submission]}), target)
+    assert sum(each.check == "target.job-setting" for each in report.finding_list) == count
 
 
 def test_a_reschedule_block_without_attempts_is_found_in_the_source_of_a_job():

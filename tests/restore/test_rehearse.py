@@ -14,6 +14,7 @@ from snapkit.files import memory_folder
 from snapkit.restore.rehearse import rehearse, run_rehearsal
 from snapkit.snapshot.edit import edited
 from tests.conftest import DATA, path_of
+from tests.reported_jobs import MILL
 from tests.support import forge
 from tests.support.agents import binary, bootstrap, installed, release, servers, wait_for_key
 
@@ -72,12 +73,18 @@ def test_a_raft_directory_can_be_rehearsed() -> None:
 
 @pytest.mark.nomad
 @pytest.mark.parametrize("archive", ["v1.8.4/tuesday", "v1.4.14/tuesday", "v0.12.12/tuesday"])
-def test_changes_by_a_newer_release_are_named(archive: str) -> None:
-    found = [f for f in rehearse(path_of(archive), binary=binary()) if f.check != "rehearse.key-missing"]
-    assert {f.check for f in found} == {"rehearse.changed"}
-    assert {f.message for f in found} == {"The restored server has a different Reserved"}, (
-        "a field of nodes that 1.10 gave up"
-    )
+def test_a_newer_release_drops_only_unused_fields_and_accepts_the_jobs(archive: str) -> None:
+    assert [f for f in rehearse(path_of(archive), binary=binary()) if f.check != "rehearse.key-missing"] == []
+
+
+@pytest.mark.nomad
+def test_the_jobs_that_the_server_rejects_are_warnings() -> None:
+    done = run_rehearsal(MILL, binary=installed("1.11.3"))
+    found = {f.place: f for f in done.findings if f.check != "rehearse.key-missing"}
+    assert set(found) == {"job default/avoid", "job default/named", "job default/native"}
+    assert {(f.check, f.severity) for f in found.values()} == {("rehearse.job-rejected", "warning")}
+    assert "${node.name}" in found["job default/avoid"].message
+    assert done.jobs_validated == 12
 
 
 def with_records(*records: bytes) -> bytes:
