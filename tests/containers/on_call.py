@@ -49,7 +49,7 @@ class OnCall:
 
     def plan(self, backup):
         self._backup = shlex.quote(backup)
-        (example,) = manual.pastes("2-plan")
+        (example,) = manual.pastes("read-the-plan")
         return self._paste(re.sub(r"\S+\.snap", self._backup, example))
 
     def save_data(self, screen):

@@ -190,7 +190,7 @@ def test_text_from_a_snapshot_stays_text() -> None:
 
 @pytest.mark.slow
 def test_a_team_tests_its_copies_on_a_redacted_backup(tmp_path: Path) -> None:
-    """As docs/on-call.md describes it."""
+    """As docs/runbooks.md describes it."""
     snapkit.redact_snapshot(path_of("v2.0.5/tuesday"), tmp_path / "redacted.snap")
     for name in ("restore-cluster", "recover-objects"):
         prepare = ["--prepare-only", str(RUNBOOKS / f"{name}.ipynb"), f"{name}.ipynb"]

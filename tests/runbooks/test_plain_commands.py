@@ -97,7 +97,7 @@ def test_a_total_loss_is_restored_with_the_printed_commands_alone(tmp_path: Path
 
         def paste(block: str) -> str:
             """Run commands as in one shell. The clients of the practice cluster have neither ssh nor systemd."""
-            if "systemctl restart nomad" in block:
+            if "CLIENT_HOSTS" in block:
                 return repr(cluster.restart_clients())
             output = shell(f'{block.strip()} &&\nprintf %s "$NOMAD_TOKEN" > token', tmp_path, nomad, **variables)
             variables["NOMAD_TOKEN"] = (tmp_path / "token").read_text()
@@ -106,11 +106,11 @@ def test_a_total_loss_is_restored_with_the_printed_commands_alone(tmp_path: Path
         for title in ("Connect", "Choose the backup", "Plan", "Restore"):
             paste(*steps.pop(title))
         respond, restart = steps.pop("Wait for the clients")
-        list_ghosts, stop_ghosts, *_ = steps["Restart jobs"]
+        list_ghosts, _, stop_ghosts, *_ = steps["Restart jobs"]
         until(lambda: "no response" not in paste(respond))
         paste(list_ghosts)
         ghosts = [line.split() for line in (tmp_path / "no-processes.txt").read_text().splitlines()]
-        assert "service" in {job_type for _, _, job_type, _ in ghosts}
+        assert "service" in {job_type for _, _, job_type, _, _ in ghosts}
         system = [" ".join(ghost) + "\n" for ghost in ghosts if ghost[2] == "system"]
         (tmp_path / "no-processes.txt").write_text("".join(system))
         paste(stop_ghosts)

@@ -1,0 +1,277 @@
+"""A plan is one table with a row for each job, no warning gets lost, and what is to be pasted can be pasted."""
+
+import json
+import os
+import re
+import shlex
+import subprocess
+from contextlib import chdir
+from dataclasses import replace
+from html import unescape
+from pathlib import Path
+
+import msgspec
+import pytest
+
+import snapkit
+from snapkit.checks.registry import CHECKS as FILE_CHECKS
+from snapkit.cli import restore_plan
+from snapkit.report.findings import Finding, Report
+from snapkit.restore import wording
+from snapkit.restore.disk_commands import HEADER, sticky_recipe, write_beside
+from snapkit.restore.planning import preflight
+from snapkit.restore.planning.impact import MANAGED, Effect, effects
+from snapkit.restore.planning.node_effects import job_effects
+from snapkit.restore.planning.node_findings import node_findings
+from snapkit.restore.planning.plan import Plan
+from snapkit.restore.planning.plan_screen import plan_screen
+from snapkit.runbooks.plan_details import screen_details
+from snapkit.runbooks.verdict import Verdict
+from tests.containers import manual
+from tests.restore.test_node_effects import BACKUP, DB, WRITTEN, alloc, job, of_check, state
+from tests.support import samples
+
+pytestmark = pytest.mark.essential
+
+ARCHIVE = {"source": "/b/night.snap", "sha256": "0", "id": "", "index": 1, "created": None, "cluster_id": "c" * 8}
+LIVE = {"address": "http://nomad", "region": "", "cluster_id": "c" * 8, "index": 2, "taken": "", "servers": []}
+RECORDED = Path(__file__).with_name("snapshots")
+
+
+def plan_with(jobs=(), changes=(), findings=(), *, are_new_servers=False):
+    found = (*node_findings(jobs, has_unknown_clients=are_new_servers), *preflight._effects(changes), *findings)
+    archive = ARCHIVE | {"clients": ["one", "two"]}
+    return Plan(archive, LIVE | {"new_servers": are_new_servers}, tuple(changes), (), Report("", found), tuple(jobs))
+
+
+def plan_of(live, backup, *, are_new_servers=False):
+    with snapkit.open(live) as now, snapkit.open(backup) as then:
+        changes = effects(now, then)
+        jobs = job_effects(now, then, changes, are_new_servers=are_new_servers)
+    return plan_with(jobs, changes, are_new_servers=are_new_servers)
+
+
+def recorded(name):
+    return plan_of(RECORDED / name / "before.snap", RECORDED / name / "backup.snap")
+
+
+def released(*jobs, more=()):
+    """Return the plan that takes back a release of each job."""
+    old = [alloc(f"old-{each['ID']}", each, PreviousAllocation="first") for each in jobs]
+    ended = [alloc(f"old-{each['ID']}", each, runs=False) for each in jobs]
+    new = [alloc(f"new-{each['ID']}", each | {"Version": 1}, node="two") for each in jobs]
+    return plan_of(state([*ended, *new, *more]), state(old))
+
+
+def rows(plan):
+    return {row[1]: row for row in plan_screen(plan).table.rows}
+
+
+def displays(plan):
+    """Return the text, the page without its collapsed parts, and the runbook's step."""
+    screen = plan_screen(plan)
+    return plan.to_text(), unescape(screen.fragment()), repr(Verdict("ok", "", tuple(screen_details(screen, None))))
+
+
+@pytest.fixture(scope="module")
+def busy():
+    ingress = job("ingress", port=80, kind="system")
+    return released(job("api"), DB, job("search", migrate=True), ingress, more=[alloc("p", job("promo"))])
+
+
+def test_each_job_has_one_row_and_lost_data_comes_first(busy):
+    assert plan_screen(busy).table.rows == [
+        ("!", "db", "1 x v1", "1 x v0", "until data is back", "DELETED: sticky disk on two"),
+        ("!", "search", "1 x v1", "1 x v0", "until data is back", "DELETED: sticky disk on two"),
+        ("!", "ingress", "1 x v1", "1 x v0", "ALL NODES, until agent one restarts", "logs"),
+        ("~", "api", "1 x v1", "1 x v0", "until restarted", "logs"),
+        ("-", "promo", "1 x v0", "deleted", "for good", "logs, definition"),
+    ]
+    *_, decision, confirmation = busy.to_text().splitlines()
+    assert decision == "Plan: 5 jobs stop (1 for good), 2 sticky disks are DELETED unless saved."
+    assert confirmation.startswith("To confirm, type cccccccc")
+    assert all("ALL NODES, until agent one restarts" in display for display in displays(busy))
+
+
+def test_the_jobs_are_stored_outside_the_id_and_an_older_plan_shows_its_findings(busy):
+    document = json.loads(json.dumps(busy.to_json()))
+    assert Plan.from_json(document).jobs == busy.jobs
+    del document["jobs"]
+    older = Plan.from_json(document)
+    assert older.id == busy.id
+    text = older.to_text()
+    assert all(finding.place in text for finding in node_findings(busy.jobs))
+    assert "jobs: 1 deleted (default/promo)" in text
+    assert "DELETES" in plan_screen(older).decision
+
+
+def test_a_database_that_goes_down_has_a_row_although_its_job_is_unchanged():
+    plan = recorded("csi")
+    table = rows(plan)
+    assert table["orders-db"][2:4] == ("1 on node-2", "1 on node-1")
+    assert table["orders-db"][5] == "CSI volume orders: stale claim"
+    assert table["uploads"][5] == "host volume uploads (c), definition"
+    assert {name for name, row in table.items() if "STARTS AGAIN" in row[4]} == {"legacy-db", "scratch", "mail"}
+    assert all(wording.FREE_CSI_VOLUME[:30] in display for display in displays(plan))
+
+
+def test_a_job_on_a_disconnected_client_may_run_twice():
+    plan = recorded("disconnected")
+    assert rows(plan)["single"][4] == "MAY RUN TWICE on node-3 (a)"
+    assert not plan_screen(plan).alternative
+
+
+def test_a_lost_node_and_a_failed_deployment_are_in_the_row():
+    replaced = {"ID": "replaced", "Name": "replaced", "Status": "ready"} | WRITTEN
+    failed = {
+        "ID": "d",
+        "Namespace": "default",
+        "JobID": "web",
+        "JobVersion": 0,
+        "JobCreateIndex": 1,
+        "Status": "failed",
+    }
+    tables = {"nodes": [replaced], "deployments": [failed | WRITTEN], "job_versions": [job("web")]}
+    plan = plan_of(state([alloc("new", job("web"))]), state([alloc("old", job("web"), node="replaced")], **tables))
+    assert rows(plan)["web"][4] == "until moved off replaced (a), failed deployment"
+    assert "    nomad job history -namespace=default -p web" in plan.to_text().splitlines()
+
+
+def test_of_the_children_of_a_job_only_one_that_would_run_again_has_a_row():
+    again, newer = (job(name, kind="batch", ParentID="cron", Status="dead") for name in ("cron/1", "cron/2"))
+    live = state([alloc("a", again, runs=False), alloc("n", newer, runs=False)])
+    plan = plan_of(live, state([], jobs=[again | {"Status": "pending"}]))
+    assert {name: row[4] for name, row in rows(plan).items()} == {"cron/1": "STARTS AGAIN"}
+
+
+def test_jobs_with_the_same_consequences_share_a_row_and_no_kind_of_loss_is_folded_away(busy):
+    many = []
+    for number in range(40):
+        many += [msgspec.structs.replace(each, id=f"{each.id}-{number:02}") for each in busy.jobs]
+    assert len(plan_with(many).to_text().split()) < 170
+    plan = plan_with([*many, *recorded("csi").jobs, *recorded("disconnected").jobs])
+    assert rows(plan)["db-00 and 79 more"][4] == "DELETED: 80 sticky disks"
+    for loss in ("MAY RUN TWICE", "stale CSI claim", "host volume", "Nomad forgets this volume", "definition"):
+        assert loss in plan.to_text()
+    assert len(re.findall(r"^. \w+-\d\d ", plan.to_text(details=True), re.M)) == len(many)
+
+
+#: These have their own words. The outcome reports `preflight.watchers`, as `check.index`.
+REWORDED = {"archive.mode": "chmod 600 /b/night.snap", "preflight.new-servers": "RESTART NO AGENT"}
+
+
+@pytest.mark.parametrize("severity", ["warning", "error"])
+def test_every_warning_of_every_check_reaches_the_screen(busy, severity):
+    checks = [*FILE_CHECKS, *wording.CHECKS, "preflight.of-a-later-version"]
+    checks.remove("preflight.watchers")
+    findings = [Finding(check, severity, "a place", f"Found {check} here.", f"Fix {check} now.") for check in checks]
+    for display in displays(plan_with(busy.jobs, busy.effects, findings)):
+        for check in checks:
+            expected = f"Found {check} here. Fix {check} now."
+            assert (REWORDED.get(check, expected) if severity == "warning" else expected) in display
+
+
+@pytest.mark.parametrize("happens", ["comes back", "goes away", "changes"])
+def test_every_object_with_a_finding_reaches_the_screen(happens):
+    changes = [Effect(table, (f"one-of-{table}",), happens, "", 1, "") for table in MANAGED]
+    plan = plan_with(changes=changes)
+    assert len(plan.report.finding_list) >= len(MANAGED) - 2
+    for display in displays(plan):
+        assert all(finding.place.split()[-1] in display for finding in plan.report.finding_list)
+    assert re.search(r"^! acl_tokens: .* delete tokens that must not be used", plan.to_text(), re.M)
+
+
+def test_no_job_is_told_to_restart_while_one_waits_for_its_data(busy):
+    def told_to_restart(plan):
+        findings = of_check(plan.report.finding_list, "preflight.allocs-ghost")
+        return {name for name, finding in findings.items() if "restart_lost" in finding.advice}
+
+    assert told_to_restart(busy) == set()
+    assert told_to_restart(released(job("api"), DB, job("export", kind="batch"))) == {"api"}
+
+
+def test_recover_is_printed_only_if_it_reverts_all_that_the_restore_would(busy):
+    def commands(plan):
+        return [shlex.split(line.text) for line in plan_screen(plan).alternative if line.kind == "command"]
+
+    plan = released(job("a; b"))
+    assert commands(plan) == [["snapkit", "recover", "/b/night.snap", "jobs/default/a; b", "--overwrite"]]
+    no_leader = wording.CHECKS["preflight.leader"].finding("", "No leader.")
+    assert not commands(plan_with(plan.jobs, plan.effects, [no_leader]))
+    assert not commands(plan_with(plan.jobs, plan.effects, are_new_servers=True))
+    assert not commands(replace(plan, archive=ARCHIVE | {"source": "standard input"}))
+    assert not commands(released(job("export", kind="batch")))
+    assert not commands(busy)
+
+
+def test_names_stay_text():
+    plan = released(job("<script>\nPlan: fine"))
+    assert "<script>" not in plan.to_html()
+    assert sum(line.startswith("Plan: ") for line in plan.to_text().splitlines()) == 1
+
+
+def test_the_file_beside_a_plan_carries_a_disk_to_another_node(tmp_path, capsys):
+    restore_plan.print_plan(released(job("$(false) db", sticky=True)), ["night.snap"], tmp_path / "plan.json", False)
+    screen = capsys.readouterr().out
+    assert screen.endswith(" --confirm cccccccc --accept preflight.data-lost\n")
+    commands = Path(re.search(r"The commands are in (.*)", screen)[1]).read_text()
+    for name in ("alloc/data", "task/local"):
+        directory = tmp_path / "two/data/alloc/new-$(false) db" / name
+        directory.mkdir(parents=True)
+        (directory / "rows").write_text("1 2 3")
+    (tmp_path / "two/saved").mkdir()
+    # A directory stands for each machine.
+    ssh = 'ssh() ( cd "../${1#root@}" && shift && sh -c "$*" )\n'
+    for machine in ("one", "your machine"):
+        (tmp_path / machine).mkdir()
+    for machine, block in re.findall(r"^# On (.+):\n(.+)", commands, re.M):
+        saved = "saved" if machine == "your machine" else str(tmp_path / machine / "saved")
+        environment = os.environ | {"DATA_DIR": "data", "SAVE_DIR": saved}
+        subprocess.run(["bash", "-c", ssh + block], cwd=tmp_path / machine, env=environment, check=True)
+    assert [file.read_text() for file in (tmp_path / "one/data/alloc/old-$(false) db").rglob("rows")] == ["1 2 3"] * 2
+
+
+def test_at_a_terminal_the_next_command_stands_alone_and_leads_to_the_prompt(busy, tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+    with chdir(tmp_path):
+        restore_plan.print_plan(busy, ["night.snap"], Path("plan.json"), False)
+    assert capsys.readouterr().out.splitlines()[-1].strip() == "snapkit restore night.snap --apply plan.json"
+
+
+@pytest.mark.parametrize("is_saved", [True, False])
+def test_a_prompt_accepts_only_a_loss_that_it_has_named(busy, is_saved, tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr(restore_plan, "prompt", lambda question: question.split()[1])
+    for plan, accepted in (busy, ["preflight.data-lost"]), (released(job("api")), []):
+        answer = restore_plan.prompt_for_restore(plan, ["night.snap"], "", [], tmp_path / "j", is_saved=is_saved)
+        assert answer == (plan.confirmation, accepted)
+        assert ("DELETE" in capsys.readouterr().err) == bool(accepted)
+
+
+def test_new_servers_get_the_recipe_of_the_manual_filled_in():
+    screen = plan_screen(plan_of(samples.archive({}), BACKUP, are_new_servers=True))
+    assert screen.table.rows == [("!", "db", "?", "1 x v0", "until data is back", "sticky disk")]
+    settings, *recipe = (line for line in screen.commands if line and not line.startswith("#"))
+    assert settings == "BACKUP=/b/night.snap NODES='one two' DATA_DIR=/var/lib/nomad"
+    blocks = [*manual.pastes("save-the-sticky-data"), *manual.pastes("put-the-sticky-data-back")]
+    assert recipe == "\n".join(blocks).splitlines()[1:]
+    assert "BACKUP='a b' NODES='$(id)' DATA_DIR=/var/lib/nomad" in sticky_recipe("a b", ["$(id)"])
+
+
+def test_a_file_of_commands_replaces_only_its_own_kind(tmp_path):
+    (tmp_path / "plan.disks.txt").write_text("my notes")
+    for command in ("first", "second"):
+        assert write_beside(tmp_path / "plan.json", [command]) == tmp_path / "plan-2.disks.txt"
+    assert (tmp_path / "plan-2.disks.txt").read_text() == f"{HEADER}\nsecond\n"
+    assert (tmp_path / "plan.disks.txt").read_text() == "my notes"
+    assert write_beside(tmp_path / "missing" / "plan.json", ["third"]) is None
+
+
+def test_references_to_the_manual_resolve_from_any_directory(tmp_path):
+    advice = " ".join(check.finding("", "").advice for check in wording.CHECKS.values())
+    references = [wording.SAVE_THE_DATA, wording.PUT_THE_DATA_BACK, wording.CLIENT_DOES_NOT_CONNECT]
+    assert " docs/" not in advice
+    assert wording.CLIENT_DOES_NOT_CONNECT in advice
+    for reference in references:
+        page, _, anchor = reference.rpartition("#")
+        assert manual.section(anchor)[:40] in (tmp_path / page).read_text(encoding="utf-8")
