@@ -7,7 +7,6 @@ import shlex
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -20,16 +19,11 @@ from snapkit.cli.options import Identity, Json, Keystore, Overwrite, argument, o
 from snapkit.cli.output import echo, print_json, print_text, write_document
 from snapkit.errors import SnapshotError
 from snapkit.progress import phase
-from snapkit.report.text import listed
 
 if TYPE_CHECKING:
     from snapkit.client.client import Client
     from snapkit.report.findings import Finding
-    from snapkit.restore.clients.workloads import OperatorStep
     from snapkit.restore.restore import Outcome, Plan
-
-MAX_LINES = 20  # findings of one check in an outcome
-MIN_REPEATS = 4  # findings with one text, which then share a line
 
 
 @app.subcommand(
@@ -115,6 +109,8 @@ def restore(
     """
     modes = {"--apply": apply_, "--plan": plan_, "--resume": resume_, "--rollback": rollback}
     _require_one_mode([name for name, value in modes.items() if value], file, output)
+    from snapkit.cli.restore_dialog import TerminalDialog
+    from snapkit.cli.restore_outcome import show_outcome
     from snapkit.cli.restore_plan import prompt_for_restore
     from snapkit.client.client import Client
     from snapkit.restore.planning.node_effects import DATA_LOST
@@ -122,6 +118,7 @@ def restore(
 
     client = Client.from_env()
     require_free(overwrite, output, inputs=[file, resume_, rollback])
+    dialog = TerminalDialog(may_offer=not (json_ or restart_lost or restart_job or file == "-"))
     preflight: dict[str, Any] = {"keystore": keystore, "identity": identity}  # the options of plan()
     options: dict[str, Any] = {  # the options of apply() and resume()
         **preflight,
@@ -129,6 +126,7 @@ def restore(
         "allow_changes": allow_changes,
         "timeout": timeout,
         "tell": _print_step,
+        "dialog": dialog,
         "servers": server or (),
         "raise_index": raise_index,
         "restart_lost": restart_job or restart_lost,  # names of jobs: restart all lost ones, and these in any case
@@ -145,7 +143,7 @@ def restore(
         options["src"] = None if file is None else source_of(file, identity)
         with _report_afterwards(earlier_journal, output, overwrite, json_):
             outcome = _resume(client, earlier_journal, confirm, rollback=bool(rollback), accept=accepted, **options)
-        _show_outcome(outcome, json_, is_rollback=bool(rollback))
+        show_outcome(outcome, json_, is_rollback=bool(rollback))
         return
 
     assert file is not None
@@ -169,6 +167,7 @@ def restore(
             confirm, accepted = prompt_for_restore(
                 planned, [file, *keys], client.address, accepted, new_journal, is_saved=apply_ is not None
             )
+            dialog.prompted()
         with _advise_after_interrupt(new_journal, keys), _exit_on_preflight_error(), phase("Restoring"):
             outcome = apply(
                 client,
@@ -181,7 +180,7 @@ def restore(
                 accept=accepted,
                 **options,
             )
-    _show_outcome(outcome, json_)
+    show_outcome(outcome, json_)
 
 
 def _key_options(identity: str | None, keystore: Path | None) -> list[str]:
@@ -301,94 +300,6 @@ def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) 
     except ConfirmationError as error:
         if confirm is not None or not sys.stdin.isatty():
             raise
-        return _resume(client, journal, prompt_for_rollback(error), **options)
-
-
-def _show_outcome(outcome: Outcome, json_: bool, is_rollback: bool = False) -> None:
-    """Print the outcome. Exit with 1 if the check has errors, with 2 if the cluster is not in the target state."""
-    if json_:
-        print_json(_to_json(outcome))
-    else:
-        echo(*_outcome_lines(outcome))
-    if outcome.status in ("unchanged", "unclear"):
-        advice = {
-            "unchanged": "Create a new plan and apply it",
-            "unclear": "Check the state and continue with --resume",
-        }
-        raise SnapshotError(outcome.message, outcome.journal, "" if is_rollback else advice[outcome.status])
-    if not outcome.ok:
-        raise typer.Exit(1)
-
-
-def _outcome_lines(outcome: Outcome) -> Iterator[str]:
-    """Yield the answer, the findings, the files, and last the numbered list."""
-    yield outcome.message
-    if outcome.workloads is not None:
-        yield outcome.workloads.summary
-    yield from _finding_lines(outcome)
-    if outcome.server_error:
-        yield f"Server error: {outcome.server_error}"
-    if outcome.needs_token_after:
-        swap = "export NOMAD_TOKEN=$SNAPKIT_TOKEN_AFTER SNAPKIT_TOKEN_AFTER=$NOMAD_TOKEN"  # for a rollback
-        yield f"Your token no longer works. Swap the two tokens: {swap}"
-    yield f"Journal: {outcome.journal}. The SHA-256 of its last line is {outcome.head}."
-    if outcome.safety and Path(outcome.safety).exists():
-        yield f"The state before the restore: {outcome.safety}"
-    if outcome.can_roll_back:  # without --confirm, so that the prompt names the data that it deletes
-        yield f"To roll back the restore: snapkit restore --rollback {shlex.quote(outcome.journal)}"
-    if outcome.next_steps:
-        yield "What is left to do, in this order:"
-    for number, step in enumerate(outcome.next_steps, 1):
-        yield f"{number}. {step.text}"
-        if step.command:
-            yield f"   {step.command}"
-
-
-def _finding_lines(outcome: Outcome) -> Iterator[str]:
-    from snapkit.report.findings import by_kind
-    from snapkit.restore.run import findings_to_read
-    from snapkit.restore.wording import FOLLOW_STEPS
-
-    for of_one_check in by_kind(findings_to_read(outcome)):
-        findings = _without_repeats(of_one_check)
-        for finding in findings[:MAX_LINES]:
-            # The list follows, so it needs no pointer in each line.
-            yield str(replace(finding, advice="") if finding.advice == FOLLOW_STEPS else finding)
-        if others := findings[MAX_LINES:]:
-            yield f"{others[0].severity}: {others[0].check}: {len(others):,} more. The journal and --json have all."
-
-
-def _without_repeats(findings: Sequence[Finding]) -> list[Finding]:
-    """Return one finding with all their places for those that say the same. After a total loss, most do."""
-    by_text: dict[tuple[str, str], list[Finding]] = {}
-    for finding in findings:
-        by_text.setdefault((finding.message, finding.advice), []).append(finding)
-    result = []
-    for same in by_text.values():
-        if len(same) < MIN_REPEATS:
-            result += same
-            continue
-        places = listed([finding.place for finding in same], MAX_LINES)
-        result.append(replace(same[0], place=places))
-    return result
-
-
-def _to_json(outcome: Outcome) -> dict[str, Any]:
-    steps = outcome.workloads.steps if outcome.workloads is not None else ()
-    jobs = outcome.workloads.jobs if outcome.workloads is not None else {}
-    return {
-        "Status": outcome.status,
-        "Message": outcome.message,
-        "ServerError": outcome.server_error,
-        "Journal": outcome.journal,
-        "Head": outcome.head,
-        "Safety": outcome.safety,
-        "Check": outcome.report and outcome.report.to_json(),
-        "Jobs": [{"Namespace": namespace, "Job": job, "State": state} for (namespace, job), state in jobs.items()],
-        "Steps": [_step_json(step) for step in steps],
-        "NextSteps": [_step_json(step) for step in outcome.next_steps],
-    }
-
-
-def _step_json(step: OperatorStep) -> dict[str, Any]:
-    return {"Text": step.text, "Command": step.command, "Node": step.node, "RestartNodes": list(step.restart_nodes)}
+        typed = prompt_for_rollback(error)
+        options["dialog"].prompted()
+        return _resume(client, journal, typed, **options)

@@ -29,18 +29,17 @@ from snapkit.restore.clients.workloads import OperatorStep, Workloads
 from snapkit.restore.journal import Status
 from snapkit.restore.next_steps import next_steps
 from snapkit.restore.offer import may_offer, offer_of, safe_to_restart
+from snapkit.restore.outcome.outcome_screen import outcome_screen
 from snapkit.restore.planning.plan import ConfirmationError, RestoreError
 from snapkit.restore.run import Outcome
 from snapkit.restore.saved_data import data_warnings, waiting_for_data
 from snapkit.restore.state import planned_restore, rollback
-from snapkit.restore.state.after_restore import Checked, blocked_findings, has_leader
+from snapkit.restore.state.after_restore import BLOCKED, Checked, blocked_findings, has_leader
 from snapkit.restore.state.removed_allocations import RemovedAllocations
 from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.state_check import compare_named_servers, compare_state, journal_details
 from snapkit.restore.wording import CHECKS
 from snapkit.snapshot import Snapshot
-
-BLOCKED = "check.blocked"  # The jobs may have been placed since the check of the state.
 
 
 def carry_out(replacement: Replacement, confirm: str | None = None) -> Outcome:
@@ -250,6 +249,7 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
         newer=newer,
     )
     findings += consul_findings(workloads, replacement.sent, replacement.index_before)
+    # The jobs may have been placed since the check of the state.
     findings += blocked_findings(job for job in checked.blocked if workloads.jobs.get(job) != "running")
     return replace(checked, workloads=workloads).with_findings(findings, instead_of=(*JOB_CHECKS, BLOCKED))
 
@@ -313,12 +313,13 @@ def finish(replacement: Replacement, checked: Checked) -> Outcome:
         sentences.append(raised_index.about_raise(run.journal))
     steps = next_steps(replacement, checked) if _has_expected_state(checked) else []
     outcome = run.end(status, " ".join(filter(None, sentences)), checked)
-    return replace(
+    outcome = replace(
         outcome,
         next_steps=tuple(steps),
         needs_token_after=run.find_client() is not run.clients[0],
         _routine=tuple(_routine_findings(replacement, checked)),
     )
+    return replace(outcome, _screen=outcome_screen(replacement, checked, outcome))
 
 
 def _routine_findings(replacement: Replacement, checked: Checked) -> Iterator[Finding]:

@@ -22,6 +22,7 @@ from snapkit.report.html import plain, render
 from snapkit.restore.clients.workloads import OperatorStep, Workloads
 from snapkit.restore.journal import Journal, Status, moved_with
 from snapkit.restore.options import TIMEOUT, RestoreOptions, with_environment
+from snapkit.restore.outcome.screen import OutcomeScreen
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.state.after_restore import Checked
 
@@ -47,6 +48,7 @@ class Outcome:
     can_roll_back: bool = False  #: Whether the saved state exists, and is not that of new servers
     needs_token_after: bool = False  #: Whether the cluster rejects the client's token, so that `token_after` was used
     _routine: tuple[Finding, ...] = field(default=(), repr=False)  # the findings that tell the operator nothing new
+    _screen: OutcomeScreen | None = field(default=None, repr=False, compare=False)
 
     def __repr__(self) -> str:
         return plain(f"<Outcome {self.status}: {self.message}>")
@@ -57,6 +59,11 @@ class Outcome:
     def to_frame(self) -> pd.DataFrame:
         """Return the findings of the check after the restore. It has no rows if there was no check in this call."""
         return findings_frame(self.report.finding_list if self.report is not None else ())
+
+
+def screen_of(outcome: Outcome) -> OutcomeScreen | None:
+    """Return what a terminal shows of an outcome; None if there was no check in its call."""
+    return outcome._screen
 
 
 def findings_to_read(outcome: Outcome) -> list[Finding]:

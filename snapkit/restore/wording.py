@@ -21,6 +21,8 @@ SAVE_THE_DATA = manual_page("sticky-data.md#save-the-sticky-data")
 PUT_THE_DATA_BACK = manual_page("sticky-data.md#put-the-sticky-data-back")
 CLIENT_DOES_NOT_CONNECT = manual_page("on-call.md#a-client-does-not-connect")
 
+#: A rollback needs the first token again.
+SWAP_TOKENS = "export NOMAD_TOKEN=$SNAPKIT_TOKEN_AFTER SNAPKIT_TOKEN_AFTER=$NOMAD_TOKEN"
 FOLLOW_STEPS = "Follow the numbered steps"
 SET_DIRECTORIES = "Set DATA_DIR to the agent's data_dir, and SAVE_DIR to an absolute path outside it."
 #: What the first restart of an agent does after a restore, and what a probe does too.

@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
+from snapkit.remedies import advice_for
+from snapkit.restore.clients import newer_tasks
+from snapkit.restore.journal import Journal
 from snapkit.server.server import ServedCluster
+from tests.restore.mock_cluster import MockCluster, SimulatedDatetime, simulate_clock
+from tests.restore.recovery import Recovery
 from tests.restore.restoring import FRIDAY, Runs, close_shared, serving
 
 
@@ -26,3 +32,14 @@ def friday() -> Iterator[ServedCluster]:
 @pytest.fixture
 def runs(friday: ServedCluster, tmp_path: Path) -> Runs:
     return Runs(friday, tmp_path)
+
+
+@pytest.fixture
+def recovery(tmp_path, monkeypatch):
+    simulate_clock(monkeypatch)
+    monkeypatch.setattr(newer_tasks, "goroutine_profile", MockCluster.goroutine_profile)
+    monkeypatch.setattr("snapkit.restore.state.removed_allocations.datetime", SimulatedDatetime)
+    monkeypatch.setattr("snapkit.restore.journal.datetime", SimulatedDatetime)
+    with Journal(tmp_path / "j", new=True) as journal, ExitStack() as stack, advice_for("command"):
+        journal.write("begin", "done")
+        yield Recovery(journal, stack)

@@ -7,6 +7,7 @@ stopped allocation at once, on the first eligible node of the job's pool, or lat
 import random
 import time
 from collections import Counter, defaultdict
+from datetime import datetime
 
 import snapkit
 from snapkit.client.client import ApiResponse, Client
@@ -23,6 +24,14 @@ def simulate_clock(monkeypatch):
     now = [0.0]
     monkeypatch.setattr(time, "monotonic", lambda: now[0])
     monkeypatch.setattr(time, "sleep", lambda seconds: now.__setitem__(0, now[0] + max(seconds, 0.001)))
+
+
+class SimulatedDatetime(datetime):
+    """Follows the simulated clock."""
+
+    @classmethod
+    def now(cls, tz=None):
+        return cls.fromtimestamp(1_800_000_000 + time.monotonic(), tz)
 
 
 def _error(body, status=404):
@@ -55,6 +64,7 @@ class MockCluster(Client):
         self.silent = set()  # nodes
         self.stopping_until = {}  # by node, the time at which its client has stopped all removed allocations
         self.has_acls = True
+        self.stop_times = []  # of each allocation that was stopped
         self.data_dir = "/var/lib/nomad"
         self.places_missing = True  # False: as after a failed deployment
         self.waits_for_reports = True  # False: a replacement on another node starts at once
@@ -209,6 +219,7 @@ class MockCluster(Client):
                 if body["Eligibility"] == "eligible" and self.places_missing:
                     self._blocked = [old for old in self._blocked if not self._replace(old, [node], is_linked=False)]
             case ["allocation", alloc, "stop"]:
+                self.stop_times.append(time.monotonic())
                 old = self.allocs[alloc]
                 old |= {"DesiredStatus": "stop", "ModifyIndex": 2}
                 (group,) = self.job_specs[old["JobID"]]["TaskGroups"]

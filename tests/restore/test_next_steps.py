@@ -1,101 +1,19 @@
 """The order of a recovery, and the numbered list of each outcome, on a mock."""
 
-from contextlib import ExitStack
-from dataclasses import replace
-from types import SimpleNamespace
-
 import pytest
 
 import snapkit
-from snapkit.remedies import advice_for
-from snapkit.report.findings import Report
 from snapkit.restore import procedure
-from snapkit.restore.clients import newer_tasks, waking
-from snapkit.restore.clients.client_probe import Probed
-from snapkit.restore.clients.unreachable import find_orphans, orphan_findings, running_elsewhere
-from snapkit.restore.clients.workloads import JobWatch
-from snapkit.restore.journal import Journal
-from snapkit.restore.next_steps import next_steps
+from snapkit.restore.clients.unreachable import find_orphans, orphan_findings
 from snapkit.restore.planning.node_effects import LateDisk
-from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
-from tests.restore.mock_cluster import MockCluster, simulate_clock
+from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
 from tests.restore.test_node_effects import WRITTEN, alloc, job
 from tests.support import samples
-
-REPAIR = "snapkit restore --resume j --restart-lost"
-
-
-class Recovery:
-    """The steps after the upload of a backup that has the jobs of a mock."""
-
-    def __init__(self, journal, stack):
-        self.cluster = MockCluster()
-        self.journal = journal
-        self.stack = stack
-        self.has_new_servers = True
-
-    def lose(self, name, nodes=("n0",), *, group=None, **options):
-        """Add a job whose allocations have ended since the backup."""
-        self.cluster.ended.update(self.cluster.add_job(name, nodes, **options))
-        self.cluster.job_specs[name]["TaskGroups"][0].update(group or {})
-
-    def upload(self):
-        cluster = self.cluster
-        self.goals = cluster.goals()
-        jobs = [job(name) | {"TaskGroups": spec["TaskGroups"]} for name, spec in cluster.job_specs.items()]
-        fields = ("ID", "Namespace", "JobID", "ClientStatus", "DesiredStatus")
-        allocs = [{field: stub[field] for field in fields} for stub in cluster.allocs.values()]
-        nodes = [{"ID": name, "Name": name, "Status": "ready"} for name in cluster.node_stubs]
-        backup = self.stack.enter_context(
-            snapkit.open(samples.archive({"jobs": jobs, "allocs": allocs, "nodes": nodes}))
-        )
-        plan = SimpleNamespace(has_new_servers=self.has_new_servers, live={}, archive={"index": len(allocs)})
-        run = SimpleNamespace(journal=self.journal, plan=plan, options={}, timeout=10, find_client=lambda: cluster)
-        run.resume_command = "snapkit restore --resume j"
-        self.replacement = Replacement(run, None, backup)
-
-    def look(self, probes=None, *, named=(), silent=(), orphans=(), awaits_data=False):
-        """Return the numbered list. With `probes`, the result for each node, there is a repair first."""
-        replacement = self.replacement
-        watch = JobWatch(self.cluster, self.goals, elsewhere=running_elsewhere(orphans))
-        clients = {name: name for name in self.cluster.node_stubs}
-        checked = Checked(Report("", ()), None, watch.look(), watch, clients=clients, silent=silent, orphans=orphans)
-        if probes is not None:
-            results = [Probed(name, name, result) for name, result in zip(clients, probes, strict=True)]
-            obeying = [probe.node for probe in results if probe.result == "accepts"]
-            ignoring = [probe.node for probe in results if probe.result == "ignores"]
-            self.journal.write("probe", "done", obeying=obeying, ignoring=ignoring)
-            checked = replace(checked, probes=results)
-        checked = checked.with_findings(waking.advice_to_restart(replacement))
-        if probes is not None:
-            checked = procedure.repair_jobs(replacement, checked, named, awaits_data=awaits_data)
-        self.checked = procedure.check_goal(replacement, checked)
-        return next_steps(replacement, self.checked)
-
-    @property
-    def restarted(self):
-        return {name for _, name in self.checked.repair.restarted}
-
-    def findings(self, check):
-        return {found.place: found for found in self.checked.report.finding_list if found.check == check}
-
-
-@pytest.fixture
-def recovery(tmp_path, monkeypatch):
-    simulate_clock(monkeypatch)
-    monkeypatch.setattr(newer_tasks, "goroutine_profile", MockCluster.goroutine_profile)
-    with Journal(tmp_path / "j", new=True) as journal, ExitStack() as stack, advice_for("command"):
-        journal.write("begin", "done")
-        yield Recovery(journal, stack)
 
 
 def beginnings(steps):
     return [" ".join(step.text.split()[:3]) for step in steps]
-
-
-IGNORES = ("accepts", "ignores")
-FOLLOWS = ("accepts", "accepts")
 
 
 def test_while_a_client_ignores_the_scheduler_only_jobs_that_may_run_twice_are_restarted(recovery):

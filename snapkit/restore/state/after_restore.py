@@ -45,6 +45,7 @@ from snapkit.restore.planning.preflight_inputs import AUTOPILOT, autopilot_setti
 from snapkit.restore.wording import CHECKS, nomad_command, status_command
 from snapkit.snapshot import Snapshot
 
+BLOCKED = "check.blocked"
 MAX_VARIABLES = 50  # variables read after a restore; at least one for each root key
 
 #: The index of the objects that each server creates at startup: the default namespace, and the built-in node pools.
@@ -363,7 +364,7 @@ def _evaluations(live: Snapshot, expected: Snapshot, now: datetime) -> Iterator[
 def blocked_findings(jobs: Iterable[JobKey]) -> Iterator[Finding]:
     for job in jobs:
         advice = f"See `{status_command(job)}` for the missing resources"
-        yield CHECKS["check.blocked"].finding(f"job {key_text(job)}", "An evaluation of this job is blocked.", advice)
+        yield CHECKS[BLOCKED].finding(f"job {key_text(job)}", "An evaluation of this job is blocked.", advice)
 
 
 def _blocked(snapshot: Snapshot) -> set[tuple[str, str]]:

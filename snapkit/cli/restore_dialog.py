@@ -1,0 +1,70 @@
+"""What the command `restore` shows and asks between the confirmation and the outcome."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import typer
+
+from snapkit.cli.output import echo
+from snapkit.progress import paused
+from snapkit.restore.dialog import Dialog, RestartOffer, Stage
+from snapkit.restore.outcome.screen import short_names
+
+MAX_LISTED = 20  # jobs that are down. All that would start again are named
+#: The title of each stage, and its detail if it was left out.
+STAGES: dict[Stage, tuple[str, str]] = {
+    "saved": ("Saved the state", "NO, so this can't be undone"),
+    "uploaded": ("Uploaded", ""),
+    "checked": ("Checked the state", ""),
+    "stopped": ("Newer tasks exited", "not checked: no restart to offer"),
+}
+
+
+class TerminalDialog(Dialog):
+    """Writes to stderr. A script sees only what a long wait is for."""
+
+    def __init__(self, *, may_offer: bool) -> None:
+        self._may_offer = may_offer
+        self._has_uploaded = False
+
+    def prompted(self) -> None:
+        """Note that somebody has typed the cluster's ID. A terminal alone proves nothing: `ssh -t` and CI have one."""
+        self.offers_restart = self._may_offer and sys.stderr.isatty()
+
+    def passed(self, stage: Stage, detail: str) -> None:
+        """Print a numbered line, unless this run only continues an earlier one."""
+        if stage == "saved":
+            self._has_uploaded = True
+            is_here = Path(detail).parent == Path.cwd()
+            detail = Path(detail).name if is_here else detail
+        if not self._has_uploaded or not sys.stderr.isatty():
+            return
+        title, if_left_out = STAGES[stage]
+        number = list(STAGES).index(stage) + 1
+        total = len(STAGES) if self.offers_restart else len(STAGES) - 1
+        echo(f"[{number}/{total}] {title:20} {detail or if_left_out}", err=True)
+
+    def waits(self, message: str) -> None:
+        """Print what the wait is for."""
+        echo(message, err=True)
+
+    def accepts(self, offer: RestartOffer) -> bool:
+        """Ask whether to restart the jobs. The end of the input and Ctrl-C mean no."""
+        echo("", err=True)
+        if offer.down:
+            echo(f"Down: {short_names(offer.down, MAX_LISTED)}.", err=True)
+        if offer.stopped:
+            names = short_names(offer.stopped, len(offer.stopped))
+            echo(f"Had been stopped or deleted, and would START AGAIN: {names}.", err=True)
+        count = len(offer.down) + len(offer.stopped)
+        question = f"Restart these {count:,}? That deletes their old logs."
+        if count == 1:
+            question = "Restart it? That deletes its old logs."
+        try:
+            with paused():
+                return typer.confirm(question, default=offer.default, prompt_suffix=" ", err=True)
+        except typer.Abort:
+            echo("", err=True)
+            return False

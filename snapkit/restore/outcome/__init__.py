@@ -1,0 +1,1 @@
+"""What a terminal shows after a restore or a rollback. Scripts get the findings instead."""

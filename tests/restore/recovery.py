@@ -1,0 +1,104 @@
+"""Takes the steps after an upload on a mock."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import snapkit
+from snapkit.report.findings import Report
+from snapkit.restore import procedure
+from snapkit.restore.clients import waking
+from snapkit.restore.clients.client_probe import Probed
+from snapkit.restore.clients.unreachable import running_elsewhere
+from snapkit.restore.clients.workloads import JobWatch
+from snapkit.restore.next_steps import next_steps
+from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.replacement import Replacement
+from tests.restore.mock_cluster import MockCluster
+from tests.restore.test_node_effects import alloc, job
+from tests.support import samples
+
+IGNORES = ("accepts", "ignores")
+FOLLOWS = ("accepts", "accepts")
+REPAIR = "snapkit restore --resume j --restart-lost"
+
+
+class Recovery:
+    """The steps after the upload of a backup that has the jobs of a mock."""
+
+    def __init__(self, journal, stack):
+        self.cluster = MockCluster()
+        self.journal = journal
+        self.stack = stack
+        self.has_new_servers = True
+        self.is_rollback = False
+        self.newer = []  # the allocations of the replaced state
+
+    def lose(self, name, nodes=("n0",), *, group=None, **options):
+        """Add a job whose allocations have ended since the backup."""
+        self.cluster.ended.update(self.cluster.add_job(name, nodes, **options))
+        self.cluster.job_specs[name]["TaskGroups"][0].update(group or {})
+
+    def release(self, name, nodes=("n0",), *, node="n1", kill_timeout=5, **options):
+        """Add a job of which the old servers had a newer allocation on `node`."""
+        self.lose(name, nodes, **options)
+        self.add_newer(name, node=node, kill_timeout=kill_timeout, sticky=options.get("sticky", False))
+
+    def add_newer(self, name, *, node="n1", kill_timeout=5, sticky=False):
+        self.has_new_servers = False
+        version = job(name, sticky=sticky)
+        version["TaskGroups"][0]["Tasks"] = [{"Name": "t", "KillTimeout": kill_timeout * 10**9}]
+        self.newer.append(alloc(f"newer-{name}", version, node=node))
+
+    def upload(self):
+        cluster = self.cluster
+        self.goals = cluster.goals()
+        jobs = [job(name) | {"TaskGroups": spec["TaskGroups"]} for name, spec in cluster.job_specs.items()]
+        fields = ("ID", "Namespace", "JobID", "ClientStatus", "DesiredStatus", "NodeID", "Name", "TaskGroup")
+        allocs = [{field: stub[field] for field in fields} for stub in cluster.allocs.values()]
+        by_name = {each["ID"]: each for each in jobs}
+        allocs = [each | {"Job": by_name[each["JobID"]]} for each in allocs]
+        nodes = [{"ID": name, "Name": name, "Status": "ready"} for name in cluster.node_stubs]
+        backup = self.stack.enter_context(
+            snapkit.open(samples.archive({"jobs": jobs, "allocs": allocs, "nodes": nodes}))
+        )
+        plan = SimpleNamespace(has_new_servers=self.has_new_servers, live={}, archive={"index": len(allocs)})
+        run = SimpleNamespace(journal=self.journal, plan=plan, options={}, timeout=10, find_client=lambda: cluster)
+        run.resume_command = "snapkit restore --resume j"
+        run.begun = SimpleNamespace(source="/backups/night.snap")
+        self.replacement = self.stack.enter_context(Replacement(run, None, backup, is_rollback=self.is_rollback))
+        if self.newer:
+            path = self.journal.path.with_name("before.snap")
+            newer_jobs = [each["Job"] for each in self.newer]
+            path.write_bytes(samples.archive({"jobs": newer_jobs, "allocs": self.newer, "nodes": nodes}))
+            self.journal.write("rollback-save" if self.is_rollback else "safety-save", "begun", path=str(path))
+
+    def look(self, probes=None, *, named=(), silent=(), orphans=(), awaits_data=False):
+        """Return the numbered list. With `probes`, the result for each node, there is a repair first."""
+        replacement = self.replacement
+        watch = JobWatch(self.cluster, self.goals, elsewhere=running_elsewhere(orphans))
+        clients = {name: name for name in self.cluster.node_stubs}
+        checked = Checked(Report("", ()), None, watch.look(), watch, clients=clients, silent=silent, orphans=orphans)
+        if probes is not None:
+            results = [
+                Probed(name, name, result, responds=name not in self.cluster.silent)
+                for name, result in zip(clients, probes, strict=True)
+            ]
+            obeying = [probe.node for probe in results if probe.result == "accepts"]
+            ignoring = [probe.node for probe in results if probe.result == "ignores"]
+            others = [probe.node for probe in results if probe.result == "not probed"]
+            self.journal.write("probe", "done", obeying=obeying, ignoring=ignoring, not_probed=others)
+            checked = replace(checked, probes=results)
+        checked = checked.with_findings(waking.advice_to_restart(replacement))
+        if replacement.dialog.offers_restart:
+            checked = procedure.offer_repair(replacement, checked)
+        elif probes is not None:
+            checked = procedure.repair_jobs(replacement, checked, named, awaits_data=awaits_data)
+        self.checked = procedure.check_goal(replacement, checked)
+        return next_steps(replacement, self.checked)
+
+    @property
+    def restarted(self):
+        return {name for _, name in self.checked.repair.restarted}
+
+    def findings(self, check):
+        return {found.place: found for found in self.checked.report.finding_list if found.check == check}

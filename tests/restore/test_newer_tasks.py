@@ -1,0 +1,193 @@
+"""The wait for newer tasks, and the offer to restart, on a mock. `test_slow_stops.py` has real clients."""
+
+import time
+
+import pytest
+
+from snapkit.restore.clients.newer_tasks import MIN_STOP_TIMEOUT, TESTED_SERIES
+from snapkit.restore.clients.stop_times import CLEANUP, POSTSTOP, queue_time, stop_time
+from snapkit.restore.dialog import Dialog
+from snapkit.restore.planning.preflight_inputs import release
+from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
+from tests.support.agents import RELEASES
+
+pytestmark = pytest.mark.essential
+SECOND = 10**9
+
+
+def first_stop(recovery, probes=FOLLOWS, **options):
+    """Repair, and return after how many seconds the first allocation was replaced."""
+    recovery.upload()
+    recovery.steps = recovery.look(probes, **options)
+    return min(recovery.cluster.stop_times, default=None)
+
+
+def test_the_profile_is_trusted_only_on_the_releases_that_the_tests_run():
+    assert set(TESTED_SERIES) == {release(each)[:2] for each in RELEASES}
+
+
+def test_the_kinds_of_tasks_stop_in_turn():
+    tasks = [
+        {"Leader": True, "KillTimeout": SECOND},
+        {"KillTimeout": 10 * SECOND, "ShutdownDelay": 20 * SECOND},
+        {"KillTimeout": 25 * SECOND},
+        {"KillTimeout": 200 * SECOND, "Lifecycle": {"Hook": "prestart", "Sidecar": True}},
+        {"Lifecycle": {"Hook": "poststop"}},
+    ]
+    job = {"TaskGroups": [{"Name": "g", "ShutdownDelay": 4000 * SECOND, "Tasks": tasks}]}
+    assert stop_time(job, "g") == 4231 + POSTSTOP + CLEANUP
+
+
+@pytest.mark.parametrize(("others", "seconds"), [([], 0), ([600], 0), ([600, 5], 5), ([20, 20, 20, 20], 40)])
+def test_an_allocation_is_queued_only_while_two_others_stop(others, seconds):
+    assert queue_time(others) == seconds
+
+
+@pytest.mark.parametrize(
+    ("has_acls", "version", "busy_for", "waited"),
+    [
+        (True, "1.11.3", 20, 20),
+        (True, "1.11.3", 90, 90),
+        (False, "1.11.3", 20, 51),
+        (True, "9.0.0", 20, 51),
+        (True, "9.0.0", 90, 90),
+    ],
+    ids=["early", "overdue", "no profile", "untested release", "untested and overdue"],
+)
+def test_a_singleton_waits_for_its_client_or_else_for_the_queue(recovery, has_acls, version, busy_for, waited):
+    recovery.release("single", kill_timeout=5)
+    recovery.add_newer("neighbour", kill_timeout=40)
+    recovery.add_newer("other", kill_timeout=40)
+    recovery.cluster.has_acls = has_acls
+    recovery.cluster.node_stubs["n1"]["Version"] = version
+    recovery.cluster.stopping_until = {"n0": 1000, "n1": busy_for}
+    assert waited <= first_stop(recovery) < waited + 15
+
+
+@pytest.mark.parametrize(("has_acls", "waited"), [(False, 0), (True, MIN_STOP_TIMEOUT)])
+def test_a_job_that_takes_too_long_is_left_down_unless_it_is_named(recovery, has_acls, waited):
+    recovery.release("single", kill_timeout=600)
+    recovery.release("web", ["n0", "n1"], kill_timeout=5)
+    recovery.cluster.has_acls = has_acls
+    recovery.cluster.stopping_until["n1"] = 600
+    assert waited <= first_stop(recovery) < waited + 15
+    assert (recovery.restarted, recovery.checked.report.ok) == ({"web"}, False)
+    assert recovery.checked.workloads.not_running == []
+    wait, repair = recovery.steps
+    assert " UTC." in wait.text
+    assert "--restart-job default/single" in wait.text
+    assert repair.command == REPAIR
+    recovery.look(FOLLOWS, named=["single"])
+    assert recovery.restarted == {"single"}
+
+
+def test_the_time_counts_from_the_first_probe(recovery):
+    recovery.release("single", kill_timeout=600)
+    recovery.cluster.has_acls = False
+    recovery.journal.write("probe", "done", obeying=["n1"])
+    time.sleep(550)
+    assert 603 <= first_stop(recovery) < 620
+
+
+def test_a_client_without_a_probe_holds_its_singletons_back(recovery):
+    recovery.release("single")
+    assert first_stop(recovery, ("accepts", "not probed")) is None
+    assert time.monotonic() < 30
+    assert "n1, which got no probe" in recovery.steps[0].text
+
+
+@pytest.mark.parametrize(("has_acls", "waited"), [(True, 70), (False, 33)])
+def test_on_new_servers_any_client_may_have_the_newer_task(recovery, has_acls, waited):
+    recovery.lose("single")
+    recovery.cluster.has_acls = has_acls
+    recovery.cluster.stopping_until["n1"] = 70
+    assert waited <= first_stop(recovery) < waited + 15
+
+
+def test_on_new_servers_a_client_without_a_probe_counts_until_its_restart_was_advised(recovery):
+    recovery.lose("single")
+    assert first_stop(recovery, ("accepts", "not probed")) is None
+    recovery.journal.end("restored", "")
+    recovery.look(("accepts", "not probed"))
+    assert recovery.restarted == {"single"}
+
+
+def test_a_rollback_waits_for_the_task_that_its_restore_is_still_stopping(recovery):
+    recovery.lose("single")
+    recovery.add_newer("unrelated")
+    recovery.is_rollback = True
+    recovery.cluster.stopping_until["n0"] = 40
+    assert first_stop(recovery) >= 40
+
+
+def test_a_system_job_waits_only_for_its_own_node(recovery):
+    recovery.lose("agent", kind="system")
+    recovery.cluster.stopping_until = {"n0": 30, "n1": 100}
+    assert 30 <= first_stop(recovery) < 45
+
+
+# -- the offer
+
+
+class Operator(Dialog):
+    offers_restart = True
+    offer = None
+
+    def __init__(self, answer):
+        self.answer = answer
+
+    def accepts(self, offer):
+        self.offer = offer
+        self.asked_at = time.monotonic()
+        return self.answer
+
+
+def offered(recovery, probes=FOLLOWS, *, answer=True):
+    operator = Operator(answer)
+    recovery.upload()
+    recovery.replacement.dialog = operator
+    recovery.steps = recovery.look(probes)
+    return operator
+
+
+def test_the_offer_has_only_safe_jobs_and_comes_after_their_newer_tasks(recovery):
+    recovery.release("web", ["n0", "n1"])
+    recovery.release("db", sticky=True)
+    recovery.release("csi", group={"Volumes": {"data": {"Type": "csi"}}})
+    recovery.release("report", kind="batch")
+    recovery.cluster.stopping_until["n1"] = 50
+    operator = offered(recovery)
+    assert operator.offer == ((("default", "web"),), (), True)
+    assert operator.asked_at >= 50
+    assert recovery.restarted == {"web"}
+    assert [step.kind for step in recovery.steps] == ["unpack", "repair"]
+
+
+def test_the_default_is_no_if_a_stopped_job_would_start_and_a_no_writes_nothing(recovery):
+    recovery.release("web")
+    recovery.lose("reports")
+    operator = offered(recovery, answer=False)
+    assert operator.offer == ((("default", "web"),), (("default", "reports"),), False)
+    assert (recovery.cluster.writes, recovery.checked.report.ok) == ([], False)
+
+
+@pytest.mark.parametrize("obstacle", ["new servers", "ignoring client", "silent client", "slow task"])
+def test_there_is_no_offer_unless_it_is_safe(recovery, obstacle):
+    recovery.release("web", node="n0")
+    recovery.has_new_servers = obstacle == "new servers"
+    recovery.cluster.silent = {"n1"} if obstacle == "silent client" else set()
+    recovery.cluster.stopping_until["n0"] = 1000 if obstacle == "slow task" else 0
+    assert offered(recovery, IGNORES if obstacle == "ignoring client" else FOLLOWS).offer is None
+
+
+# -- jobs that wait for their data
+
+
+def test_a_script_that_restarts_a_job_without_its_data_gets_the_name_of_the_copy(recovery):
+    recovery.release("db", sticky=True)
+    recovery.release("web")
+    first_stop(recovery)
+    assert recovery.restarted == {"db", "web"}
+    (warning,) = recovery.findings("check.job-data").values()
+    assert (warning.severity, warning.place) == ("warning", "job default/db")
+    assert "newer-db.tar on n0" in warning.message

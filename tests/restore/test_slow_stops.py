@@ -1,0 +1,157 @@
+"""On real Nomad, no job that must run once is replaced while its newer task works. The tasks keep the record."""
+
+import os
+import shutil
+import time
+from contextlib import contextmanager
+from itertools import pairwise
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+
+from snapkit import Client
+from snapkit.restore.clients.newer_tasks import NewerTasks
+from snapkit.restore.clients.workloads import Allocation
+from snapkit.restore.restore import apply, plan, resume
+from tests.restore.terminal import at_terminal
+from tests.support.agents import agent, bootstrap, servers, until, wait_for_key, wait_for_leader
+
+pytestmark = [pytest.mark.nomad, pytest.mark.skipif(os.geteuid() != 0, reason="a client needs root")]
+
+#: It appends its allocation and release to the job's log. After a signal, it goes on for as long as the gate exists.
+WORK = """trap 'signalled=1' INT TERM
+while [ -z "$signalled" ] || [ -e {gate} ]; do echo $NOMAD_ALLOC_ID {release} >>{log}; sleep 0.3; done"""
+#: The `kill_timeout` of each job. The client stops two at a time, so two of them wait in its queue.
+QUEUED = {"slow": 9, "slower": 10, "third": 8, "prompt": 1}
+SLOW = {"slow": 18}
+
+
+class Lab:
+    """A server, a client, and singletons that were released after the backup."""
+
+    def __init__(self, folder, server, worker, token, jobs):
+        self.folder = folder
+        self.server = server
+        self.worker = worker
+        self.token = token
+        self.client = Client(server.address, token=token)
+        self.jobs = jobs
+        self.gate = folder / "gate"
+        self.backup = folder / "backup.snap"
+        self.journal = folder / "restore.jsonl"
+
+    def deploy(self, release):
+        for name, seconds in self.jobs.items():
+            log = self.folder / f"{name}.work"
+            log.touch()
+            script = WORK.format(gate=self.gate, release=release, log=log)
+            task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/sh", "args": ["-c", script]}}
+            task |= {"KillTimeout": seconds * 10**9, "Resources": {"CPU": 20, "MemoryMB": 32}}
+            group = {"Name": "g", "Count": 1, "Tasks": [task], "Update": {"MaxParallel": 0}}
+            self.client.put("/v1/jobs", {"Job": {"ID": name, "Datacenters": ["dc1"], "TaskGroups": [group]}})
+        self.wait_for(release)
+
+        def listed():
+            statuses = [stub["ClientStatus"] for stub in self.client.get("/v1/allocations").value]
+            return [status for status in statuses if status != "complete"]
+
+        until(lambda: listed() == ["running"] * len(self.jobs))
+
+    def turns(self, name):
+        """Return the release of each task that took over the log. Two that overlap take it over again and again."""
+        lines = (self.folder / f"{name}.work").read_text().splitlines()
+        return [line.split()[1] for previous, line in pairwise(["", *lines]) if line != previous]
+
+    def wait_for(self, release):
+        until(lambda: all(self.turns(name)[-1:] == [release] for name in self.jobs))
+
+    def assert_turns(self, *releases):
+        self.wait_for(releases[-1])
+        assert {name: self.turns(name) for name in self.jobs} == {name: list(releases) for name in self.jobs}
+
+    def restore(self, **options):
+        planned = plan(self.client, self.backup)
+        options |= {"journal": self.journal, "confirm": planned.confirmation, "allow_changes": True}
+        return apply(self.client, planned, self.backup, **options)
+
+    def lose_server(self):
+        self.server.stop()
+        shutil.rmtree(self.server.data)
+        self.server.start()
+        wait_for_leader(self.server.address)
+        until(lambda: Client(self.server.address, token="").put("/v1/acl/bootstrap", {"BootstrapSecret": self.token}))
+        wait_for_key(self.server.address, self.token)
+
+
+@pytest.fixture
+def folder():
+    """`tmp_path` is too long for the socket of a task, which shows whether it runs."""
+    with TemporaryDirectory(dir="/tmp", ignore_cleanup_errors=True) as name:
+        yield Path(name)
+
+
+@contextmanager
+def released(folder, jobs, *, acls=True, writes=0):
+    """Yield a lab whose tasks ignore signals from now on. `writes` raise the index that the client has seen."""
+    with servers(folder, 1, acls=acls, server={"min_heartbeat_ttl": "2s"}) as (server,):
+        token = bootstrap(server.address) if acls else ""
+        wait_for_key(server.address, token)
+        client = Client(server.address, token=token)
+        settings = {"enabled": True, "servers": [client.leader()], "max_kill_timeout": "10m"}
+        with agent(folder, "client9", client=settings, acl={"enabled": acls}) as worker:
+            until(lambda: [node for node in client.nodes() if node["Status"] == "ready"])
+            lab = Lab(folder, server, worker, token, jobs)
+            lab.deploy("old")
+            client.save(lab.backup)
+            for number in range(writes):
+                client.put("/v1/var/noise", {"Items": {"number": str(number)}})
+            lab.deploy("new")
+            lab.gate.touch()
+            yield lab
+
+
+def test_each_release_shows_whether_its_client_is_still_stopping_tasks(folder, each_release):
+    with released(folder, {"slow": 600}) as lab:
+        lab.restore(timeout=0)
+        (node,) = lab.client.nodes()
+        dead = [Allocation("", ("default", "slow"), "service", "lost")]
+        newer_tasks = NewerTasks(lab.client, lambda _: {node["ID"]: time.monotonic() + 600}, 0, print)
+        (task,) = newer_tasks.running(dead).values()
+        assert task.min_wait == 0, f"{each_release} does not show its collector"
+        lab.gate.unlink()
+        assert newer_tasks.wait(dead) == {}
+
+
+@pytest.mark.parametrize("acls", [True, False], ids=["asking the client", "computed"])
+def test_a_restore_in_place_waits_for_the_queue_of_the_client(folder, acls):
+    with released(folder, QUEUED, acls=acls) as lab:
+        lab.restore(restart_lost=True)
+        lab.assert_turns("old", "new", "old")
+
+
+@pytest.mark.parametrize("raise_index", [False, True], ids=["restart", "raise-index"])
+def test_a_restore_on_new_servers_waits(folder, raise_index):
+    with released(folder, SLOW, writes=100) as lab:
+        lab.lose_server()
+        outcome = lab.restore(restart_lost=True, raise_index=raise_index, timeout=120)
+        if not raise_index:
+            assert outcome.workloads.not_running == []
+            lab.worker.stop()
+            lab.worker.start()
+            until(
+                lambda: resume(lab.client, lab.journal, restart_lost=True).workloads.counts["default", "slow"].running
+            )
+        lab.assert_turns("old", "new", "old")
+
+
+def test_at_a_terminal_one_command_restores_a_bad_release_and_one_rolls_that_back(folder):
+    with released(folder, SLOW) as lab:
+        environment = {"NOMAD_ADDR": lab.server.address, "NOMAD_TOKEN": lab.token}
+        typed = f"{plan(lab.client, lab.backup).confirmation}\ny\n"
+        status, screen = at_terminal(["restore", lab.backup, "--journal", lab.journal], typed, environment)
+        assert status == 0, screen
+        lab.assert_turns("old", "new", "old")
+        status, screen = at_terminal(["restore", "--rollback", lab.journal], typed, environment)
+        assert status == 0, screen
+        lab.assert_turns("old", "new", "old", "new")
