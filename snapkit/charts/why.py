@@ -55,7 +55,7 @@ def why_chart(explanation: Explanation) -> Chart:
 
     data = typed_frame({"Source": "str", "Time": TIME, "State": "str", "Why": "str"}, moments)
     subtitle = "Health in each snapshot, UTC"
-    if moments[-1].why:
+    if moments[-1].why not in explanation.answer:
         subtitle += f". In the last one: {moments[-1].why}"
     title = explanation.answer.removesuffix(".")
     if explanation.cause is not None:  # its row has the difference
