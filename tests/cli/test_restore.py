@@ -18,7 +18,7 @@ import pytest
 
 import snapkit
 from snapkit import Client
-from snapkit.cli.full_restore import _without_repeats
+from snapkit.cli.restore_outcome import _without_repeats
 from snapkit.client import connection
 from snapkit.client.cluster_errors import PermissionDeniedError, RestoreUnclearError
 from snapkit.report.findings import Finding
