@@ -59,7 +59,7 @@ def released(*jobs, more=()):
     """Return the plan that takes back a release of each job."""
     old = [alloc(f"old-{each['ID']}", each, PreviousAllocation="first") for each in jobs]
     ended = [alloc(f"old-{each['ID']}", each, runs=False) for each in jobs]
-    new = [alloc(f"new-{each['ID']}", each | {"Version": 1}, node="two") for each in jobs]
+    new = [alloc(f"new-{each['ID']}", each | {"Version": 1, "Priority": 60}, node="two") for each in jobs]
     return plan_of(state([*ended, *new, *more]), state(old))
 
 
