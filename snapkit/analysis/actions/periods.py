@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, cached_property
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
@@ -166,8 +166,8 @@ class Period:
 
     # -- deletions
 
-    def deletions(self, table: str) -> list[Deletion]:
-        """Return the deletions from a table.
+    def deletions(self, table: str, kept: Container[Key] = ()) -> list[Deletion]:
+        """Return the deletions from a table. `kept`: the keys of records that are known not to have been deleted.
 
         Nomad's Index table has the index of the last write to each table. Example: it has 50 for `nodes`, but no node
         has the ModifyIndex 50. So the last write deleted a node. The nodes that are missing now are the candidates:
@@ -178,7 +178,7 @@ class Period:
             none         a node that no snapshot holds
         """
         last_write, was_deletion = self._last_write(table)
-        missing = list(self._missing_records(table, last_write))
+        missing = list(self._missing_records(table, last_write, kept))
         if not was_deletion:
             return missing
         candidates = sum(each.latest == last_write for each in missing)
@@ -203,12 +203,16 @@ class Period:
                 return last_write, True
         return last_write, False
 
-    def _missing_records(self, table: str, last_write: int) -> Iterator[Deletion]:
+    def _missing_records(self, table: str, last_write: int, kept: Container[Key]) -> Iterator[Deletion]:
         """Yield the records that are missing at the end of the period, or that were recreated."""
         if not BY_TABLE[table].key:
             return  # the only record of such a table is never deleted
-        for key, old, new in self.differing(table):
-            if old is None:
+        state = self.state(table)
+        for key, record in self.state_before(table).items():
+            if key in kept:
+                continue
+            old, new = bytes(record), state.get(key)
+            if new is not None and bytes(new) == old:
                 continue
             created = index_of(new, "CreateIndex")
             if new is None or created != index_of(old, "CreateIndex"):

@@ -1,6 +1,6 @@
 """Extracts events from the records of snapshots, and deletions from the differences between them.
 
-Each function of `_readers()` yields the events that the records of one or more tables show. `events_of()` merges those
+Each function of `_EXTRACTORS` yields the events that the records of one or more tables show. `events_of()` merges those
 of all snapshots, and `snapkit.analysis.timeline` dates them. Their messages don't identify users. If a record has the
 token that was used, the event has it.
 """
@@ -8,10 +8,9 @@ token that was used, the event has it.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
-from functools import partial
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -20,15 +19,15 @@ from snapkit.analysis.actions.ledger import actions_in
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Deletion, Period, periods
 from snapkit.analysis.records.packed import MAX_SECONDS, Key, index_of, number, scaling_events
+from snapkit.analysis.timeline.record_reader import Record, RecordReader
 from snapkit.archive import Progress
 from snapkit.archive.locations import shown
 from snapkit.errors import RecordError
 from snapkit.raftlog.verbs import Verb
 from snapkit.report.text import counted
-from snapkit.schema.codec import go_duration, go_time, moment_field, number_field, pick, text_field
+from snapkit.schema.codec import go_duration, moment_field, number_field, text_field
 from snapkit.schema.credentials import Mask, mask_credentials
-from snapkit.schema.task_events import with_masked_events
-from snapkit.schema.types import BY_TABLE, TYPES, RecordType, fields
+from snapkit.schema.types import BY_TABLE, TYPES, RecordType
 from snapkit.snapshot import Snapshot
 
 
@@ -78,37 +77,17 @@ def events_of(snapshots: Sequence[Snapshot], progress: Progress | None) -> list[
     recorded: list[Event] = []  # those in the records of one snapshot
     for position, period in enumerate(periods(snapshots)):
         mask = period.after.mask
-        deletions = list(_deletions(period, recorded))  # named as in the snapshot before
-        unchanged = {table: _unchanged(period, table) for table in ("evals", "allocs")}
-        carried = [event for event in recorded if event.key in unchanged.get(event.table, ())]
-        recorded = []
-        readers = _readers(unchanged)
-        for step, read in enumerate(readers, 1):
-            recorded += [replace(event, mask=mask) for event in read(period.after) if event.index or event.time]
+        reader = RecordReader(period)
+        new: list[Event] = []
+        for step, extract in enumerate(_EXTRACTORS, 1):
+            new += [replace(event, mask=mask) for event in extract(reader) if event.index or event.time]
             if progress is not None:
-                progress(position * len(readers) + step, len(snapshots) * len(readers))
+                progress(position * len(_EXTRACTORS) + step, len(snapshots) * len(_EXTRACTORS))
+        deletions = list(_deletions(period, recorded, reader.skipped))  # named as in the snapshot before
         actions |= {(each.table, each.key, each.index): each for each in actions_in(period)}
-        events |= {event.identity: _attributed(event, actions) for event in [*recorded, *deletions]}
-        recorded += carried
+        events |= {event.identity: _attributed(event, actions) for event in [*new, *deletions]}
+        recorded = new + [event for event in recorded if event.key in reader.skipped[event.table]]
     return list(events.values())
-
-
-def _unchanged(period: Period, table: str) -> set[Key]:
-    """Return the keys of the records whose events are known from the snapshot before. That is most of them.
-
-    The bytes can't tell, because Nomad writes maps in any order. After a restore, an index can stand for another write.
-    """
-    before, after = period.before, period.after
-    if before is None or period.restored or before.salvage is not None or after.salvage is not None:
-        return set()
-    if (before.mask and before.mask(b"")) != (after.mask and after.mask(b"")):  # the last snapshot's masks count
-        return set()
-    earlier = period.state_before(table)
-    keys = set()
-    for key, record in period.state(table).items():
-        if key in earlier and len(earlier[key]) == len(record) and 0 < index_of(record) == index_of(earlier[key]):
-            keys.add(key)
-    return keys
 
 
 #: The action of a system write -> the predicate of its event.
@@ -148,13 +127,11 @@ def _attributed(event: Event, actions: Mapping[tuple[Any, ...], Action]) -> Even
 
 # -- the events of each table
 
-#: Some unpacked fields of a record by name.
-Record: TypeAlias = Mapping[bytes, Any]
 
-
-def _cluster(snapshot: Snapshot) -> Iterator[Event]:
+def _cluster(reader: RecordReader) -> Iterator[Event]:
     """Yield the creation of the cluster, the ACL bootstrap, and the time of the snapshot itself."""
-    for _, record in _records(snapshot, "cluster_metadata", "CreateTime"):
+    snapshot = reader.snapshot
+    for _, record in reader.read("cluster_metadata", "CreateTime"):
         time = _time(record.get(b"CreateTime"))
         yield Event("cluster.created", "cluster_metadata", (), "The cluster", "was created", time=time)
     row = ("acl_token_bootstrap",)
@@ -172,13 +149,13 @@ def _cluster(snapshot: Snapshot) -> Iterator[Event]:
 _COMMON_FIELDS = ("CreateIndex", "ModifyIndex", "CreateTime", "ModifyTime", "Namespace", "JobID", "NodeID")
 
 
-def _labelled_records(snapshot: Snapshot) -> Iterator[Event]:
+def _labelled_records(reader: RecordReader) -> Iterator[Event]:
     """Yield the events of tables that need no dedicated reader, because their type has a label."""
     for kind in TYPES:
         if not kind.label:
             continue
         names = re.findall(r"{(\w+)", kind.label)  # Name and ID for the label `ACL role {Name} ({ID:.8})`
-        for key, record in _records(snapshot, kind.table, *_COMMON_FIELDS, *names):
+        for key, record in reader.read(kind.table, *_COMMON_FIELDS, *names):
             subject = kind.label.format_map({name: text_field(record.get(name.encode())) for name in names})
             subject += _in_namespace(record.get(b"Namespace"))
             yield from _created_and_modified(kind.table, key, subject, record, time_may_be_older=kind.time_may_be_older)
@@ -205,28 +182,30 @@ def _created_and_modified(
         yield created.then(f"{prefix}.changed", changed, index, _time(record.get(b"ModifyTime")))
 
 
-def _tokens(snapshot: Snapshot) -> Iterator[Event]:
-    for key, record in _records(snapshot, "acl_tokens", *_COMMON_FIELDS, "Name", "Type", "ExpirationTime"):
+def _tokens(reader: RecordReader) -> Iterator[Event]:
+    for key, record in reader.read("acl_tokens", *_COMMON_FIELDS, "Name", "Type", "ExpirationTime"):
         subject = f"ACL token {text_field(record.get(b'Name'))}{_in_parentheses(record.get(b'Type'), f'{key[0]!s:.8}')}"
         yield from _created_and_modified("acl_tokens", key, subject, record)
         expires = _time(record.get(b"ExpirationTime"))
         yield Event("acl_token.expires", "acl_tokens", key, subject, "expires", time=expires)
 
 
-def _jobs(snapshot: Snapshot) -> Iterator[Event]:
+def _jobs(reader: RecordReader) -> Iterator[Event]:
     """Yield the last write to each job, unless that was a submission."""
-    for key, record in _records(snapshot, "jobs", "ModifyIndex", "JobModifyIndex", "Status"):  # key: namespace and ID
+    for key, record in reader.read("jobs", "ModifyIndex", "JobModifyIndex", "Status"):  # key: namespace and ID
         index = number(record, "ModifyIndex")
         if index != number(record, "JobModifyIndex"):
             predicate = f"was updated{_in_parentheses(record.get(b'Status'))}"
             yield Event("job.changed", "jobs", key, _job(*key), predicate, index, None, *key)
 
 
-def _job_versions(snapshot: Snapshot) -> Iterator[Event]:
+def _job_versions(reader: RecordReader) -> Iterator[Event]:
     """Yield the submission of each version of a job, and the last later write to the version alone."""
-    jobs = snapshot.records("jobs")
+    jobs = reader.snapshot.records("jobs")
+    versions = reader.snapshot.records("job_versions")
+    of_changed_jobs = {key for key in versions if key[:2] not in reader.skipped["jobs"]}
     names = ("SubmitTime", "CreateIndex", "ModifyIndex", "JobModifyIndex", "Stop", "Stable", "ParentID")
-    for key, record in _records(snapshot, "job_versions", *names):
+    for key, record in reader.read("job_versions", *names, always=of_changed_jobs):
         namespace, job, version = key
         index, stopped = number(record, "JobModifyIndex"), bool(record.get(b"Stop"))  # the index of the submission
         kind, predicate = "job.version", f"was changed to version {version}"
@@ -245,28 +224,28 @@ def _job_versions(snapshot: Snapshot) -> Iterator[Event]:
             yield event.then("job_version.changed", f"had its version {version} updated ({stable})", modified)
 
 
-def _job_submissions(snapshot: Snapshot) -> Iterator[Event]:
+def _job_submissions(reader: RecordReader) -> Iterator[Event]:
     """Yield the submission of versions that Nomad has deleted, while it still has their source."""
-    versions = snapshot.records("job_versions")
-    for key, record in _records(snapshot, "job_submissions", "JobModifyIndex"):
-        if key not in versions:
+    without_version = reader.snapshot.records("job_submissions").keys() - reader.snapshot.records("job_versions").keys()
+    for key, record in reader.read("job_submissions", "JobModifyIndex", always=without_version):
+        if key in without_version:
             namespace, job, version = key
             predicate = f"was submitted as version {version} (only its source is left)"
             index, subject = number(record, "JobModifyIndex"), _job(namespace, job)
             yield Event("job.version", "job_submissions", key, subject, predicate, index, None, namespace, job)
 
 
-def _launches(snapshot: Snapshot) -> Iterator[Event]:
-    for key, record in _records(snapshot, "periodic_launches", "Launch", "CreateIndex", "ModifyIndex"):
+def _launches(reader: RecordReader) -> Iterator[Event]:
+    for key, record in reader.read("periodic_launches", "Launch", "CreateIndex", "ModifyIndex"):
         index = number(record, "ModifyIndex")
         if index != number(record, "CreateIndex"):  # otherwise the record is from the job's registration
             time = _time(record.get(b"Launch"))
             yield Event("periodic.launched", "periodic_launches", key, _job(*key), "was launched", index, time, *key)
 
 
-def _evaluations(snapshot: Snapshot, skipped: Container[Key]) -> Iterator[Event]:
+def _evaluations(reader: RecordReader) -> Iterator[Event]:
     names = ("Status", "StatusDescription", "TriggeredBy")
-    for key, record in _records(snapshot, "evals", *_COMMON_FIELDS, *names, skipped=skipped):
+    for key, record in reader.read("evals", *_COMMON_FIELDS, *names):
         subject = f"Evaluation {key[0]!s:.8}"
         if job := text_field(record.get(b"JobID")):
             subject += f" for job {job}{_in_namespace(record.get(b'Namespace'))}"
@@ -278,16 +257,16 @@ def _evaluations(snapshot: Snapshot, skipped: Container[Key]) -> Iterator[Event]
             yield replace(event, time_may_be_older=status == "pending")
 
 
-def _deployments(snapshot: Snapshot) -> Iterator[Event]:
-    for key, record in _records(snapshot, "deployments", *_COMMON_FIELDS, "JobVersion", "Status", "StatusDescription"):
+def _deployments(reader: RecordReader) -> Iterator[Event]:
+    for key, record in reader.read("deployments", *_COMMON_FIELDS, "JobVersion", "Status", "StatusDescription"):
         job = f"job {text_field(record.get(b'JobID'))}{_in_namespace(record.get(b'Namespace'))}"
         subject = f"Deployment {key[0]!s:.8} of version {record.get(b'JobVersion')} of {job}"
         changed = f"was updated{_in_parentheses(record.get(b'Status'), record.get(b'StatusDescription'))}"
         yield from _created_and_modified("deployments", key, subject, record, changed, time_may_be_older=True)
 
 
-def _scaling(snapshot: Snapshot) -> Iterator[Event]:
-    for key, packed in snapshot.records("scaling_events").items():
+def _scaling(reader: RecordReader) -> Iterator[Event]:
+    for key, packed in reader.snapshot.records("scaling_events").items():
         for group, event in scaling_events(packed):
             predicate, count = "had a scaling event", event.get(b"Count")
             if count is not None:
@@ -300,10 +279,10 @@ def _scaling(snapshot: Snapshot) -> Iterator[Event]:
             yield Event("scaling.event", "scaling_events", key, subject, predicate, index, time, *key)
 
 
-def _nodes(snapshot: Snapshot) -> Iterator[Event]:
+def _nodes(reader: RecordReader) -> Iterator[Event]:
     """Yield the events that each node lists, and its other writes if the list doesn't cover them."""
     names = ("Name", "Status", "StatusUpdatedAt", "CreateIndex", "ModifyIndex", "Events", "LastDrain")
-    for key, record in _records(snapshot, "nodes", *names):
+    for key, record in reader.read("nodes", *names):
         subject, index = f"Node {text_field(record.get(b'Name'))} ({key[0]!s:.8})", number(record, "CreateIndex")
         registration = Event("node.created", "nodes", key, subject, "was registered", index, node=key[0])
         listed = list(_listed_by_node(registration, record.get(b"Events")))
@@ -336,10 +315,10 @@ def _status_and_drain(registration: Event, record: Record) -> Iterator[Event]:
     yield registration.then("node.drain", ended, time=_time(drain.get(b"UpdatedAt")))
 
 
-def _allocations(snapshot: Snapshot, skipped: Container[Key]) -> Iterator[Event]:
+def _allocations(reader: RecordReader) -> Iterator[Event]:
     names = ("Name", "NodeName", "ClientStatus", "DesiredStatus", "DesiredDescription")
     nested = ("TaskStates", "RescheduleTracker", "DeploymentStatus", "AllocStates")
-    for key, record in _records(snapshot, "allocs", *_COMMON_FIELDS, *names, *nested, skipped=skipped):
+    for key, record in reader.read("allocs", *_COMMON_FIELDS, *names, *nested):
         name, node, status, desired, reason = (text_field(record.get(name.encode())) for name in names)
         if desired:
             desired = f"to {desired}"
@@ -392,14 +371,11 @@ def _reschedules(alloc: Event, name: str, tracker: Mapping[Any, Any]) -> Iterato
         yield alloc.then("alloc.rescheduled", predicate, time=time, key=(previous,), subject=subject, node=node)
 
 
-def _readers(skipped: Mapping[str, Container[Key]]) -> list[Callable[[Snapshot], Iterator[Event]]]:
-    """Return the functions that yield the events of a snapshot. `skipped`: the keys to leave out, by table."""
-    evaluations = partial(_evaluations, skipped=skipped["evals"])
-    allocations = partial(_allocations, skipped=skipped["allocs"])
-    return [
-        _cluster, _labelled_records, _tokens, _jobs, _job_versions, _job_submissions, _launches, evaluations,
-        _deployments, _scaling, _nodes, allocations,
-    ]  # fmt: skip
+#: The functions that yield the events of a snapshot.
+_EXTRACTORS = (
+    _cluster, _labelled_records, _tokens, _jobs, _job_versions, _job_submissions, _launches, _evaluations, _deployments,
+    _scaling, _nodes, _allocations,
+)  # fmt: skip
 
 
 # -- deletions and restores
@@ -408,13 +384,16 @@ def _readers(skipped: Mapping[str, Container[Key]]) -> list[Callable[[Snapshot],
 _DELETED_WITH_JOB = ("job_versions", "periodic_launches")
 
 
-def _deletions(period: Period, events: Sequence[Event]) -> Iterator[Event]:
-    """Yield the deletions in a period, and a restore if there was one. `events` are those of the snapshot before it."""
+def _deletions(period: Period, events: Sequence[Event], unchanged: Mapping[str, set[Key]]) -> Iterator[Event]:
+    """Yield the deletions in a period, and a restore if there was one.
+
+    `events` are those of the snapshot before it. `unchanged` has the keys of records that need no check, by table.
+    """
     if period.after.salvage is not None:
         return
     if period.restored:
         yield _restore(period)
-    deletions = {kind.table: period.deletions(kind.table) for kind in TYPES if kind.event}
+    deletions = {kind.table: period.deletions(kind.table, unchanged[kind.table]) for kind in TYPES if kind.event}
     first_events = {(event.table, event.key): event for event in reversed(events) if deletions.get(event.table)}
     jobs = {deletion.key for deletion in deletions["jobs"]}
     for table, deleted in deletions.items():
@@ -457,40 +436,6 @@ def _deletion(kind: RecordType, deletion: Deletion, earlier: Event | None, perio
 
 
 # -- values
-
-
-def _records(
-    snapshot: Snapshot, table: str, *names: str, skipped: Container[Key] = ()
-) -> Iterator[tuple[tuple[Any, ...], Record]]:
-    """Yield some fields of each record of a table, with its key.
-
-    A value of another type is an error, because its events would be missing. `_map()` and `_maps()` check nested ones.
-    """
-    kind, subset = BY_TABLE[table], dict.fromkeys(names)
-    types = {name: field.type for name, field in fields(kind.struct).items() if name in subset}
-    scalars = {name.encode(): type_.kind for name, type_ in types.items() if not type_.nested}
-    expected = {name: None if type_ == "time" else _UNPACKED.get(type_, int) for name, type_ in scalars.items()}
-    records = {key: packed for key, packed in snapshot.records(table).items() if key not in skipped}
-    for key, packed in zip(records, with_masked_events(table, records.values(), snapshot.mask), strict=True):
-        record = pick(packed, subset)
-        for name, value in record.items():
-            if value is None or name not in expected or type(value) is expected[name]:
-                continue
-            if scalars[name] != "time" or not _is_time(value):
-                location = f"{kind.name} records, field {name.decode()}"
-                raise RecordError(f"A value is not a {scalars[name]}.", location)
-        yield key, record
-
-
-#: Go types -> the types of their unpacked values. All others are integers.
-_UNPACKED = {"string": bytes, "bool": bool}
-
-
-def _is_time(value: Any) -> bool:
-    try:
-        return go_time(value) is not None
-    except RecordError:
-        return False
 
 
 def _map(value: Any, field: str) -> Mapping[Any, Any]:
