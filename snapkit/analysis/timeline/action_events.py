@@ -12,7 +12,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from snapkit.analysis.actions import summary
+from snapkit.analysis.actions import Describer, summary
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.timeline.events import Event
 from snapkit.raftlog.verbs import Verb
@@ -39,8 +39,8 @@ _KINDS = {
 _VERSIONS = ("job.submitted", "job.version", "job.stopped")
 
 
-def with_actions(events: Sequence[Event], actions: Sequence[Action], tokens: Mapping[str, str]) -> list[Event]:
-    """Return the events, with one for each action. `tokens` has the name of each token by its AccessorID."""
+def with_actions(events: Sequence[Event], actions: Sequence[Action]) -> list[Event]:
+    """Return the events, with one for each action. Pass those that are shown to `described()`."""
     merged = list(events)
     tables = {action.table for action in actions}
     unclaimed: dict[tuple[Any, ...], list[int]] = defaultdict(list)  # the positions of the events of each object
@@ -56,12 +56,23 @@ def with_actions(events: Sequence[Event], actions: Sequence[Action], tokens: Map
             positions.remove(found)
             merged[found] = _dated(events[found], action)
             continue
-        event = _dated(_own_event(action, tokens), action)
+        event = _dated(_own_event(action), action)
         if is_range and (unnamed := unclaimed[action.table, (), action.index or -1]):
             merged[unnamed.pop()] = event  # the action knows what the last write to the table deleted
         else:
             merged.append(event)
     return merged
+
+
+def described(event: Event, describer: Describer, tokens: Mapping[str, str]) -> Event:
+    """Return an event with the text of its action. `tokens` has the name of each token by its AccessorID."""
+    if event.action is None:
+        return event
+    action = describer.describe(event.action)
+    if event.subject:
+        return replace(event, action=action)
+    verb, _, rest = summary(action, tokens).partition(" ")
+    return replace(event, action=action, subject=verb.capitalize(), predicate=rest)
 
 
 def _object_of(event: Event) -> tuple[str, tuple[Any, ...]]:
@@ -87,16 +98,15 @@ def _shows(event: Event, action: Action) -> bool:
     return (action.table, action.action) != ("nodes", Verb.CHANGED)  # a node's last write may have changed nothing
 
 
-def _own_event(action: Action, tokens: Mapping[str, str]) -> Event:
-    """Return the event of an action that no record shows."""
+def _own_event(action: Action) -> Event:
+    """Return the event of an action that no record shows. It has no text yet."""
     kind = _KINDS.get(action.action, "{}.changed")
     if action.table == "jobs" and action.action == Verb.REGISTERED:
         kind = "job.submitted" if action.version == 0 else "job.version"
     elif action.table == "jobs" and action.action == Verb.STOPPED:
         kind = "job.stopped"
     record_type = BY_TABLE[action.table]
-    verb, _, rest = summary(action, tokens).partition(" ")
-    event = Event(kind.format(record_type.event or action.table), action.table, action.key, verb.capitalize(), rest)
+    event = Event(kind.format(record_type.event or action.table), action.table, action.key, "", "")
     key = dict(zip(record_type.key, action.key, strict=False))
     job = key.get("ID") if action.table == "jobs" else None
     node = key.get("ID") if action.table == "nodes" else None

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import numpy as np
 import pandas as pd
 
-from snapkit.analysis.actions import Action, author_of, find_actions, names_of_tokens, summary
+from snapkit.analysis.actions import Action, Describer, author_of, names_of_tokens, summary
 from snapkit.analysis.actions.clock import NAT, Clock, times
+from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
-from snapkit.analysis.timeline.action_events import with_actions
+from snapkit.analysis.timeline.action_events import described, with_actions
 from snapkit.analysis.timeline.events import Event, events_of
 from snapkit.archive import Progress
 from snapkit.errors import SnapshotError
@@ -94,21 +95,23 @@ def dated_events(
 ) -> pd.DataFrame:
     """Return the timeline of open snapshots.
 
-    With `max_messages`, only that many rows at the end have a Message. With `only_actions`, it has only the rows of
-    `actions()`, in their order, which is much faster. These have the table and the key of their object.
+    With `max_messages`, only that many rows at the end have a Message and a Summary. With `only_actions`, it has only
+    the rows of `actions()`, in their order, which is much faster. These have the table and the key of their object.
     """
     ordered = sorted(snapshots, key=lambda each: (each.meta.index or 0, getattr(each.meta.created, "value", 0)))
     require_one_cluster(ordered, log)
     events = [] if only_actions else events_of(ordered, progress)
+    events = with_actions(events, ledger(ordered, log, routine=not only_actions))
+    describer = Describer(ordered or all_snapshots(ordered, log), reveal=False)
     tokens = names_of_tokens(ordered, log)
-    events = with_actions(events, find_actions(ordered, log, routine=not only_actions), tokens)
-    return _date(events, clock or Clock.of(*ordered), max_messages, tokens, in_order=only_actions)
+    return _date(events, clock or Clock.of(*ordered), max_messages, describer, tokens, in_order=only_actions)
 
 
 def _date(
     events: Sequence[Event],
     clock: Clock,
     max_messages: int | None,
+    describer: Describer,
     tokens: Mapping[str, str],
     *,
     in_order: bool = False,
@@ -130,9 +133,14 @@ def _date(
     order = np.lexsort((until, np.where(exact, timestamps, last_known)))
     if in_order:
         order = np.arange(len(events))
+    authors = told_apart(tokens)
+    actions = [event.action for event in events]
     messages: list[str | None] = [None] * len(events)
+    summaries: list[str | None] = [None] * len(events)
     for position in order[::-1][:max_messages].tolist():
-        messages[position] = events[position].message
+        shown = described(events[position], describer, tokens)
+        messages[position] = shown.message
+        summaries[position] = shown.action and summary(shown.action, authors)
     frame = pd.DataFrame(
         {
             "Time": times(timestamps),
@@ -145,24 +153,19 @@ def _date(
             "Job": pd.array([event.job for event in events], dtype=STR),
             "Node": pd.array([event.node for event in events], dtype=STR),
             "Message": pd.array(messages, dtype=STR),
-            "Index": pd.array([index or None for index in indexes.tolist()], dtype="UInt64"),
+            "Index": pd.arrays.IntegerArray(indexes, mask=indexes == 0),
             "Token": pd.array([event.token for event in events], dtype=STR),
+            "Action": pd.array([action and action.action.value for action in actions], dtype=STR),
+            "Summary": pd.array(summaries, dtype=STR),
+            "Author": pd.array([action and author_of(action, authors) for action in actions], dtype=STR),
+            "Object": pd.array([action and _object_path(action) for action in actions], dtype=STR),
         }
     )
-    frame = own_frame(frame.iloc[order].reset_index(drop=True))
-    return frame.assign(**_action_columns([events[position].action for position in order.tolist()], tokens))
+    return own_frame(frame.iloc[order].reset_index(drop=True))
 
 
-def _action_columns(actions: Sequence[Action | None], tokens: Mapping[str, str]) -> dict[str, Any]:
-    """Return the columns that describe the action of each event."""
-    authors = told_apart(tokens)
-    columns = {
-        "Action": [action and action.action.value for action in actions],
-        "Summary": [action and summary(action, authors) for action in actions],
-        "Author": [action and author_of(action, authors) for action in actions],
-        "Object": [action and "/".join((action.table, *map(str, action.key))) for action in actions],
-    }
-    return {name: pd.array(values, dtype=STR) for name, values in columns.items()}
+def _object_path(action: Action) -> str:
+    return "/".join((action.table, *map(str, action.key)))
 
 
 def _times_and_indexes(events: Sequence[Event], clock: Clock) -> tuple[NDArray[np.int64], NDArray[np.uint64]]:

@@ -829,4 +829,6 @@ def test_messages_can_be_limited_to_the_last_events():
     with snapkit.open(path_of("v2.0.5/friday")) as friday:
         complete, limited = timeline(friday), dated_events([friday], max_messages=5)
     assert limited["Message"].dropna().tolist() == complete["Message"].tail(5).tolist()
-    assert limited.drop(columns="Message").equals(complete.drop(columns="Message"))
+    assert limited.tail(5).equals(complete.tail(5))
+    assert limited["Summary"].iloc[:-5].isna().all()
+    assert limited.drop(columns=["Message", "Summary"]).equals(complete.drop(columns=["Message", "Summary"]))
