@@ -203,7 +203,7 @@ def write_handout(writer: SectionWriter, skipped: Sequence[CheckedSource] = ()) 
     uses_all = len(snapshots) == sum(source.snapshot is not None for source in checked)
     with gc_relaxed():
         timeline = writer.write_timeline()
-        story = tell(snapshots, writer.log, writer.found if uses_all else None)
+        story = tell(snapshots, writer.log, writer.found if uses_all else None, writer.max_rows)
         writer = replace(writer, found=story.triage if uses_all else writer.found, workload=story.workload)
         written = list(writer.write(timeline))
         html = page_html(story, evidence_files(checked, snapshots, skipped), written, writer.max_rows)

@@ -221,8 +221,11 @@ class Story:
 
 
 @phase("Writing the report: What happened")
-def tell(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None) -> Story:
-    """Return the story of intact snapshots, the oldest first. `found`: the result of triage, if it is known."""
+def tell(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None, max_rows: int | None = None) -> Story:
+    """Return the story of intact snapshots, the oldest first.
+
+    `found` is the result of triage, if it is known. `max_rows` limits the folded rows of jobs.
+    """
     story = Story(snapshots)
     if not snapshots:
         return story
@@ -233,15 +236,15 @@ def tell(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None) -
         story.triage = triage(*snapshots, log=log) if found is None else found
     except SnapshotError as error:
         story.triage_problem = str(error)
-    _add_jobs(story, SnapshotSeries(snapshots, story.log, reveal=False, whole_ledger=True))
+    _add_jobs(story, SnapshotSeries(snapshots, story.log, reveal=False, whole_ledger=True), max_rows)
     return story
 
 
-def _add_jobs(story: Story, series: SnapshotSeries) -> None:
+def _add_jobs(story: Story, series: SnapshotSeries, max_rows: int | None) -> None:
     """Add the jobs and the nodes to a story, and explain the worst outages."""
     story.workload = series.latest
     try:
-        story.jobs = _job_stories(series, {finding.place for finding in story.to_review})
+        story.jobs = _job_stories(series, {finding.place for finding in story.to_review}, max_rows)
         nodes = series.latest.nodes
     except SnapshotError as error:
         story.jobs, story.jobs_problem = [], str(error)
@@ -260,7 +263,7 @@ def _add_jobs(story: Story, series: SnapshotSeries) -> None:
         _add_endings(ended, series, story.log)
 
 
-def _job_stories(series: SnapshotSeries, flagged: Container[str]) -> list[JobStory]:
+def _job_stories(series: SnapshotSeries, flagged: Container[str], max_rows: int | None) -> list[JobStory]:
     """Return the jobs of all snapshots, the worst in the last snapshot first. `flagged`: the places of findings."""
     count = len(series.snapshots)
     jobs: dict[JobKey, JobStory] = {}
@@ -271,9 +274,10 @@ def _job_stories(series: SnapshotSeries, flagged: Container[str]) -> list[JobSto
         batch_jobs += not job.is_service
         job.is_followed = job.is_service or batch_jobs <= MAX_BATCH_JOBS or job.place in flagged
     unfollowed = {key for key, job in jobs.items() if not job.is_followed}
+    only_if_down = _without_row(list(jobs.values()), max_rows)
     to_explain = [key for key, job in jobs.items() if job.is_in_trouble]
     for position, cluster in enumerate(series.observe_all(to_explain[:MAX_EXPLAINED])):
-        healths = cluster.jobs if cluster is series.latest else _health_without(cluster, unfollowed)
+        healths = cluster.jobs if cluster is series.latest else _health_without(cluster, unfollowed, only_if_down)
         for key, health in _without_runs(healths).items():
             if key not in jobs:
                 jobs[key] = JobStory(key, [ABSENT] * count)
@@ -285,10 +289,25 @@ def _job_stories(series: SnapshotSeries, flagged: Container[str]) -> list[JobSto
     return list(jobs.values())
 
 
-def _health_without(cluster: ClusterHealth, left_out: Container[JobKey]) -> dict[JobKey, JobHealth]:
+def _without_row(jobs: Sequence[JobStory], max_rows: int | None) -> set[JobKey]:
+    """Return the healthy services, if jobs in trouble fill all rows. The page then only counts their outages."""
+    in_trouble = sum(job.is_followed and job.is_in_trouble for job in jobs)
+    if max_rows is None or in_trouble <= MAX_EXPLAINED + max_rows:
+        return set()
+    return {job.key for job in jobs if job.is_service and job.now.tone == "healthy"}
+
+
+def _health_without(
+    cluster: ClusterHealth, left_out: Container[JobKey], only_if_down: Container[JobKey]
+) -> dict[JobKey, JobHealth]:
     """Return the health of all jobs except some, and except their runs."""
-    jobs = read(cluster.snapshot, "jobs", Job)
-    return cluster.health_of(job for job in jobs if (job.Namespace, job.ParentID or job.ID) not in left_out)
+    jobs = []
+    for job in read(cluster.snapshot, "jobs", Job):
+        if (job.Namespace, job.ParentID or job.ID) in left_out:
+            continue
+        if job.key not in only_if_down or not cluster.has_running_allocation(job):
+            jobs.append(job)
+    return cluster.health_of(jobs)
 
 
 def _without_runs(jobs: Mapping[JobKey, JobHealth]) -> dict[JobKey, JobHealth]:

@@ -25,7 +25,7 @@ from snapkit.analysis.health.notes import restart_note, rollback_note
 from snapkit.analysis.health.records import Alloc, Job, Node, nanoseconds, read
 from snapkit.analysis.health.rollout import outdated_version, rollout_health
 from snapkit.analysis.health.schedule import is_parent, parent_health
-from snapkit.analysis.health.slots import Slot, slots
+from snapkit.analysis.health.slots import Slot, live_slot, slots
 from snapkit.analysis.health.words import JobHealth, clock_time, reason, state_word, waiting_time
 from snapkit.archive import Source
 from snapkit.report.frames import typed_frame
@@ -181,6 +181,14 @@ class ClusterHealth:
             result = parent_health(self.evidence, job, children)
             health[key] = result._replace(proof=result.proof or tuple(run.path for run in runs[key][-1:]))
         return {key: result._replace(type=jobs[key].Type, parent=jobs[key].ParentID) for key, result in health.items()}
+
+    def has_running_allocation(self, job: Job) -> bool:
+        """Whether an allocation of a job runs without a fault. This quickly proves that the job is not down."""
+        groups = {group.Name for group in job.TaskGroups or () if group.Count > 0}
+        for alloc in self.evidence.allocs_of.get(job.key, ()):
+            if alloc.is_live and alloc.TaskGroup in groups and live_slot(self.evidence, alloc).works:
+                return True
+        return False
 
     def _judge(self, job: Job) -> JobHealth:
         """Return the health of a job, based on its allocations."""
