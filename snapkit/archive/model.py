@@ -8,7 +8,7 @@ import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import IO, Any, Protocol, TypeAlias
+from typing import IO, Any, Protocol, TypeAlias, runtime_checkable
 
 from snapkit.compat import with_old_attributes
 from snapkit.errors import ArchiveError, LimitError
@@ -41,6 +41,13 @@ class Sink(Protocol):
     """A writer that receives state.bin in chunks."""
 
     def write(self, chunk: bytes | memoryview, /) -> object: ...
+
+
+@runtime_checkable
+class SizedSink(Sink, Protocol):
+    """A sink that is told the size that the tar header claims, before the first chunk."""
+
+    def expect(self, size: int, /) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,6 +37,7 @@ from snapkit.archive.model import (
     Progress,
     ReadOptions,
     Sink,
+    SizedSink,
     Source,
     check_size,
     parse_meta,
@@ -222,6 +223,8 @@ class _ArchiveReader:
         if name != STATE and size + len(self._documents[name]) > max_size:
             raise LimitError(f"The file has {size:,} bytes, more than the {max_size:,} allowed.", name)
         self._sizes[name] = self._sizes.get(name, 0) + size
+        if name == STATE and isinstance(self._options.sink, SizedSink):
+            self._options.sink.expect(size)
         # Members with the same name share one hash, as on a server.
         digest = self._hashes.setdefault(name, hashlib.sha256())
         with in_background(digest.update) as update:

@@ -57,8 +57,12 @@ class RecordOffsets:
             yield slice(start + 1, following)
 
     def values_of_type(self, byte: int) -> Iterator[slice]:
-        """Return the positions of the msgpack values of one type in state.bin, in order."""
-        return map(self.value, self.of_type(byte))
+        """Yield the positions of the msgpack values of one type in state.bin, in order."""
+        for run in re.finditer(re.escape(bytes([byte])) + b"+", self.types):  # a server writes one run of each type
+            offsets = self.starts[run.start() : run.end()]
+            offsets.append(self.offset(run.end()))
+            for start, following in pairwise(offsets):
+                yield slice(start + 1, following)
 
     def of_type(self, byte: int) -> Iterator[int]:
         """Yield the numbers of the records of one type, in order."""

@@ -35,11 +35,15 @@ class Spool:
         self._size += len(chunk)
         if self._size > self._max_size:
             raise LimitError(f"The source has more than {self._max_size:,} bytes.", "", "Raise Limits.total.")
-        if self._file is None and self.spills and self._size > IN_MEMORY:
+        self.expect(self._size)
+        (self._file or self._memory).write(chunk)
+
+    def expect(self, size: int) -> None:
+        """Prepare for content of a size. Announcing large content saves its detour through memory."""
+        if self._file is None and self.spills and size > IN_MEMORY:
             self._file = tempfile.TemporaryFile(prefix="snapkit-")  # noqa: SIM115 - closed by close()
             self._file.write(self._memory.getbuffer())
             self._memory = io.BytesIO()
-        (self._file or self._memory).write(chunk)
 
     def fill(self, chunks: Iterable[bytes | memoryview]) -> Self:
         """Write all chunks, and return the spool. After an error it is closed."""
@@ -73,7 +77,7 @@ class Spool:
         if self._closed:
             raise SnapshotError("The snapshot is closed.", advice="Open it again.")
         if self._bytes is None:
-            if self._file is not None:
+            if self._file is not None and self._size > 0:  # an empty file can't be mapped
                 self._file.flush()
                 self._bytes = mmap.mmap(self._file.fileno(), 0, access=mmap.ACCESS_READ)
             else:

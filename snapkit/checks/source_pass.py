@@ -127,6 +127,10 @@ class _StateReader:
         self._rest: list[bytes | memoryview] = []  # the buffered chunks after these records
         self._rest_offset = 0  # the offset of the buffer in the state
 
+    def expect(self, size: int) -> None:
+        if self._store is not None:
+            self._store.expect(size)
+
     def write(self, chunk: bytes | memoryview) -> None:
         if self._error is None:
             self._rest.append(chunk)

@@ -51,7 +51,9 @@ class CompressedState:
 
     def expanded(self) -> Spool:
         """Return the whole state."""
-        return Spool(spills=self._spills).fill(map(self._block, range(len(self._starts) - 1)))
+        state = Spool(spills=self._spills)
+        state.expect(self._starts[-1])
+        return state.fill(map(self._block, range(len(self._starts) - 1)))
 
     def _block(self, number: int) -> bytes:
         with self._lock:

@@ -133,6 +133,9 @@ class StateWriter:
         self.is_encrypted = True
         self.store.spills = False  # never write decrypted content to disk
 
+    def expect(self, size: int) -> None:
+        self.store.expect(size)
+
     def write(self, chunk: bytes | memoryview) -> None:
         self._framer.write(chunk)
         self.store.write(chunk)

@@ -121,3 +121,13 @@ def test_a_refused_archive_leaves_no_file(monkeypatch: pytest.MonkeyPatch, tempo
     with pytest.raises(SnapshotError):
         snapkit.open(path_of("every-table/every-table").read_bytes()[:-1])
     assert list(temporary.iterdir()) == []
+
+
+@pytest.mark.parametrize("content", [b"", b"less than announced"])
+@pytest.mark.parametrize("spills", [True, False])
+def test_announced_content_goes_to_a_file_at_once_unless_it_must_stay_in_memory(content, spills):
+    with spool.Spool(spills=spills) as store:
+        store.expect(spool.IN_MEMORY + 1)
+        assert (store._file is not None) == spills
+        store.write(content)
+        assert store.bytes[:] == content

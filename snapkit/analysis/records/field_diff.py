@@ -139,6 +139,8 @@ def _is_reordered(before: Buffer, after: Buffer, depth: int) -> bool:
     first_byte = memoryview(before)[0]
     if is_map(first_byte):
         old, new = FIELDS.decode(before), FIELDS.decode(after)
+        if old == new:
+            return True
         for name, was in old.items():
             now = new.get(name, b"")
             if was != now and not _is_reordered(was, now, depth - 1):
