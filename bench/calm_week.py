@@ -1,4 +1,4 @@
-"""Creates seven backups of a large cluster in which little changes.
+"""Creates seven backups of a large cluster in which little changes, in `DIRECTORY/week`.
 
     python -m bench.calm_week DIRECTORY --megabytes 115
 
@@ -69,11 +69,11 @@ def write_week(directory: Path, megabytes: float) -> None:
     copies = copies_of_monday(megabytes)
     shuffled = [(byte, pack(reordered(unpack(record), chosen))) for byte, record in copies]
     orders = [copies, shuffled]
-    directory.mkdir(parents=True)
+    (directory / "week").mkdir(parents=True)
     for day in range(DAYS):
         if day > 0:
             replace_allocations(orders, chosen)
-        write_day(day, orders[day % 2], directory / f"{day + 1:02}.snap")
+        write_day(day, orders[day % 2], directory / "week" / f"{day + 1:02}.snap")
 
 
 def main() -> None:

@@ -1,12 +1,14 @@
-"""Measures what users wait for at 16 and 160 MB of state, in CPU time against an earlier commit in the same run.
+"""Measures what users wait for at 11.5 and 115 MB of state, in CPU time against an earlier commit in the same run.
 
-    python -m bench.large                                # the main operations, against 4979528b
+    python -m bench.large                                # the main operations on the calm week, against ab110b6b
+    python -m bench.large --week busy                    # on the worst case, with a month of backups
     python -m bench.large export diff --megabytes 16     # all with one of these words, at 1.6 and 16 MB
 
-`bench/month.py` creates the inputs. One file is Friday's, and two are Thursday's and Friday's. Each measurement is a
-new process, and includes its start and its child processes. Each commit runs its own notebooks, with papermill. The
-exceptions are `table()`, which is the call alone, and the served requests, which are the server's time for its first
-response. The lowest time counts. Memory is the peak of the largest process, with its mapped files.
+`bench/calm_week.py` and `bench/month.py` create the inputs. One file is Friday's, and two are Thursday's and Friday's.
+
+Each measurement is a new process, and includes its start and its child processes. Each commit runs its own notebooks,
+with papermill. The exceptions are `table()`, which is the call alone, and the served requests, which are the server's
+time for its first response. The lowest time counts. Memory is the peak of the largest process, with its mapped files.
 """
 
 from __future__ import annotations
@@ -37,6 +39,7 @@ THURSDAY = "{}/week/04.snap"
 FRIDAY = "{}/week/05.snap"
 NOMAD = ROOT / ".nomad" / "1.11.3" / "bin" / "nomad"
 ALL_TABLES = "import sys, snapkit; snap = snapkit.open(sys.argv[1]); [snap[name] for name in snap.tables.index]"
+GENERATORS = {"calm": "bench.calm_week", "busy": "bench.month"}
 JOB = "shop/web-00001"
 TABLE_SCRIPT = """
 import sys, time, snapkit
@@ -52,7 +55,7 @@ class Setup(NamedTuple):
     """What one measurement runs on."""
 
     code: Path  # the directory with the package
-    inputs: Path  # the directory with week/ and month/
+    inputs: Path  # the directory with week/, and for the busy week also month/
     output: Path  # an empty working directory
 
 
@@ -193,9 +196,8 @@ MAIN: dict[str, Operation] = {
     "`diff`": partial(command, f"diff {THURSDAY} {FRIDAY}"),
     "`timeline`, 7 files": partial(command, "timeline {}/week/*.snap"),
     "`why`, 7 files": partial(command, "why payments-00001 {}/week/*.snap"),
-    "`triage`, 30 files": partial(command, "triage {}/month/*.snap"),
-    "`timeline`, 30 files": partial(command, "timeline {}/month/*.snap"),
-    "`why`, 30 files": partial(command, "why payments-00001 {}/month/*.snap"),
+    "`triage`, 7 files": partial(command, "triage {}/week/*.snap"),
+    "`report`, 7 files": partial(command, "report {}/week/*.snap -o out.html"),
     "notebook 03": partial(notebook, "03-compare-snapshots", f"-p earlier {THURSDAY} -p later {FRIDAY}"),
     "notebook 05, 7 files": partial(notebook, "05-forensics", "-p backups {}/week"),
     "notebook 06, 7 files, without its trends": partial(
@@ -203,6 +205,12 @@ MAIN: dict[str, Operation] = {
     ),
     "restore-cluster, with its served cluster": partial(notebook, "runbooks/restore-cluster", RESTORE),
     "`nomad operator snapshot inspect`": partial(nomad, f"operator snapshot inspect {FRIDAY}"),
+}
+#: Only the busy week has the inputs of these.
+MONTH: dict[str, Operation] = {
+    "`triage`, 30 files": partial(command, "triage {}/month/*.snap"),
+    "`timeline`, 30 files": partial(command, "timeline {}/month/*.snap"),
+    "`why`, 30 files": partial(command, "why payments-00001 {}/month/*.snap"),
 }
 #: These run only if they are named.
 OTHERS: dict[str, Operation] = {
@@ -217,7 +225,6 @@ OTHERS: dict[str, Operation] = {
     "`history` of one job": partial(command, f"history jobs/{JOB} {THURSDAY} {FRIDAY}"),
     "`overview`": partial(command, f"overview {FRIDAY}"),
     "`report`": partial(command, f"report {FRIDAY} -o out.html"),
-    "`report`, 7 files": partial(command, "report {}/week/*.snap -o out.html"),
     "served `/v1/jobs/statuses`": partial(request, "/v1/jobs/statuses?namespace=*"),
     "served `/v1/allocations?per_page=25`": partial(request, "/v1/allocations?namespace=*&per_page=25"),
 }
@@ -230,11 +237,11 @@ def check_out(commit: str, target: Path) -> None:
         tar.extractall(target, filter="data")
 
 
-def create_inputs(megabytes: float, target: Path) -> None:
+def create_inputs(week: str, megabytes: float, target: Path) -> None:
     """Create the backups in a child process. The peak memory of this process would count for its children."""
     if not target.exists():
-        month = [sys.executable, "-m", "bench.month", str(target), "--megabytes", str(megabytes)]
-        subprocess.run(month, cwd=ROOT, check=True)
+        generator = [sys.executable, "-m", GENERATORS[week], str(target), "--megabytes", str(megabytes)]
+        subprocess.run(generator, cwd=ROOT, check=True)
 
 
 def is_comparable(name: str, baseline: Path) -> bool:
@@ -256,22 +263,24 @@ def lowest(operation: Operation, codes: list[Path], inputs: Path, rounds: int) -
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("words", nargs="*", help="Measure only the operations with one of these words.")
-    parser.add_argument("--against", default="4979528b", help="The commit to compare with.")
-    parser.add_argument("--megabytes", type=int, default=160, help="The larger size. The smaller one is a tenth.")
+    parser.add_argument("--against", default="ab110b6b", help="The commit to compare with.")
+    parser.add_argument("--megabytes", type=int, default=115, help="The larger size. The smaller one is a tenth.")
+    parser.add_argument("--week", choices=GENERATORS, default="calm", help="The inputs.")
     parser.add_argument("--rounds", type=int, default=2)
     parser.add_argument("--inputs", type=Path, help="Keep the inputs in this directory, or use those that it has.")
     options = parser.parse_args()
     sizes = (options.megabytes / 10, options.megabytes)
-    named = {name: each for name, each in (MAIN | OTHERS).items() if any(word in name for word in options.words)}
-    chosen = named if options.words else MAIN
+    usual = MAIN | MONTH if options.week == "busy" else MAIN
+    named = {name: each for name, each in (usual | OTHERS).items() if any(word in name for word in options.words)}
+    chosen = named if options.words else usual
     with tempfile.TemporaryDirectory() as temporary:
         baseline = Path(temporary, "baseline")
         check_out(options.against, baseline)
         for code in (baseline, ROOT):
             compileall.compile_dir(code / "snapkit", quiet=1)  # an installed package has its bytecode
-        inputs = [Path(options.inputs or temporary, f"{size:g}").absolute() for size in sizes]
+        inputs = [Path(options.inputs or temporary, f"{options.week}-{size:g}").absolute() for size in sizes]
         for size, directory in zip(sizes, inputs, strict=True):
-            create_inputs(size, directory)
+            create_inputs(options.week, size, directory)
         headings = [f"{heading}, {size:g} MB" for size in sizes for heading in ("seconds", "share")]
         print(f"| operation | {' | '.join(headings)} | peak MB | share | temporary MB |\n{'| --- ' * 8}|")
         for name, operation in chosen.items():
