@@ -58,7 +58,9 @@ class RecordOffsets:
 
     def values_of_type(self, byte: int) -> Iterator[slice]:
         """Yield the positions of the msgpack values of one type in state.bin, in order."""
-        for run in re.finditer(re.escape(bytes([byte])) + b"+", self.types):  # a server writes one run of each type
+        one = re.escape(bytes([byte]))
+        # A server writes one run of each type. `re` finds `xx*` much faster than `x+`.
+        for run in re.finditer(one + one + b"*", self.types):
             offsets = self.starts[run.start() : run.end()]
             offsets.append(self.offset(run.end()))
             for start, following in pairwise(offsets):

@@ -20,6 +20,7 @@ from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Deletion, Period
 from snapkit.analysis.actions.probes import LOOKALIKE, PROBE_ACTIONS, has_probe_name, is_probe, resembles_probe
 from snapkit.analysis.actions.releases import is_from_garbage_collection, kept_submit_time
+from snapkit.analysis.actions.selection import ALL
 from snapkit.analysis.health.records import Periodic, decoded
 from snapkit.analysis.health.schedule import next_run
 from snapkit.analysis.records.changed_fields import changes_of, content_of
@@ -92,6 +93,8 @@ class JobActions:
 
     def _differing(self, table: str) -> list[tuple[Key, bytes | None, bytes | None]]:
         """Return `Period.differing()` for the selected jobs. The keys of the table must start with that of a job."""
+        if self._period.series.selection == ALL:
+            return list(self._period.differing(table))
         states = self._period.state_before(table), self._period.state(table)
         before, after = ({key: state[key] for key in filter(self._is_selected, state)} for state in states)
         return list(differing(before, after))
