@@ -56,7 +56,7 @@ def demo() -> None:
 
     load()  # all subcommands, which the steps use
     with tempfile.TemporaryDirectory(prefix="snapkit-demo-") as folder, chdir(folder):
-        for path in (shared("data") / "v2.0.5").glob("*.snap"):
+        for path in (shared("data") / "nightly" / "intrusion").glob("*.snap"):
             shutil.copyfile(path, path.name)
             Path(path.name).chmod(0o600)
         for text, command in STEPS:

@@ -46,11 +46,11 @@ from pathlib import Path
 import snapkit
 from snapkit.jupyter.wizard import RestoreWizard
 
-cluster = snapkit.serve("data/v2.0.5/friday.snap")
+cluster = snapkit.serve("data/nightly/intrusion/friday.snap")
 client = snapkit.Client(cluster.address, token=cluster.token)
 folder = tempfile.TemporaryDirectory(prefix="restore-")
 journal = Path(folder.name) / "restore.journal"
-RestoreWizard(client, "data/v2.0.5/thursday.snap", journal, timeout=5)
+RestoreWizard(client, "data/nightly/intrusion/thursday.snap", journal, timeout=5)
 """
 
 
@@ -133,7 +133,7 @@ def test_a_person_restores_with_the_wizard(lab: Lab, browser) -> None:
         output = page.locator(f"{PANEL} .snapkit-browser")
         output.get_by_role("button", name="Check").focus()
         page.keyboard.press("Space")  # without a mouse
-        confirm = output.get_by_label("To restore, type f806eeae:")
+        confirm = output.get_by_label("To restore, type 5bce230d:")
         confirm.wait_for(timeout=60_000)
         restore = output.get_by_role("button", name="Restore", exact=True)
         for theme in THEMES:
@@ -143,18 +143,18 @@ def test_a_person_restores_with_the_wizard(lab: Lab, browser) -> None:
         confirm.fill("yes")
         wait_until_idle(page)
         expect(restore).to_be_disabled()
-        confirm.fill("f806eeae")
+        confirm.fill("5bce230d")
         expect(restore).to_be_enabled()
         restore.click()
         status = output.get_by_role("status")
         # Some of these appear only briefly.
         words = re.compile("Checking|Saving|Uploading|Waiting|Comparing|The state is correct")
         expect(status).to_contain_text(words, timeout=30_000)
-        confirm = output.get_by_label("To roll back, type f806eeae:")
+        confirm = output.get_by_label("To roll back, type 5bce230d:")
         confirm.wait_for(timeout=60_000)
         back = output.get_by_role("button", name="Roll back")
         expect(back).to_be_disabled()
-        confirm.fill("f806eeae")
+        confirm.fill("5bce230d")
         back.click()
         expect(back).to_be_hidden(timeout=60_000)
 
