@@ -17,6 +17,7 @@ from snapkit.report.text import key_text, listed
 from snapkit.restore.clients import waking
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
+from snapkit.restore.clients.newer_tasks import combined
 from snapkit.restore.clients.operator_steps import restart_step
 from snapkit.restore.clients.workloads import OperatorStep, Workloads
 from snapkit.restore.saved_data import disks_to_unpack, jobs_to_put_back
@@ -104,16 +105,22 @@ def _names(jobs: Iterable[JobKey]) -> str:
 
 def _newer_tasks(checked: Checked) -> Iterator[OperatorStep]:
     """Yield the steps for the jobs that were not restarted, because their newer tasks may still run."""
-    for job, task in sorted(checked.newer.items()):
-        if job not in checked.outlasting:
-            continue
-        action = "Wait for that."
-        if math.isinf(task.seconds):
-            action = "The next repair probes again, if the node is eligible and has room."
-        if job not in checked.waiting_for_data:
-            by_name = remedy("restart_job", job=shlex.quote(key_text(job)))
-            action += f" If you see on the node that it has ended, {by_name}."
-        yield OperatorStep(f"{key_text(job)} was not restarted. {task.text} {action}", job=job)
+    jobs = sorted(checked.newer.keys() & set(checked.outlasting))
+    if unprobed := [job for job in jobs if math.isinf(checked.newer[job].seconds)]:
+        yield _wait_step(checked, unprobed, "The next repair probes again, if the node is eligible and has room.")
+    if slow := [job for job in jobs if math.isfinite(checked.newer[job].seconds)]:
+        yield _wait_step(checked, slow, "Wait for that.")
+
+
+def _wait_step(checked: Checked, jobs: list[JobKey], action: str) -> OperatorStep:
+    task = combined([checked.newer[job] for job in jobs])
+    text = f"Not restarted: {_names(jobs)}. {task.text} {action}"
+    # A restart by name restarts the other lost jobs too, so there is no such command while one waits for its data.
+    if checked.waiting_for_data:
+        return OperatorStep(f"{text} In the last step, --restart-job JOB skips the wait for a job.")
+    name = key_text(jobs[0])
+    by_name = remedy("restart_job", job=shlex.quote(name))
+    return OperatorStep(f"{text} Only if you see on the node that {name} has ended, {by_name}.")
 
 
 def _put_back(sticky: list[JobKey]) -> Iterator[OperatorStep]:

@@ -190,7 +190,9 @@ def offer_repair(replacement: Replacement, checked: Checked) -> Checked:
 def _newer_tasks(replacement: Replacement, workloads: Workloads) -> NewerTasks:
     run = replacement.run
     removed = RemovedAllocations(replacement, workloads)
-    return NewerTasks(run.find_client(), removed.stop_deadlines, run.timeout, replacement.dialog.waits)
+    return NewerTasks(
+        run.find_client(), removed.stop_deadlines, run.timeout, replacement.dialog.waits, removed.record_idle
+    )
 
 
 def repair_jobs(
@@ -212,10 +214,12 @@ def repair_jobs(
         return checked
     client = run.find_client()
     restore_eligibility(client, run.journal)
-    tell = run.options.get("tell") or (lambda _: None)
+    tell = run.options.get("tell") if only is None else None  # An offer has named its jobs.
     assert checked.workloads is not None
     newer_tasks = _newer_tasks(replacement, checked.workloads)
-    repairer = Repairer(client, run.journal, checked.watch, newer_tasks, confirm or (lambda *_: None), tell)
+    repairer = Repairer(
+        client, run.journal, checked.watch, newer_tasks, confirm or (lambda *_: None), tell or (lambda _: None)
+    )
     ignoring = {probe.node for probe in waking.ignoring(checked.probes or ())}
     repair, workloads = repairer.run(named, run.timeout, ignoring, awaits_data=awaits_data, only=only)
     return replace(checked, repair=repair, workloads=workloads, outlasting=repair.outlasting)

@@ -89,6 +89,13 @@ def test_the_time_counts_from_the_first_probe(recovery):
     assert 603 <= first_stop(recovery) < 620
 
 
+def test_a_client_that_has_finished_is_not_asked_again(recovery):
+    recovery.release("single")
+    offered(recovery, answer=False)
+    recovery.cluster.stopping_until["n1"] = 1000
+    assert first_stop(recovery) < 30
+
+
 def test_a_client_without_a_probe_holds_its_singletons_back(recovery):
     recovery.release("single")
     assert first_stop(recovery, ("accepts", "not probed")) is None

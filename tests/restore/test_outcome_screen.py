@@ -70,9 +70,10 @@ def test_each_check_reaches_the_last_screen(recovery):
     recovery.upload()
     recovery.look()
     without, _ = shown(recovery, [])
+    assert any(line.startswith("Later: restart proxies") for line in without), "this stands for check.index"
     for name, check in CHECKS.items():
         # `check.restart-clients` is a numbered step, so no last screen has it.
-        if name.startswith("check.") and name != "check.restart-clients":
+        if name.startswith("check.") and name not in ("check.restart-clients", "check.index"):
             lines, _ = shown(recovery, [], [check.finding("here", "MESSAGE.")])
             assert any("MESSAGE" in line or line.startswith("Later:") for line in set(lines) - set(without)), name
 

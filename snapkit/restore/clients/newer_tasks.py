@@ -67,10 +67,27 @@ class NewerTask(NamedTuple):
         return f"A newer task may still run on {nodes} for {math.ceil(self.seconds):,} s, until {end:%H:%M:%S} UTC."
 
 
+def combined(tasks: Collection[NewerTask]) -> NewerTask:
+    """Return all the nodes of several, with the longest times."""
+    nodes: set[str] = set()
+    for task in tasks:
+        nodes.update(task.nodes)
+    return NewerTask(tuple(sorted(nodes)), max(task.seconds for task in tasks), max(task.min_wait for task in tasks))
+
+
 class NewerTasks:
     """The newer copies of the jobs of one restore or rollback. All its waits share one time limit."""
 
-    def __init__(self, client: Client, deadlines: StopDeadlines, timeout: float, tell: Tell) -> None:
+    def __init__(
+        self,
+        client: Client,
+        deadlines: StopDeadlines,
+        timeout: float,
+        tell: Tell,
+        on_idle: Callable[[set[str]], object] = lambda _: None,
+    ) -> None:
+        """`on_idle` receives the IDs of the nodes that show that they have stopped all removed allocations."""
+        self._on_idle = on_idle
         self._client = client
         self._deadlines = deadlines
         self._time_left = max(timeout, MIN_STOP_TIMEOUT)
@@ -103,7 +120,9 @@ class NewerTasks:
         # `unreachable.py` decides about the jobs of clients that do not respond.
         self._settled |= wait_for_connections(self._client, unprobed - self._settled, deadline=0)
         collectors = self._collectors(stopping - self._settled)
-        self._settled.update(node for node, collector in collectors.items() if collector == "idle")
+        if idle := {node for node, collector in collectors.items() if collector == "idle"}:
+            self._settled |= idle
+            self._on_idle(idle)
 
         running = {}
         for job, deadlines in by_job.items():
@@ -165,13 +184,11 @@ class NewerTasks:
         return {node["ID"]: node for node in self._client.nodes()}
 
     def _announcement(self, awaited: Mapping[JobKey, NewerTask]) -> str:
-        nodes: set[str] = set()
-        for task in awaited.values():
-            nodes.update(task.nodes)
+        task = combined(awaited.values())
         duration = f"up to {math.ceil(self._time_left):,} s"
-        if all(task.min_wait == task.seconds for task in awaited.values()):
-            duration = f"{math.ceil(max(task.seconds for task in awaited.values())):,} s"
-        return f"Waiting {duration} for {listed(sorted(nodes), MAX_LISTED)} to stop the newer {_names(awaited)}."
+        if task.min_wait == task.seconds:
+            duration = f"{math.ceil(task.seconds):,} s"
+        return f"Waiting {duration} for {listed(task.nodes, MAX_LISTED)} to stop the newer {_names(awaited)}."
 
 
 def _ending_before(tasks: Mapping[JobKey, NewerTask], limit: float) -> dict[JobKey, NewerTask]:

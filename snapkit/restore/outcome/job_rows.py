@@ -33,7 +33,7 @@ def _state(job: JobKey, workloads: Workloads) -> str:
     count = workloads.counts.get(job)
     if count is not None and count.running:
         return str(count)
-    return "newer?" if job in workloads.maybe_newer else "down"
+    return "maybe newer" if job in workloads.maybe_newer else "down"
 
 
 def _advice(job: JobKey, checked: Checked, workloads: Workloads, steps: StepList) -> str:

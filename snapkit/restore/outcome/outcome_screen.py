@@ -23,8 +23,9 @@ from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.wording import FOLLOW_STEPS, SWAP_TOKENS
 
 MAX_LISTED = 10  # findings of one check, and names in a sentence
+INDEX = "check.index"
 #: These are no reason to interrupt the steps, so only the last outcome has them.
-LATER = ("check.index", LEFTOVERS, "check.server-not-compared")
+LATER = (INDEX, LEFTOVERS, "check.server-not-compared")
 _IN_ROWS = (JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE)
 
 
@@ -121,8 +122,11 @@ def _token_lines(outcome: Outcome) -> Iterator[Line]:
 
 def _closing(outcome: Outcome, findings: Sequence[Finding]) -> Iterator[Line]:
     if not outcome.next_steps:
+        # The writes of a repair can hide that the indexes had decreased, and a rollback does not check them.
+        if outcome.state_ok or any(finding.check == INDEX for finding in findings):
+            yield Line("Later: restart proxies and autoscalers, which can miss changes now.")
         for finding in findings:
-            if finding.check in LATER:
+            if finding.check in LATER and finding.check != INDEX:
                 yield Line(f"Later: {_later(finding, outcome)}")
         yield Line(f"Journal: {outcome.journal}, head {outcome.head}")
     if outcome.can_roll_back:  # without --confirm, so that the prompt names the data that it deletes
@@ -131,8 +135,6 @@ def _closing(outcome: Outcome, findings: Sequence[Finding]) -> Iterator[Line]:
 
 
 def _later(finding: Finding, outcome: Outcome) -> str:
-    if finding.check == "check.index":
-        return "restart proxies and autoscalers, which can miss changes now."
     if finding.check == LEFTOVERS and outcome.workloads is not None:
         dead = outcome.workloads.leftovers
         nodes = listed(sorted({allocation.node_name for allocation in dead}), MAX_LISTED)

@@ -23,6 +23,8 @@ from snapkit.restore.journal import JournalEntry, newest_restore
 from snapkit.restore.state.replacement import Replacement
 from snapkit.snapshot import Snapshot
 
+STEP = "tasks-stopped"
+
 
 class RemovedAllocations:
     """Reads the two states only when a job is asked for."""
@@ -33,6 +35,21 @@ class RemovedAllocations:
 
     def stop_deadlines(self, dead: Allocation) -> Mapping[str, float]:
         """See `StopDeadlines`."""
+        return {node: deadline for node, deadline in self._deadlines_of(dead).items() if node not in self._finished}
+
+    def record_idle(self, nodes: set[str]) -> None:
+        """Keep the proof that clients have finished. Later, their collectors can be busy with other allocations."""
+        if finished := nodes & self._woken.keys():
+            self._replacement.run.journal.write(STEP, "done", nodes=sorted(finished))
+
+    @cached_property
+    def _finished(self) -> set[str]:
+        nodes: set[str] = set()
+        for entry in self._replacement.done_since_upload(STEP):
+            nodes.update(entry.details.get("nodes", ()))
+        return nodes
+
+    def _deadlines_of(self, dead: Allocation) -> Mapping[str, float]:
         if self._before is None:
             return self._estimated(dead, self._possible_nodes)
         if dead.job in self._recorded:
