@@ -17,5 +17,5 @@ def manual_page(page: str) -> str:
 
 
 def with_manual_paths(text: str) -> str:
-    """Resolve each `docs/PAGE.md`. The text must be snapkit's own, not that of a snapshot."""
+    """Resolve the relative path of each page. The text must be snapkit's own, not that of a snapshot."""
     return re.sub(r"(?<![\w/])docs/([\w/-]+\.md)", lambda match: manual_page(match[1]), text)

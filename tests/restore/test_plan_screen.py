@@ -204,6 +204,14 @@ def test_recover_is_printed_only_if_it_reverts_all_that_the_restore_would(busy):
     assert not commands(busy)
 
 
+def test_a_narrow_terminal_wraps_cells_and_sentences_but_no_command(busy):
+    screen = plan_screen(busy)
+    narrow = screen.lines(width=72)
+    assert sorted(" ".join(narrow).split()) == sorted(" ".join(screen.lines()).split())
+    assert set(screen.commands) <= set(narrow)
+    assert max(len(line) for line in narrow if line not in screen.commands) <= 72
+
+
 def test_names_stay_text():
     plan = released(job("<script>\nPlan: fine"))
     assert "<script>" not in plan.to_html()

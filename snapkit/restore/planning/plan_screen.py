@@ -86,15 +86,18 @@ def plan_screen(
     )
 
 
-def rollback_screen(plan: Plan, address: str, effects: Sequence[Effect], jobs: Sequence[JobEffect]) -> Screen:
+def rollback_screen(
+    plan: Plan, address: str, saved: datetime | None, effects: Sequence[Effect], jobs: Sequence[JobEffect]
+) -> Screen:
     """Return the screen for the rollback of a plan's restore. The effects are those of the rollback."""
     table = job_table(jobs)
     objects = object_lines(effects, jobs)
-    preface = [Line("All writes since are reverted, ACL tokens included. The current state is saved first.")]
+    preface = [Line("The current state, with its ACL tokens, is saved and then replaced.")]
     if any(finding.check == DATA_LOST for finding in plan.report.finding_list):
         preface.append(Line("Disks that the restore deleted do NOT come back."))
+    when = f"{format_time(saved, seconds=False)} UTC, " if saved else ""
     return Screen(
-        title=f"Roll back {address} to just before the restore",
+        title=f"Roll back {address} to {when}just before the restore",
         preface=preface,
         errors=(),
         table=table,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import zip_longest
 from pathlib import Path
 from typing import Literal, NamedTuple
 
@@ -14,6 +15,8 @@ from snapkit.report.text import aligned
 from snapkit.restore.planning.job_table import JobTable
 
 MAX_COMMAND_LINES = 30  # More would push the table off a terminal.
+MIN_CELL_WIDTH = 16
+GAP = 2  # between columns
 _PREFIXES = {"text": "", "item": "  ", "warning": "! ", "command": "    "}
 
 
@@ -48,12 +51,12 @@ class Screen:
         Args:
             file: The file that has the commands. It is named in their place.
             all_commands: Without a file, show the commands even if they are long.
-            width: Wrap sentences at this column. Commands and rows are never wrapped.
+            width: Wrap sentences and cells at this column. Commands are never wrapped.
         """
         paragraphs = [
             [self.title, *laid_out(self.preface, width)],
             [*laid_out(self.errors, width)],
-            [*self._table_lines(), *laid_out(self.rest, width)],
+            [*self._table_lines(width), *laid_out(self.rest, width)],
             [*laid_out(map(Line, self.table.footnotes), width)],
             [*laid_out(self.warnings, width)],
             [*laid_out(self.steps, width), *self._command_lines(file, all_commands)],
@@ -68,11 +71,12 @@ class Screen:
         """Return the screen as HTML."""
         return render("plan_screen.html", screen=self)
 
-    def _table_lines(self) -> Iterator[str]:
+    def _table_lines(self, width: int) -> Iterator[str]:
         if not self.table.rows:
             return
-        rows = [[name.upper() for name in self.table.columns], *self.table.rows]
-        for line in aligned([(f"{mark:1} {name}", *cells) for mark, name, *cells in rows]):
+        header = [name.upper() for name in self.table.columns]
+        rows = [[f"{mark:1} {plain(name)}", *map(plain, cells)] for mark, name, *cells in (header, *self.table.rows)]
+        for line in aligned(_fitted(rows, width) if width else rows, gap=GAP):
             yield line.rstrip()
 
     def _command_lines(self, file: Path | None, all_commands: bool) -> list[str]:
@@ -83,6 +87,23 @@ class Screen:
         if self.has_long_commands and not all_commands:
             return [remedy("disk_commands")]
         return ["", *self.commands]
+
+
+def _fitted(rows: Sequence[Sequence[str]], width: int) -> list[Sequence[str]]:
+    """Wrap the last two columns, which have phrases, so that a terminal does not break the rows."""
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    excess = sum(widths) + GAP * (len(widths) - 1) - width
+    while excess > 0 and max(widths[-2:]) > MIN_CELL_WIDTH:
+        wider = -2 if widths[-2] > widths[-1] else -1
+        widths[wider] -= 1
+        excess -= 1
+    lines: list[Sequence[str]] = []
+    for row in rows:
+        cells = []
+        for text, cell_width in zip(row, widths, strict=True):
+            cells.append(textwrap.wrap(text, cell_width, break_long_words=False, break_on_hyphens=False))
+        lines += zip_longest(*cells, fillvalue="")
+    return lines
 
 
 def laid_out(lines: Iterable[Line], width: int) -> Iterator[str]:

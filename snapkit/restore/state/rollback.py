@@ -146,7 +146,7 @@ def preview(client: Client, plan: Plan, before: Snapshot) -> tuple[Screen, Predi
     with client.snapshot() as live:
         changes = tuple(effects(live, before))
         jobs = job_effects(live, before, changes)
-    return rollback_screen(plan, client.address, changes, jobs), Predicted(changes, jobs)
+    return rollback_screen(plan, client.address, before.meta.created, changes, jobs), Predicted(changes, jobs)
 
 
 def write_commands(journal: Path, screen: Screen) -> Path | None:
