@@ -84,7 +84,9 @@ def test_the_wheel_contains_each_page_that_a_message_or_a_notebook_names(wheel: 
     pages = set()
     for name in wheel.namelist():
         if name.endswith((".py", ".toml", ".ipynb", ".html")):
-            pages.update(re.findall(r"docs/[\w/-]+\.md", wheel.read(name).decode()))
+            text = wheel.read(name).decode()
+            pages.update(re.findall(r"docs/[\w/-]+\.md", text))
+            pages.update(f"docs/{page}" for page in re.findall(r"manual_page\(.([\w/-]+\.md)", text))
     assert "docs/on-call.md" in pages
     assert {f"snapkit/_share/{page}" for page in pages} <= set(wheel.namelist())
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 fleet = App(
     name="fleet",
     cls=Group,
-    help="Verify and query many backups. See docs/fleet.md.",
+    help="Verify and query many backups. `snapkit lab` has the manual, docs/fleet.md.",
     no_args_is_help=True,
 )
 app.add_typer(fleet)

@@ -271,10 +271,12 @@ def _advise_after_interrupt(journal: Path, keys: list[str]) -> Iterator[None]:
         yield
     except KeyboardInterrupt:
         if journal.exists():
-            name = shlex.quote(str(journal))
             resume = shlex.join(["snapkit", "restore", "--resume", str(journal), *keys])
-            advice = f"To resume: {resume}. To roll back: snapkit restore --rollback {name}"
-            echo(f"snapkit: {advice}", err=True)
+            rollback = shlex.join(["snapkit", "restore", "--rollback", str(journal)])
+            if sys.stderr.isatty():
+                echo("To resume:", f"    {resume}", "To roll back:", f"    {rollback}", err=True)
+            else:
+                echo(f"snapkit: To resume: {resume}. To roll back: {rollback}", err=True)
         raise
 
 

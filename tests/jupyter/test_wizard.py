@@ -84,6 +84,9 @@ def test_each_step_enables_the_next_one(cluster: ServedCluster, tmp_path: Path) 
     assert "Jobs: 2 running, 1 degraded (payments/payments: 3 of 4), 0 not running" in steps.message.value
     assert f'color:{GREEN}">' in steps.message.value
     assert controls(steps) == ["go_on_button", "confirm", "back_button"]
+    assert steps._rollback_view.value == ""
+    steps.confirm.value = steps.plan.confirmation
+    assert re.search("payments/payments.*>deleted<.*>for good<", steps._rollback_view.value)
 
 
 @pytest.mark.parametrize(

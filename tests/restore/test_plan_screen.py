@@ -266,6 +266,13 @@ def test_new_servers_get_the_recipe_of_the_manual_filled_in():
     assert "BACKUP='a b' NODES='$(id)' DATA_DIR=/var/lib/nomad" in sticky_recipe("a b", ["$(id)"])
 
 
+def test_the_losses_of_another_cluster_are_not_called_conditional():
+    assert "only IF" in plan_of(samples.archive({}), BACKUP, are_new_servers=True).to_text()
+    plan = plan_of(state([alloc("other", job("other", sticky=True))]), BACKUP, are_new_servers=True)
+    assert "only IF" not in plan.to_text()
+    assert "1 sticky disk is DELETED" in plan_screen(plan).decision
+
+
 def test_a_file_of_commands_replaces_only_its_own_kind(tmp_path):
     (tmp_path / "plan.disks.txt").write_text("my notes")
     for command in ("first", "second"):

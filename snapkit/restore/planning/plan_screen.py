@@ -148,7 +148,9 @@ def _preface(plan: Plan) -> Iterator[Line]:
         yield Line("They get its cluster ID, clients, ACLs and keys.")
     else:
         yield Line("All writes since are reverted, ACL tokens included.")
-    if has_unknown_clients(plan):
+    if has_unknown_clients(plan) and any(job.now != "unknown" for job in plan.jobs):
+        yield Line("These servers can't see what the backup's clients run, so their jobs have the worst case.")
+    elif has_unknown_clients(plan):
         yield Line("What runs now is unknown. A row applies only IF its job was released or rescheduled since.")
     for finding in plan.report.finding_list:
         if finding.check == COPY:
@@ -200,7 +202,8 @@ def _steps(jobs: Sequence[JobEffect], heading: str) -> Iterator[Line]:
     names = job_names(jobs)
     nodes: set[str] = set()
     for job in jobs:
-        if job.agent_restart and not job.may_be_replaced:
+        # The restart for a CSI claim is in a footnote.
+        if job.agent_restart and job.agent_restart.reason != "csi-claim" and not job.may_be_replaced:
             nodes.update(job.agent_restart.nodes)
     steps = []
     if nodes:
@@ -265,7 +268,7 @@ def _decision(plan: Plan) -> str:
         sentences.append(_consequences(plan.jobs, plan.effects))
     if possible := sum(len(job.possible_disks) for job in plan.jobs):
         sentences.append(f"{counted(possible, 'sticky disk')} may be DELETED unless saved.")
-    sentences.append("Jobs stopped since start again. Newer jobs stop for good: collect their files.")
+    sentences.append("Jobs stopped since start again. Newer tasks will stop, and new jobs vanish: collect their files.")
     return " ".join(sentences)
 
 
