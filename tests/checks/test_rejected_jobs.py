@@ -125,10 +125,11 @@ def test_a_real_server_rejects_the_same_jobs(release, tmp_path):
             assert effects == [REJECTED] * bool(error), (name, error)
 
         # A rehearsal sends jobs as a server has stored them, and its server lacks the cluster's configuration.
-        for name, body in VALID.items():
+        stored = {name: body for name, body in VALID.items() if name != "hosts"}  # a gateway needs Consul
+        for name, body in stored.items():
             client.put("/v1/jobs", {"Job": body | {"ID": name, "Stop": True}})
         with client.snapshot() as snapshot:
-            assert validate_jobs(client, snapshot, release) == ([], len(VALID))
+            assert validate_jobs(client, snapshot, release) == ([], len(stored))
         configured = client.get("/v1/job/literal").value | {"Priority": 150, "Region": "eu"}
         configured["TaskGroups"][0]["Tasks"][0]["Vault"] = {
             "Policies": ["db"],

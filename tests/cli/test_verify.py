@@ -489,14 +489,14 @@ def test_a_successful_rehearsal_is_recorded_as_evidence(tmp_path: Path, monkeypa
     nomad.write_text("#!/bin/sh\necho 'Nomad v9.9.9'\necho more\n")
     nomad.chmod(0o700)
     monkeypatch.setenv("NOMAD_BIN", str(nomad))
-    result = Rehearsal((), "9.9.9", 1.26, records=40, tables=7, keys=1, variables_read=("shop/db",))
+    result = Rehearsal((), "9.9.9", 1.26, records=40, tables=7, keys=1, variables_read=("shop/db",), jobs_validated=3)
     monkeypatch.setattr("snapkit.restore.rehearse.run_rehearsal", lambda source, **options: result)
     text = run("verify", "--rehearse", "--all", MONDAY).out
     assert "checked: archive, framing, records, references, rehearsal\n" in text
     assert text.splitlines()[-2:] == [
         f"rehearsal: A temporary server (Nomad v9.9.9, {nomad}) tried 1 of 1 files",
         "  Nomad 9.9.9 restored the snapshot in 1.3 s. Compared 40 records in 7 tables. "
-        "Read a variable for 1 of 1 root key.",
+        "Validated 3 jobs. Read a variable for 1 of 1 root key.",
     ]
     done = json.loads(run("verify", "--rehearse", MONDAY, "--json", "--evidence", tmp_path / "evidence").out)
     assert [each["variables_read"] for each in done["rehearsal"].pop("results")] == [["shop/db"]]

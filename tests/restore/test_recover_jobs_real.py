@@ -52,7 +52,7 @@ def cluster(folder):
     out.mkdir(parents=True)
     client = {"enabled": True, "meta": {"out": str(out)}, "cpu_total_compute": 1000}
     server = {"enabled": True, "bootstrap_expect": 1}
-    with agent(folder, "both", nomad=binary(), server=server, client=client) as running:
+    with agent(folder, "both", nomad=binary(), server=server, client=client, acl={"enabled": False}) as running:
         wait_for_leader(running.address)
         api = Api(running)
         until(lambda: [node["Status"] for node in api("GET", "nodes")] == ["ready"])

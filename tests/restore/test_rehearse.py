@@ -84,7 +84,7 @@ def test_the_jobs_that_the_server_rejects_are_warnings() -> None:
     assert set(found) == {"job default/avoid", "job default/named", "job default/native"}
     assert {(f.check, f.severity) for f in found.values()} == {("rehearse.job-rejected", "warning")}
     assert "${node.name}" in found["job default/avoid"].message
-    assert done.jobs_validated == 12
+    assert done.jobs_validated == 13
 
 
 def with_records(*records: bytes) -> bytes:
