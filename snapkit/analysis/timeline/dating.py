@@ -140,7 +140,8 @@ def _date(
     for position in order[::-1][:max_messages].tolist():
         shown = described(events[position], describer, tokens)
         messages[position] = shown.message
-        summaries[position] = shown.action and summary(shown.action, authors)
+        if shown.action is not None:
+            summaries[position] = summary(shown.action, authors)
     frame = pd.DataFrame(
         {
             "Time": times(timestamps),
