@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -13,15 +13,14 @@ import typer
 
 from snapkit.cli.output import echo, print_json, width
 from snapkit.errors import SnapshotError
-from snapkit.report.findings import Finding, by_kind
-from snapkit.report.text import listed
+from snapkit.report.findings import by_kind
 from snapkit.restore.clients.workloads import OperatorStep
 from snapkit.restore.disk_commands import write_beside
+from snapkit.restore.outcome.outcome_screen import without_repeats
 from snapkit.restore.run import Outcome, findings_to_read, screen_of
 from snapkit.restore.wording import FOLLOW_STEPS, SWAP_TOKENS
 
 MAX_LINES = 20  # findings of one check in an outcome
-MIN_REPEATS = 4  # findings with one text, which then share a line
 
 
 def show_outcome(outcome: Outcome, json_: bool, is_rollback: bool = False) -> None:
@@ -69,27 +68,12 @@ def _outcome_lines(outcome: Outcome) -> Iterator[str]:
 def _finding_lines(outcome: Outcome) -> Iterator[str]:
 
     for of_one_check in by_kind(findings_to_read(outcome)):
-        findings = _without_repeats(of_one_check)
+        findings = without_repeats(of_one_check)
         for finding in findings[:MAX_LINES]:
             # The list follows, so it needs no pointer in each line.
             yield str(replace(finding, advice="") if finding.advice == FOLLOW_STEPS else finding)
         if others := findings[MAX_LINES:]:
             yield f"{others[0].severity}: {others[0].check}: {len(others):,} more. The journal and --json have all."
-
-
-def _without_repeats(findings: Sequence[Finding]) -> list[Finding]:
-    """Return one finding with all their places for those that say the same. After a total loss, most do."""
-    by_text: dict[tuple[str, str], list[Finding]] = {}
-    for finding in findings:
-        by_text.setdefault((finding.message, finding.advice), []).append(finding)
-    result = []
-    for same in by_text.values():
-        if len(same) < MIN_REPEATS:
-            result += same
-            continue
-        places = listed([finding.place for finding in same], MAX_LINES)
-        result.append(replace(same[0], place=places))
-    return result
 
 
 def _to_json(outcome: Outcome) -> dict[str, Any]:

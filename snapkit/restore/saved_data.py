@@ -51,7 +51,7 @@ def data_warnings(replacement: Replacement, repair: Repair) -> Iterator[Finding]
     for disk in disks_to_unpack(replacement, repair.replaced):
         copies[disk.job].append(f"$SAVE_DIR/{disk.saved_from}.tar on {disk.node_name}")
     for job in jobs_to_put_back(replacement, repair.replaced):
-        copies[job].append("$DATA_DIR/alloc/*.keep, as listed in the recipe's file named disks")
+        copies[job].append("$DATA_DIR/alloc/*.keep on the node that ran the newer task")
     if not copies:
         return
     problem = "It was restarted before its data was put back, so its disk is old or empty."

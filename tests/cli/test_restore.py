@@ -18,11 +18,11 @@ import pytest
 
 import snapkit
 from snapkit import Client
-from snapkit.cli.restore_outcome import _without_repeats
 from snapkit.client import connection
 from snapkit.client.cluster_errors import PermissionDeniedError, RestoreUnclearError
 from snapkit.report.findings import Finding
 from snapkit.restore.journal import read
+from snapkit.restore.outcome.outcome_screen import without_repeats
 from snapkit.server.server import Faults, ServedCluster
 from tests.support import damage, forge
 
@@ -401,6 +401,6 @@ def test_findings_that_say_the_same_share_a_line() -> None:
         return Finding("check.job-lost", "error", f"job {job}", message, "")
 
     few = [lost("a"), lost("b"), lost("c"), lost("x", "It is pending.")]
-    assert _without_repeats(few) == few
-    merged = _without_repeats([*few, lost("d")])
+    assert without_repeats(few) == few
+    merged = without_repeats([*few, lost("d")])
     assert [finding.place for finding in merged] == ["job a, job b, job c, job d", "job x"]

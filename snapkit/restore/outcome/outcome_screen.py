@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 
 from snapkit.errors import as_sentence
-from snapkit.report.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, Finding
+from snapkit.report.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, Finding, by_kind
 from snapkit.report.shell import shell_line
 from snapkit.report.text import counted, key_text, listed
 from snapkit.restore.clients import raised_index, waking
@@ -23,6 +23,8 @@ from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.wording import FOLLOW_STEPS, SWAP_TOKENS
 
 MAX_LISTED = 10  # findings of one check, and names in a sentence
+MAX_PLACES = 20  # in one line
+MIN_REPEATS = 4  # findings with one text, which then share a line
 INDEX = "check.index"
 #: These are no reason to interrupt the steps, so only the last outcome has them.
 LATER = (INDEX, LEFTOVERS, "check.server-not-compared")
@@ -86,7 +88,8 @@ def _result(replacement: Replacement, checked: Checked, outcome: Outcome) -> Ite
     action = "Rolled back" if replacement.is_rollback else "Restored"
     action += "." if outcome.ok and not outcome.next_steps else ", NOT FINISHED:"
     running = sum(state == "running" for state in workloads.jobs.values())
-    yield Line(f"{action} {running:,} of {counted(len(workloads.jobs), 'job')} running.")
+    version = " as restored" if workloads.maybe_newer else ""
+    yield Line(f"{action} {running:,} of {counted(len(workloads.jobs), 'job')} running{version}.")
     if workloads.maybe_newer:
         yield Line(f"{len(workloads.maybe_newer):,} may still run in a newer version, which Nomad does not list.")
     if not replacement.is_rollback and (raised := raised_index.about_raise(replacement.run.journal)):
@@ -97,10 +100,8 @@ def _result(replacement: Replacement, checked: Checked, outcome: Outcome) -> Ite
 
 def finding_lines(findings: Iterable[Finding], names: str) -> Iterator[Line]:
     """Yield a line for each finding. Neighbours with the same advice share it, after the last of them."""
-    by_check = defaultdict(list)
-    for finding in findings:
-        by_check[finding.check].append(finding)
-    for of_check in by_check.values():
+    for of_kind in by_kind(findings):
+        of_check = without_repeats(of_kind, at_least=2)
         shown = of_check[:MAX_LISTED]
         for finding, following in zip(shown, [*shown[1:], None], strict=True):
             text = as_sentence(finding.located, capital=False)
@@ -112,6 +113,21 @@ def finding_lines(findings: Iterable[Finding], names: str) -> Iterator[Line]:
             yield from with_commands_apart(line, names + finding.place + finding.message)
         if others := of_check[MAX_LISTED:]:
             yield Line(f"And {len(others):,} more of this kind. The journal and --json have all.", "item")
+
+
+def without_repeats(findings: Sequence[Finding], at_least: int = MIN_REPEATS) -> list[Finding]:
+    """Return one finding with all their places for those that say the same. After a total loss, most do."""
+    by_text: dict[tuple[str, str], list[Finding]] = {}
+    for finding in findings:
+        by_text.setdefault((finding.message, finding.advice), []).append(finding)
+    result = []
+    for same in by_text.values():
+        if len(same) < at_least:
+            result += same
+            continue
+        places = listed([finding.place for finding in same], MAX_PLACES)
+        result.append(replace(same[0], place=places))
+    return result
 
 
 def _token_lines(outcome: Outcome) -> Iterator[Line]:
