@@ -17,6 +17,7 @@ from snapkit.charts.canvas import GAP, LABEL, LEFT, RIGHT, ROW, SMALL, Canvas, K
 from snapkit.charts.chart import Chart, canvas_chart, empty_chart, require_rows
 from snapkit.charts.labels import short, snapshot_name
 from snapkit.charts.time_axis import AXIS_HEIGHT, NAMES_HEIGHT, TimePlot
+from snapkit.raftlog.verbs import with_object
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.text import counted, told_apart
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
@@ -135,7 +136,7 @@ def _marks(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None)
     for (identity, action), (earliest, latest) in zip(actions.items(), windows, strict=True):
         if earliest is not None and latest is not None:
             lane = tokens.get(action.accessor) or action.accessor[:8] or action.sender or UNKNOWN
-            text = f"{action.action} {name_of(action, tokens)}"
+            text = with_object(action.action, name_of(action, tokens))
             marks.append(Mark(lane, text, earliest, latest, *findings.get(identity, (0, ""))))
     return sorted(marks, key=lambda mark: (mark.latest, mark.earliest)), len(actions) - len(marks)
 

@@ -8,9 +8,10 @@ from snapkit.analysis.triage.display import MAX_OPEN, finding_rows, fold_title, 
 from snapkit.overview.evidence_files import EvidenceFile
 from snapkit.overview.headline import answers, headline
 from snapkit.overview.job_rows import job_rows
-from snapkit.overview.next_steps import NO_LIMIT, lock_out_of, plans, what_to_do
+from snapkit.overview.next_steps import NO_LIMIT, lock_out_of, plans
 from snapkit.overview.sections import Section
 from snapkit.overview.story import Story
+from snapkit.overview.what_to_do import what_to_do
 from snapkit.report.html import as_ascii, page_style, render, style_sheet
 from snapkit.report.picture import key_of
 from snapkit.report.text import counted, listed

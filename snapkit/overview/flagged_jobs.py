@@ -24,8 +24,8 @@ def flagged_jobs(story: Story) -> list[FlaggedJob]:
     added: set[Key] = {job.key for job in story.present if job.is_followed and job.states[0] == ABSENT}
     last_index = story.snapshots[-1].meta.index or 0
     jobs: dict[Key, FlaggedJob] = {}
-    for number, finding in enumerate(story.findings, 1):
-        if finding.severity == "note" or finding.outcome == "undone":
+    for number, finding in story.to_review.items():
+        if finding.is_history or finding.outcome == "undone":
             continue
         for action in finding.actions:
             if action.table != "jobs" or action.action not in (Verb.REGISTERED, Verb.DISPATCHED):

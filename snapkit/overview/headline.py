@@ -44,8 +44,10 @@ def headline(story: Story, files: Sequence[EvidenceFile]) -> str:
 
 def _facts(story: Story) -> list[str]:
     """Return the facts that could be in the headline, the most important first."""
-    urgent = {finding.check: finding for finding in reversed(story.urgent)}  # the first finding of each rule
-    titles = [_title(finding) for finding in story.urgent if urgent[finding.check] is finding]
+    by_rule: dict[str, str] = {}
+    for finding in sorted(story.urgent, key=lambda finding: finding.is_standing):
+        by_rule.setdefault(finding.check, _title(finding))
+    titles = list(by_rule.values())
     trouble = _trouble(story)
     if titles:
         return [titles[0], trouble] if story.down else titles
@@ -62,6 +64,8 @@ def _facts(story: Story) -> list[str]:
 
 
 def _title(finding: TriageFinding) -> str:
+    if finding.is_exposure and finding.token_made:  # This tells a breach from a bad habit.
+        return f"An exposed management token made {counted(len(finding.token_made), 'flagged change')}"
     return finding.named_title if 0 < len(finding.named_title) <= MAX_CLAUSE else finding.title
 
 
@@ -116,6 +120,8 @@ def _shared_cause(jobs: Sequence[JobStory]) -> str:
             return ""
         if cause.role != "cause":
             word = "probably because"
+    if first.difference and all(cause and cause.difference == first.difference for cause in causes):
+        return f", {word} {first.headline} ({first.difference})"
     return f", {word} {first.headline}"
 
 
@@ -213,7 +219,7 @@ def _changes(story: Story) -> Answer:
     if story.to_review:
         others = "more to review" if story.urgent else "to review"
         counts = {"urgent": len(story.urgent), others: len(story.to_review) - len(story.urgent)}
-        limit = "Flagged by rules. A snapshot can't show intent."
+        limit = "Flagged by rules, and each may be benign."
         return Answer(question, ", ".join(_counted_words(counts)), limit, "change")
     limit = "Rules miss some attacks, and undone changes."
     if story.log is not None:

@@ -1,27 +1,25 @@
-"""Collects what the reader of the report should do: one line for the first screen, and the steps with commands."""
+"""Collects the steps that the reader of the report should take, with their commands."""
 
 from __future__ import annotations
 
 import shlex
-from collections import Counter
 from collections.abc import Sequence
 from itertools import cycle
 from string import ascii_lowercase
 from typing import NamedTuple
 
+from snapkit.analysis.triage.links import exposure_lines
 from snapkit.analysis.triage.lock_out import RotationStep
 from snapkit.analysis.triage.rotation_list import Rotation, plan_rotation
 from snapkit.errors import SnapshotError
 from snapkit.overview.evidence_files import EvidenceFile
 from snapkit.overview.flagged_jobs import flagged_jobs
-from snapkit.overview.headline import MAX_CLAUSE, how_ended, named_jobs
 from snapkit.overview.story import JobStory, Story
 from snapkit.report.picture import capitalized
 from snapkit.report.text import counted, key_text, listed
 
 MAX_OPEN = 5  # steps of a plan before its fold
 MAX_NAMES = 4  # in one step
-MIN_SHARING = 3  # jobs with one problem, which is then the place to start
 #: Listing the secrets decodes every version of every job, which would double the time of a large report.
 MAX_BYTES_FOR_SECRETS = 50_000_000  # of all states together
 NO_LIMIT = "--limit 0 (in Python: rows=None)"
@@ -63,80 +61,11 @@ def lock_out_of(story: Story) -> LockOut:
         return LockOut(problem=str(error))
 
 
-def what_to_do(story: Story, files: Sequence[EvidenceFile]) -> str:
-    """Return the steps in a few words."""
-    for_jobs = f"{_shared_problem(story)} {_for_jobs(story)}".strip()
-    sentences = [for_jobs, _for_findings(story)]
-    if not story.leads_with_jobs:
-        sentences.reverse()
-    if not story.snapshots:
-        sentences.append("Get an intact copy, or an older backup. The folded sections show what could still be read.")
-    elif any(file.verdict == "damaged" for file in files):
-        sentences.append("Replace the damaged evidence with an intact copy.")
-    elif story.jobs_problem or story.triage_problem or any(file.verdict == "errors" for file in files):
-        sentences.append("Read the errors under Evidence.")
-    elif any(file.verdict == "foreign" for file in files):
-        sentences.append("Write one report for each cluster.")
-    if any(sentences):
-        return " ".join(filter(None, sentences))
-    return "Nothing, as far as the snapshots show. If you suspect an attack, read the changes under Evidence."
-
-
-def _shared_problem(story: Story) -> str:
-    """Say where to start among many outages: with the cause or the symptom that most of them share."""
-    if not story.is_dense or not story.down:
-        return ""
-    problems: Counter[tuple[str, str]] = Counter()
-    for job in story.down:
-        cause = job.explanation.cause if job.explanation else None
-        if cause is None:
-            problems["", job.reason] += 1
-        else:  # The place tells the `version 1` of one job from that of another.
-            problems[cause.place, cause.headline] += 1
-    [((_, problem), count)] = problems.most_common(1)
-    if count < MIN_SHARING or len(problem) > MAX_CLAUSE:
-        return ""
-    return f"Start with what {count:,} jobs share: {problem}."
-
-
-def _for_jobs(story: Story) -> str:
-    jobs = story.in_trouble
-    traced = [job for job in jobs if job.explanation and job.explanation.cause]
-    if traced and len(traced) == len(jobs):
-        return f"Undo or repair the {'cause' if len(jobs) == 1 else 'causes'} named below."
-    if traced:
-        others = counted(len(jobs) - len(traced), "other job")
-        return f"Undo or repair the causes named below, and follow up the symptoms of {others}."
-    if jobs:
-        return f"Follow up the {'symptom' if len(jobs) == 1 else 'symptoms'} of {named_jobs(jobs)}."
-    if ended := [job for job in story.ended if job.place not in story.flagged]:
-        return f"Check that {named_jobs(ended)} {'was' if len(ended) == 1 else 'were'} {how_ended(ended)} on purpose."
-    if story.lost_nodes:
-        return f"Check {counted(len(story.lost_nodes), 'unreachable node')}: {listed(story.lost_nodes, 3)}."
-    if story.down_earlier:
-        return "The outage is over. Check that its cause can't return."
-    return ""
-
-
-def _for_findings(story: Story) -> str:
-    count = len(story.urgent or story.to_review)
-    if not count:
-        return ""
-    changes = {1: "change 1", 2: "changes 1 and 2"}.get(count, f"changes 1 to {count:,}")
-    sentence = f"Ask who made {changes}, and why."
-    if story.urgent:
-        lock_out = "revoke access" if story.has_tokens else "enable ACLs"
-        sentence += f" If nobody can say, {lock_out}, undo the damage, and rotate the secrets."
-    if others := len(story.to_review) - count:
-        sentence += f" Then review {others:,} more."
-    return sentence
-
-
 def plans(story: Story, files: Sequence[EvidenceFile], lock_out: LockOut, limit: int | None) -> list[Plan]:
     """Return the plans that have steps, the most urgent first. `limit`: the number of items of a list."""
     used = [file for file in files if file.verdict in ("intact", "errors")]
     repair = Plan("Bring the jobs back", "Suggestions. Check each against the live cluster.", _repairs(story, used))
-    ordered = [Plan("Find out who made each change, and why", "", _inquiries(story, limit))]
+    ordered = [Plan("Account for each change", "", _inquiries(story, limit))]
     if story.urgent:
         ordered.append(_lock_out_plan(story, used, lock_out, limit))
     elif story.to_review:
@@ -175,9 +104,12 @@ def _names(jobs: Sequence[JobStory]) -> str:
 
 def _inquiries(story: Story, limit: int | None) -> list[Step]:
     steps = []
-    for number, finding in enumerate(story.to_review[:limit], 1):
+    for number, finding in list(story.to_review.items())[:limit]:
         commands = [finding.advice] if finding.advice else []
-        steps.append(Step(f"{number}. {capitalized(finding.subject)}", finding.why, commands))
+        text = finding.why
+        if finding.exposure is not None:
+            text = " ".join([text, *exposure_lines(finding.exposure)])
+        steps.append(Step(f"{number}. {capitalized(finding.subject)}", text, commands))
     if unlisted := len(story.to_review) - len(steps):
         steps.append(Step(f"{counted(unlisted, 'more change')} to review", f"To see all, use {NO_LIMIT}."))
     return steps
@@ -219,7 +151,7 @@ def _lock_out_step(story: Story, step: RotationStep, limit: int | None) -> Step:
     objects = [(f"{row.kind} {row.name}", f"{row.why}: {row.what}") for row in step.rows]
     for job in flagged_jobs(story):
         finding = story.findings[job.number - 1]
-        objects.append((f"job {job.name}", f"{'new' if job.is_new else 'changed'}: {finding.title} (see {job.number})"))
+        objects.append((f"job {job.name}", f"{finding.title} (see {job.number})"))
     shown = objects[:limit]
     if unlisted := len(objects) - len(shown):
         shown.append((counted(unlisted, "more object"), f"To see all, use {NO_LIMIT}."))

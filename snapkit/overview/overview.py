@@ -18,8 +18,8 @@ import pandas as pd
 
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.permissions import Access
-from snapkit.analysis.access.possible_actors import possible_actors, possible_anonymous
-from snapkit.analysis.access.scopes import MANAGEMENT, explain, required_right
+from snapkit.analysis.access.possible_actors import PossibleActor, possible_actors, possible_anonymous
+from snapkit.analysis.access.scopes import MANAGEMENT, SECRET_READS, explain, required_right
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.words import JobHealth
 from snapkit.analysis.health.workload import NOT_FINE, ClusterHealth, headline, ranked
@@ -65,6 +65,8 @@ PRIVILEGES = (
 
 
 EVERYTHING = explain(MANAGEMENT, "all")  # the description of management access
+#: The type of a holder that is not a management token -> how it gets one.
+_INDIRECT_MANAGEMENT = {"client": "token that may save a snapshot", "workload": "workload that may save a snapshot"}
 MANAGEMENT_TITLE = "Management rights"  # scripts select the part by this title. See `OverviewPart.heading`
 
 
@@ -127,7 +129,7 @@ class Overview:
     parts: tuple[OverviewPart, ...]  # jobs, nodes, failures and management access
     alerts: tuple[str, ...] = ()  # the critical facts, as sentences
     headline: str = ""  # how many jobs and nodes are down, as one sentence
-    open_access: str = ""  # the alert that anyone can change the cluster, if that is so
+    open_access: str = ""  # the alert that anyone can change the cluster or read secrets, if that is so
 
     def __repr__(self) -> str:
         headlines = "; ".join(f"{part.heading}: {part.caption or part.headline}" for part in self.parts)
@@ -210,7 +212,9 @@ def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: Clust
         _part(MANAGEMENT_TITLE, lambda: _managers(snapshot, now)),
     )
     jobs, nodes, _, managers = parts
-    alerts = list(_open_access(managers)) if snapshot.salvage is None else []  # salvage may have lost the tokens
+    alerts = (
+        list(_open_access(snapshot, managers)) if snapshot.salvage is None else []
+    )  # salvage may have lost the tokens
     open_access = "".join(alerts)
     if nodes.rows:  # else there are none, or their records are damaged
         down = [node.name or id for id, node in workload.nodes.items() if TONES.get(node.state) == "bad"]
@@ -232,14 +236,15 @@ def _headline(workload: ClusterHealth) -> str:
     return f"{text}."
 
 
-def _open_access(managers: OverviewPart) -> Iterator[str]:
-    """Yield a sentence if requests without a token can change the cluster."""
+def _open_access(snapshot: Snapshot, managers: OverviewPart) -> Iterator[str]:
+    """Yield a sentence if requests without a token can change the cluster, or read secrets."""
     for row in managers.rows[:1]:
         if row.state == "warning":
             cause = f"The policy anonymous lets anyone {row.cells[1]}."
             if not row.link:
                 cause = "ACLs are disabled, or were never bootstrapped."
-            yield f"Anyone can change this cluster without a token. {cause}"
+            can_change = _anonymous_access(Access(snapshot, None)).can_change
+            yield f"Anyone can {'change this cluster' if can_change else 'read secrets'} without a token. {cause}"
 
 
 def _alert(names: Sequence[str], noun: str, state: str) -> Iterator[str]:
@@ -313,26 +318,51 @@ def _failures(workload: ClusterHealth) -> OverviewPart:
     return OverviewPart("Recent failures", summary, columns, tuple(rows), len(failed), "allocs")
 
 
+class _AnonymousAccess(NamedTuple):
+    permissions: list[str]  # the descriptions of its `PRIVILEGES` and `SECRET_READS`
+    can_change: bool
+
+
+def _anonymous_access(access: Access) -> _AnonymousAccess:
+    if not access.holders.tokens:
+        return _AnonymousAccess([EVERYTHING], can_change=True)
+    changes = []
+    for scope, capability in PRIVILEGES[1:]:
+        actors = possible_anonymous(access, required_right(capability, None, None, scope, None))
+        changes += [_described(actor, scope, capability) for actor in actors]
+    acl = access.acl([ANONYMOUS])
+    reads = []
+    for scope, capability in SECRET_READS:
+        if any(capability in granted for granted in acl.grants[scope].by_name.values()):
+            reads.append(explain(scope, capability))
+    # A snapshot has the management tokens.
+    return _AnonymousAccess([*changes, *reads], bool(changes) or acl.allow_operator("snapshot-save"))
+
+
 def _managers(snapshot: Snapshot, now: datetime | None) -> OverviewPart:
+    access = Access(snapshot, now)
     rows: list[OverviewRow] = []
+    for actor in possible_actors(access, required_right(MANAGEMENT, None, None, None, None)):
+        if actor.Type == ANONYMOUS or actor.Could != "yes" or actor.Valid != "yes":
+            continue
+        link = ("acl_tokens", actor.AccessorID) if actor.AccessorID else ()
+        how = _INDIRECT_MANAGEMENT.get(actor.Type, "token")
+        rows.append(OverviewRow("valid", (actor.Name or "(no name)", EVERYTHING, how), link))
+    rows = list(dict.fromkeys(rows))  # An auth method can have several binding rules.
     summary, caption = "none", ""
-    for holder in privileged_holders(snapshot, now, only_management=True):
-        link: tuple[str, ...] = ()
-        if holder.kind == ANONYMOUS:
-            reason = "no token required: ACLs are disabled or not bootstrapped"
-            if not holder.is_management:  # no policy can grant management access
-                reason = "no token required: granted by the `anonymous` policy"
-                link = ("acl_policies", ANONYMOUS)
-            rows.insert(0, OverviewRow("warning", ("everybody", ", ".join(holder.permissions), reason), link))
-        elif holder.is_management and holder.valid == "yes":
-            if holder.kind == "token" and holder.id:
-                link = ("acl_tokens", holder.id)
-            rows.append(OverviewRow("valid", (holder.name or "(no name)", EVERYTHING, holder.kind), link))
     if rows:
-        is_open = rows[0].state == "warning"
-        summary = "ANYONE can change the cluster" if is_open else f"{len(rows):,} with full access"
-        if not is_open:  # a snapshot does not record whether ACLs were switched off
-            caption = f"{summary}, if ACLs are enabled"
+        summary = f"{len(rows):,} with full access"
+        caption = f"{summary}, if ACLs are enabled"  # a snapshot does not record whether ACLs were switched off
+    anonymous = _anonymous_access(access)
+    if anonymous.permissions:
+        reason = (
+            "granted by the `anonymous` policy" if access.holders.tokens else "ACLs are disabled or not bootstrapped"
+        )
+        link = ("acl_policies", ANONYMOUS) if access.holders.tokens else ()
+        cells = ("everybody", ", ".join(anonymous.permissions), f"no token required: {reason}")
+        rows.insert(0, OverviewRow("warning", cells, link))
+        summary = "ANYONE can change the cluster" if anonymous.can_change else "ANYONE can read secrets"
+        caption = ""
     columns = ("State", "Who", "May", "How")
     return OverviewPart(MANAGEMENT_TITLE, summary, columns, tuple(rows[:ROWS]), len(rows), "acl_tokens", caption)
 
@@ -352,15 +382,12 @@ class PrivilegedHolder(NamedTuple):
         return EVERYTHING in self.permissions
 
 
-def privileged_holders(
-    snapshot: Snapshot, now: datetime | None, *, only_management: bool = False
-) -> list[PrivilegedHolder]:
-    """Return all holders of `PRIVILEGES`. `only_management` checks the lesser ones for anonymous requests only."""
+def privileged_holders(snapshot: Snapshot, now: datetime | None) -> list[PrivilegedHolder]:
+    """Return all holders of `PRIVILEGES`."""
     access = Access(snapshot, now)
     holders: dict[tuple[str, str, str], PrivilegedHolder] = {}
     for scope, capability in PRIVILEGES:
-        find_actors = possible_anonymous if only_management and scope != MANAGEMENT else possible_actors
-        for actor in find_actors(access, required_right(capability, None, None, scope, None)):
+        for actor in possible_actors(access, required_right(capability, None, None, scope, None)):
             kind, id = actor.Type, ""
             if kind == "workload":
                 id = actor.Name
@@ -368,12 +395,17 @@ def privileged_holders(
                 kind, id = "token", actor.AccessorID or ""
             new = PrivilegedHolder(kind, id, actor.Name, actor.Valid, actor.ExpirationTime, [])
             holder = holders.setdefault((kind, id, actor.Name), new)
-            permission = explain(scope, capability)
-            if actor.Could != "yes":
-                permission = f"maybe {permission} (its rules can't be parsed)"
             if not holder.is_management:  # management comes first, and includes all other permissions
-                holder.permissions.append(permission)
+                holder.permissions.append(_described(actor, scope, capability))
     return list(holders.values())
+
+
+def _described(actor: PossibleActor, scope: str, capability: str) -> str:
+    permission = explain(scope, capability)
+    if actor.Could == "yes":
+        return permission
+    doubt = actor.Why if scope == MANAGEMENT else "its rules can't be parsed"
+    return f"maybe {permission} ({doubt})"
 
 
 def _target(link: Sequence[str]) -> str:

@@ -128,15 +128,15 @@ class Story:
         return () if self.triage is None else self.triage.finding_list
 
     @property
-    def to_review(self) -> list[TriageFinding]:
-        """The findings that are more than a note, including the urgent ones."""
-        return [finding for finding in self.findings if finding.severity != "note"]
+    def to_review(self) -> dict[int, TriageFinding]:
+        """The findings that are more than a note, including the urgent ones, by their numbers in triage."""
+        return {number: finding for number, finding in enumerate(self.findings, 1) if finding.severity != "note"}
 
     @cached_property
     def flagged(self) -> dict[str, list[int]]:
         """The numbers of the findings to review, by the place of each object. One finding can be about several."""
         numbers: dict[str, list[int]] = {}
-        for number, finding in enumerate(self.to_review, 1):
+        for number, finding in self.to_review.items():
             places = {key_text((action.table, *action.key)) for action in finding.actions}
             for place in places | {finding.place}:
                 numbers.setdefault(place, []).append(number)
@@ -146,7 +146,7 @@ class Story:
     def flagged_causes(self) -> dict[JobKey, int]:
         """For each job whose cause is also a finding to review: the number of that finding."""
         numbers: dict[tuple[str, int], int] = {}
-        for number, finding in enumerate(self.to_review, 1):
+        for number, finding in self.to_review.items():
             for action in finding.actions:
                 place = key_text((action.table, *action.key))
                 numbers.setdefault((place, action.latest_index), number)
@@ -244,7 +244,7 @@ def _add_jobs(story: Story, series: SnapshotSeries, max_rows: int | None) -> Non
     """Add the jobs and the nodes to a story, and explain the worst outages."""
     story.workload = series.latest
     try:
-        story.jobs = _job_stories(series, {finding.place for finding in story.to_review}, max_rows)
+        story.jobs = _job_stories(series, {finding.place for finding in story.to_review.values()}, max_rows)
         nodes = series.latest.nodes
     except SnapshotError as error:
         story.jobs, story.jobs_problem = [], str(error)

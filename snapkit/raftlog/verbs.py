@@ -80,3 +80,10 @@ ROUTINE = (Verb.LAUNCHED, Verb.COLLECTED, Verb.REENCRYPTED, Verb.UNLOCKED, Verb.
 _INTERNAL = (Verb.UPDATED, Verb.PLANNED)
 #: What users do, and so what a triage rule can match.
 BY_USERS = tuple(verb for verb in Verb if verb not in (*BY_NOMAD, *ROUTINE, *_INTERNAL))
+#: The verbs whose object stands in the middle.
+_SPLIT: dict[Phrase, str] = {Verb.MADE_ELIGIBLE: "made {} eligible", Verb.MADE_INELIGIBLE: "made {} ineligible"}
+
+
+def with_object(verb: Phrase, name: str) -> str:
+    """Return a verb with its object: `drained node a`, `made node a ineligible`."""
+    return _SPLIT[verb].format(name) if verb in _SPLIT else f"{verb} {name}"

@@ -10,7 +10,7 @@ import math
 from bisect import bisect_left
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
@@ -96,19 +96,30 @@ class Axis:
     def when(self, earliest: datetime | None, latest: datetime | None) -> str:
         """Return the time of a change, or its limits. The date is left out if it is that of all snapshots."""
         if earliest is None:
-            return "time unknown" if latest is None else f"before {self._clock(latest)}"
+            return "time unknown" if latest is None else f"before {self._clock(latest, round_up=True)}"
         if latest is None:
             return f"after {self._clock(earliest)}"
-        if format_time(earliest) == format_time(latest):
-            return self._clock(earliest)
-        if earliest.date() == latest.date():
-            return f"between {self._clock(earliest)} and {latest:%H:%M:%S}"
-        return f"between {format_time(earliest)} and {format_time(latest)}"
+        if earliest.date() != latest.date():
+            return f"between {self._day_and_time(earliest)} and {self._day_and_time(latest, round_up=True)}"
+        first = self._clock(earliest)
+        if first == self._clock(latest):
+            return first
+        day, _, _ = first.rpartition(" ")
+        last = self._clock(latest, round_up=True).removeprefix(f"{day} ")
+        return f"between {first} and {last}"
 
-    def _clock(self, time: datetime) -> str:
+    def _clock(self, time: datetime, *, round_up: bool = False) -> str:
         if self.is_one_day and time.date() == self._times[0].date():
             return f"{time:%H:%M:%S}"
-        return format_time(time)
+        return self._day_and_time(time, round_up=round_up)
+
+    def _day_and_time(self, time: datetime, *, round_up: bool = False) -> str:
+        """Return `26 Dec 07:19`. With seconds, and with the year of all snapshots, a row would wrap."""
+        if round_up:
+            time += timedelta(seconds=59)
+        if {each.year for each in self._times} != {time.year}:
+            return format_time(time, seconds=False)
+        return f"{time.day} {time:%b %H:%M}"
 
     def headings(self) -> list[Heading]:
         """Return the headings: the names of the files if they fit, and else weekdays or numbers."""

@@ -28,6 +28,16 @@ def listed(names: Sequence[str], most: int) -> str:
     return text
 
 
+def numbered(noun: str, numbers: Sequence[int], most: int = 6) -> str:
+    """Return `finding 3`, `findings 3, 5 and 8`, or the first numbers and how many more there are."""
+    *others, last = map(str, numbers)
+    if not others:
+        return f"{noun} {last}"
+    if len(numbers) > most:
+        return f"{noun}s {listed([*others, last], most)}"
+    return f"{noun}s {', '.join(others)} and {last}"
+
+
 def told_apart(names: Mapping[str, str]) -> dict[str, str]:
     """Return names by ID, without empty ones. Equal names get their IDs: `ci-deploy (7b01fcb4)`."""
     counts = Counter(names.values())

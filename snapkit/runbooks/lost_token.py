@@ -29,7 +29,7 @@ from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.tokens import Token, has_management_rights, management_tokens
 from snapkit.runbooks.verdict import UNKNOWN_SERVER_DIRECTORY, Code, Detail, Table, Verdict
-from snapkit.snapshot import Snapshot, enter_series
+from snapkit.snapshot import Snapshot
 from snapkit.text_files import decode
 
 ANY_MANAGEMENT = "management"  # the value of `leaked` for an unknown management token, or for a stolen backup
@@ -194,9 +194,9 @@ class LostToken(Runbook):
         for backup in reversed(backups):
             with suppress(SnapshotError):  # It is damaged, or from another cluster.
                 baseline = stack.enter_context(self.open_backup(backup))
-                rotation = plan_rotation(enter_series(stack, [baseline, *states]), token=accessor, now=self.now)
+                rotation = plan_rotation([baseline, *states], token=accessor, now=self.now)
                 return rotation, f", compared with the backup of {format_time(backup.time)} UTC"
-        return plan_rotation(enter_series(stack, states), token=accessor, now=self.now), ""
+        return plan_rotation(states, token=accessor, now=self.now), ""
 
     def _find_leaked(self, leaked: object, stack: ExitStack, live: Snapshot) -> tuple[Token, Snapshot]:
         """Return the leaked token, and the newest state that has it."""

@@ -20,8 +20,9 @@ from snapkit.overview import next_steps, sections, story
 from snapkit.overview.evidence_files import EvidenceFile, usable_snapshots
 from snapkit.overview.headline import answers, headline
 from snapkit.overview.job_rows import job_rows
-from snapkit.overview.next_steps import LockOut, plans, what_to_do
+from snapkit.overview.next_steps import LockOut, plans
 from snapkit.overview.story import JobStory, Story
+from snapkit.overview.what_to_do import what_to_do
 from snapkit.raftlog.verbs import Verb
 from snapkit.report.picture import State
 from snapkit.report.theme import tone_of
@@ -43,7 +44,7 @@ def job(name, *words, role=None, cause="node a was drained", command="nomad node
     found = JobStory(("default", name), states, is_service, "exit code 1", last_down)
     if role is not None:
         change = Change(role, "", "", "", "", 1, "nodes/a")
-        change.headline = cause
+        change.headline, change.object, change.verb = cause, "node a", "drained"
         found.explanation = Explanation(name, False, [], None, [change], 0, [], None, advice="Do it.", command=command)
     return found
 
@@ -72,18 +73,18 @@ CALM = "No job was down at 08:00"
     [
         (told(FINE), f"{CALM}. No change was flagged for review.", "Nothing"),
         (told(), "The cluster had no job at 08:00. No change was flagged for review.", "Nothing"),
-        (told(WEB), "Job web was down at 08:00, because node a was drained.", "Undo or repair the cause named"),
+        (told(WEB), "Job web was down at 08:00, because node a was drained.", "Repair node a (drained)."),
         (
             told(WEB, job("db", "down", "down", role="likely cause")),
             "Jobs web and db were down at 08:00, probably because node a was drained.",
-            "Undo or repair the causes named below.",
+            "Repair node a (drained).",
         ),
         (
             told(WEB, job("db", "down", "down", role="cause", cause="x")),
             "Jobs web and db were down at 08:00.",
-            "Undo or repair",
+            "Repair",
         ),
-        (told(WEB, UNTRACED), "Jobs web and db were down at 08:00.", "Undo or repair the causes named below, and"),
+        (told(WEB, UNTRACED), "Jobs web and db were down at 08:00.", "Repair node a (drained). Follow up"),
         (told(*[UNTRACED] * 4, FINE), "4 of 5 jobs were down at 08:00.", "Follow up the symptoms of 4 jobs."),
         (told(job("db", "down", "healthy")), "Job db was down at 07:00, and was back by the last snapshot.", "The out"),
         (told(job("db", "down", "absent")), "Job db was down at 07:00. No job was down in the last snapshot.", "Check"),
@@ -91,7 +92,7 @@ CALM = "No job was down at 08:00"
         (
             told(CHRONIC, findings=[finding("warning")]),
             "1 change needs review. Job db was down in every snapshot.",
-            "Ask who made change 1",
+            "Find out who made change 1",
         ),
         (told(UNTRACED, findings=[finding("warning")]), "Job db was down at 08:00. 1 change needs review.", "Follow"),
         (told(job("db", "scheduled", "failed")), f"{CALM}, but job db had failed.", "Follow up"),
@@ -104,9 +105,13 @@ CALM = "No job was down at 08:00"
         ),
         (told(FINE, lost_nodes=["n1"]), f"{CALM}, but 1 node was unreachable.", "Check 1 unreachable node: n1."),
         (told(FINE, findings=[finding("note")]), f"{CALM}. No change was flagged for review.", "Nothing"),
-        (told(FINE, findings=[finding("warning")]), f"{CALM}. 1 change needs review.", "Ask who made change 1, and"),
-        (told(WEB, findings=[finding("error")]), "Policy p grants exec. 1 job was down at 08:00.", "Ask who made"),
-        (told(findings=[finding("error", title) for title in "AABC"]), "A. B.", "Ask who made changes 1 to 4"),
+        (told(FINE, findings=[finding("warning")]), f"{CALM}. 1 change needs review.", "Find out who made change 1."),
+        (told(WEB, findings=[finding("error")]), "Policy p grants exec. 1 job was down at 08:00.", "Find out who made"),
+        (
+            told(findings=[finding("error", title) for title in "AABC"]),
+            "A. B.",
+            "Find out who made changes 1, 2, 3 and 4",
+        ),
         (told(jobs_problem="x"), "The health of the jobs is unknown.", "Read the errors"),
         (told(FINE, triage_problem="x"), f"{CALM}. The changes could not be examined.", "Read the errors"),
     ],
@@ -201,21 +206,40 @@ def test_a_cause_is_flagged_only_if_the_finding_has_the_same_write(index, expect
 
 def test_urgent_findings_come_before_the_others():
     step = what_to_do(told(findings=[finding("error"), finding("warning"), finding("warning")]), INTACT)
-    assert step.startswith("Ask who made change 1, and why.")
+    assert step.startswith("Find out who made change 1.")
     assert step.endswith("Then review 2 more.")
+
+
+def test_a_finding_keeps_its_number_below_a_note():
+    case = told(FINE, findings=[finding("warning"), finding("note"), about_job("blog", severity="warning")])
+    assert [row.findings for row in job_rows(case, 0, None).shown] == [[3]]
+    assert [step.title[0] for step in plans(case, INTACT, LockOut(), 200)[0].steps] == ["1", "3"]
+    assert "changes 1 and 3" in what_to_do(case, INTACT)
+
+
+def test_a_new_job_is_to_be_stopped_and_an_old_one_reverted():
+    case = told(job("miner", "absent", "healthy"), FINE, findings=[about_job("miner"), about_job("blog", version=4)])
+    assert what_to_do(case, INTACT).endswith("lock out; stop job miner; revert job blog.")
+
+
+def test_the_changed_field_is_in_the_headline_and_in_the_first_step():
+    web = job("web", "healthy", "down", role="cause", cause="node a was changed")
+    web.explanation.cause.difference = "now lacks meta.rack"
+    assert headline(told(web), INTACT).endswith("because node a was changed (now lacks meta.rack).")
+    assert what_to_do(told(web), INTACT) == "Repair node a (now lacks meta.rack)."
 
 
 def test_a_flagged_job_is_not_missed():
     case = told(job("miner", "healthy", "absent"), findings=[finding("warning", place="jobs/default/miner")])
-    assert what_to_do(case, INTACT) == "Ask who made change 1, and why."
+    assert what_to_do(case, INTACT) == "Find out who made change 1."
 
 
 def test_each_job_of_a_shared_finding_refers_to_it():
-    actions = tuple(SimpleNamespace(table="jobs", key=("default", name), latest_index=2) for name in "ab")
+    actions = tuple(about_job(name).actions[0] for name in "ab")
     miners = replace(finding("warning", place="jobs/default/a"), actions=actions)
     case = told(job("a", "healthy", "absent"), job("b", "healthy", "absent"), findings=[miners])
     assert [row.findings for row in job_rows(case, 0, None).shown] == [[1], [1]]
-    assert what_to_do(case, INTACT) == "Ask who made change 1, and why."
+    assert what_to_do(case, INTACT) == "Find out who made change 1."
 
 
 @pytest.mark.parametrize("has_tokens", [True, False])
@@ -239,9 +263,11 @@ def test_none_down_does_not_hide_a_stopped_service():
 
 def test_many_outages_begin_with_what_most_of_them_share():
     shared = told(*[UNTRACED] * 3, *[WEB] * 4)
-    assert what_to_do(shared, INTACT).startswith("Start with what 4 jobs share: node a was drained. Undo")
+    assert what_to_do(shared, INTACT).startswith(
+        "Start with what 4 jobs share: node a was drained. Then go through 3 other"
+    )
     separate = told(*(job(name, "healthy", "down", role="cause", cause=name) for name in "abcdefg"))
-    assert what_to_do(separate, INTACT).startswith("Undo")
+    assert what_to_do(separate, INTACT).startswith("Repair")
 
 
 @pytest.mark.parametrize("doubt", [{}, {"is_unclear": True}, {"doubt": "it may have failed"}])
@@ -334,7 +360,9 @@ def test_an_outage_has_its_causes_and_the_commands_of_why():
 def test_an_intrusion_leads_with_its_findings_and_accuses_nobody():
     text = text_of(*INTRUSION)
     assert "Job metrics-agent looks like a cryptominer. Anonymous requests were granted write access." in text
-    assert "by token svc-backup (see 4) · may be benign: authorized mining" in text
+    assert "by token svc-backup (flagged in 4)" in text
+    assert "Ask who used token svc-backup for change 1." in text
+    assert text.count("may be benign") == 1
     assert text.index("Suspicious changes between") < text.index("Jobs in each snapshot")
     assert "intruder" not in text.lower()
     steps = snapkit.rotation_list(*INTRUSION).query("Step == 'lock out'")
@@ -357,6 +385,16 @@ def test_the_report_has_the_changes_that_no_rule_flagged():
 def test_a_flagged_batch_job_shows_its_purge():
     files = sorted(DATA.parent.glob("tests/analysis/triage/incidents/hijacker/*.snap"))
     assert "data/backfill-2026-12-13 Purged" in text_of(*files)
+
+
+@pytest.mark.essential
+def test_a_busy_week_with_a_revoked_token_is_not_urgent_and_deletes_nothing():
+    page = snapkit.handout(*sorted(DATA.parent.glob("tests/overview/quiet/*.snap"))).to_html()
+    text = above_the_evidence(page)
+    assert "exposed a management token, since revoked" in text
+    assert "Urgent" not in text
+    assert "runbook lost-token" in text
+    assert "nomad acl" not in page
 
 
 @pytest.mark.slow

@@ -334,7 +334,7 @@ def test_a_large_snapshot_has_a_small_page_that_says_what_is_omitted() -> None:
 
 
 def test_the_folds_and_the_steps_count_the_rows_that_they_leave_out() -> None:
-    files = [path_of("v2.0.5/monday"), FRIDAY]
+    files = [path_of("v2.0.5/monday"), path_of("v2.0.5/wednesday")]
     whole, limited = (Page(handout(*files, rows=rows).to_html()) for rows in (None, 1))
     assert "--limit 0" not in whole.text
     _heading, _first, *others = whole.tables["If nobody can account for a change"]

@@ -23,15 +23,17 @@ def test_a_write_belongs_to_the_first_snapshot_that_has_it():
     [
         (START, START, "03:00:00"),
         (START, START + timedelta(seconds=2), "between 03:00:00 and 03:00:02"),
-        (START - timedelta(days=1), START, "between 2026-12-20 03:00:00 and 2026-12-21 03:00:00"),
-        (START - timedelta(days=1), None, "after 2026-12-20 03:00:00"),
+        (START - timedelta(days=1), START, "between 20 Dec 03:00 and 21 Dec 03:00"),
+        (START - timedelta(days=1), None, "after 20 Dec 03:00"),
+        (None, START - timedelta(days=1, seconds=30), "before 20 Dec 03:00"),
+        (START - timedelta(days=365), None, "after 2025-12-21 03:00"),
         (None, START, "before 03:00:00"),
         (None, None, "time unknown"),
     ],
 )
 def test_a_time_has_its_date_unless_all_snapshots_share_it(earliest, latest, text):
     assert axis().when(earliest, latest) == text
-    assert axis(step=timedelta(days=1)).when(START, START) == "2026-12-21 03:00:00"
+    assert axis(step=timedelta(days=1)).when(START, START) == "21 Dec 03:00"
 
 
 def test_headings_are_names_that_fit_and_differ():

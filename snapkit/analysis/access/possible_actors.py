@@ -15,6 +15,12 @@ from snapkit.analysis.access.scopes import MANAGEMENT, UNKNOWN, RequiredPermissi
 from snapkit.report.text import key_text
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.actors import ActorReference, job_registrations, node_drains, references_from_alloc_copies
+from snapkit.snapshot.release import allows
+
+_SAVE_SNAPSHOT = RequiredPermission("operator", [("snapshot-save",)])
+#: In earlier releases, `operator { policy = "write" }` does not include it.
+_FIRST_WITH_SAVE = "1.11.3"
+_LAST_WITHOUT_SAVE = "1.11.2"
 
 
 class PossibleActor(NamedTuple):
@@ -68,8 +74,14 @@ def _possible_actor(access: Access, holder: Holder, required: RequiredPermission
     if required.scope == MANAGEMENT:
         unknown_policies = []
     known = access.could(holder, required)
+    doubts = list(holder.doubts)
+    if required.scope == MANAGEMENT and known is None:
+        ways, is_certain = _through_snapshots(access, holder)
+        if is_certain:
+            known = (), ways
+        doubts += ways
     where, reasons = known or ((), ())
-    why = [*reasons, *unknown_policies, *(() if known else holder.doubts)]
+    why = [*reasons, *unknown_policies, *(() if known else doubts)]
     if not why:
         return None
     valid = holder.validity(access.holders.now)
@@ -85,6 +97,24 @@ def _possible_actor(access: Access, holder: Holder, required: RequiredPermission
         ExpirationTime=holder.expires,
         CreateTime=holder.created,
     )
+
+
+def _through_snapshots(access: Access, holder: Holder) -> tuple[list[str], bool]:
+    """Return the policies with which a holder can save a snapshot, and whether the servers are known to honor them."""
+    granted = access.could(holder, _SAVE_SNAPSHOT)
+    if granted is None:
+        return [], False
+    _, reasons = granted
+    ways = [f"may save a snapshot, which has every token: {reason}" for reason in reasons]
+    bounds = access.snapshot.meta.version_range.split(",")
+    is_new_release = any(bound.startswith(">") and not allows(bound, _LAST_WITHOUT_SAVE) for bound in bounds)
+    is_old_release = any(bound.startswith("<") and not allows(bound, _FIRST_WITH_SAVE) for bound in bounds)
+    names_capability = not access.acl(holder.policies).allow_operator("write")
+    if is_new_release or names_capability:
+        return ways, True
+    if is_old_release:
+        return [], False
+    return [f"since Nomad {_FIRST_WITH_SAVE}, {way}" for way in ways], False
 
 
 def _possible_logins(accesses: Sequence[Access], required: RequiredPermission) -> Iterable[PossibleActor]:
@@ -146,7 +176,7 @@ def _possible_between(
             rows.append(None)
             continue
         sources = (*(Subject("policy", name) for name in holder.policies), *sorted(roles), subject)
-        if required.scope == MANAGEMENT:  # no policy or role can grant it
+        if required.scope == MANAGEMENT:  # A grant of `snapshot-save` counts only if a snapshot has it.
             sources = (subject,)
         doubts = [changed[source] for source in sources if source in changed]
         rows.append(_possible_actor(access, replace(holder, doubts=doubts), required))

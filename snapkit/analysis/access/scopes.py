@@ -19,6 +19,13 @@ UNKNOWN = "unknown"
 MANAGEMENT = "management"
 #: Each scope in which permissions are granted -> the capabilities that can be granted there.
 SCOPES: Mapping[str, tuple[str, ...]] = {**CAPABILITIES, **UNLABELLED, MANAGEMENT: ("all",)}
+#: The scope and the capability of each read-only permission that reveals secrets.
+SECRET_READS = (
+    ("variable", "read"),
+    ("namespace", "read-logs"),
+    ("namespace", "read-fs"),
+    ("operator", "snapshot-save"),
+)
 #: A capability of a namespace or volume -> the other capabilities that allow the same action, because Nomad's endpoints
 #: accept any of them. If a string names two capabilities, both are needed together.
 EQUIVALENT: Mapping[str, tuple[str, ...]] = {
@@ -76,7 +83,11 @@ MEANINGS: Mapping[str, Mapping[str, str]] = {
     },
     "variable": {"list": "see the names of variables", "read": "read variables", "destroy": "delete variables"},
     "node": {"write": "drain nodes"},
-    "operator": {"write": "operate the servers", "read": "see the settings of the servers"},
+    "operator": {
+        "write": "operate the servers",
+        "read": "see the settings of the servers",
+        "snapshot-save": "save snapshots",
+    },
     "agent": {"write": "operate agents"},
 }
 _VERBS = {"read": "see", "list": "see", "write": "change"}

@@ -230,7 +230,8 @@ def who_could(
         snapshot: The snapshot to read permissions from: anything that `open()` accepts, or an open Snapshot (which
             stays open). Permissions that existed only before or after it are missing.
         capability: The capability that the action needs: one of those in `SCOPES`, or `management`. Capabilities that
-            allow the same action count too. For example, submit-job allows purging a job.
+            allow the same action count too. For example, submit-job allows purging a job, and snapshot-save is a way
+            to management.
         namespace: The namespace of the action. The default is any.
         path: The path of a variable. If a job can use it, so can everybody who may submit this job.
         scope: The scope, if several have the capability, such as `read`. With a path it is `variable`.

@@ -10,7 +10,7 @@ from snapkit.analysis.actions.times import ActionTimes
 from snapkit.analysis.log.authors import NOMAD
 from snapkit.analysis.records.changed_fields import noun
 from snapkit.analysis.records.excerpts import Excerpt
-from snapkit.raftlog.verbs import BY_NOMAD, Verb
+from snapkit.raftlog.verbs import BY_NOMAD, Verb, with_object
 from snapkit.report.text import key_text, told_apart
 from snapkit.schema.codec import NIL, is_map, pick, text_field
 from snapkit.schema.credentials import mask_credentials
@@ -31,7 +31,7 @@ def names_of_tokens(snapshots: Iterable[Snapshot], log: Log | None = None) -> di
 
 def summary(action: Action, tokens: Mapping[str, str]) -> str:
     """Return an action as a sentence without its subject: `created token svc-backup: management`."""
-    sentence = f"{action.action} {name_of(action, tokens)}"
+    sentence = with_object(action.action, name_of(action, tokens))
     if action.detail:
         sentence += f": {action.detail}"
     if action.doubt:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from snapkit.analysis.log.authors import Authors
 from snapkit.analysis.log.versions import ObjectWrite
 from snapkit.analysis.records.changed_fields import describe_changes, noun
-from snapkit.raftlog.verbs import Phrase, Verb
+from snapkit.raftlog.verbs import Phrase, Verb, with_object
 from snapkit.report.text import key_text
 from snapkit.schema.codec import EMPTY_MAP, Mask, pick, text_field
 from snapkit.schema.credentials import mask_credentials
@@ -29,7 +29,7 @@ def describe_write(write: ObjectWrite, before: bytes | None, authors: Authors, m
     if not write.table:
         return str(write.action)
     verb = _ATTEMPTS.get(write.attempt, write.action)
-    sentence = mask_credentials(f"{verb} {_name(write, before, authors)}", mask)
+    sentence = mask_credentials(with_object(verb, _name(write, before, authors)), mask)
     if detail := write.detail + (write.message.shown(mask, MAX_MESSAGE_LENGTH) if write.message else ""):
         sentence += f", {detail}"
     if write.verdict.outcome == "rejected":

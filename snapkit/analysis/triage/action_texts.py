@@ -18,11 +18,11 @@ from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.packed import Key, job_of, number, time_of
 from snapkit.analysis.triage.deciding_values import DecidingValues, permission_changes
 from snapkit.analysis.triage.findings import Event, RecordedToken
-from snapkit.analysis.triage.indicators import SELF_EVIDENT, Indicator
-from snapkit.analysis.triage.rule_files import FactFinder
+from snapkit.analysis.triage.indicators import INDICATORS, SELF_EVIDENT, Indicator
+from snapkit.analysis.triage.rule_files import FactFinder, Rule
 from snapkit.analysis.triage.scoring import Match
 from snapkit.analysis.triage.settings import changed_settings
-from snapkit.raftlog.verbs import Verb
+from snapkit.raftlog.verbs import Verb, with_object
 from snapkit.report.html import brief, plain
 from snapkit.report.text import listed
 from snapkit.schema.codec import EMPTY_MAP, Buffer, GoTime, entries, pick, text_field
@@ -40,7 +40,7 @@ MAX_REMARKS = 3  # indicators of an action in its line
 _MINOR = frozenset({
     "image", "company-in-domain", "no-successor", "still-ineligible", "bulk-deletion", "setting-reverted",
     "variable-reverted", "only-in-allocations", "history-flooded", "new-rare-schedule", "rare-schedule",
-    "sparser-schedule", "schedule-disabled", "differs-from-peers", "service-name-taken", "recreated",
+    "sparser-schedule", "schedule-disabled", "differs-from-peers", "recreated",
 })  # fmt: skip
 #: Indicators that nearly every job has, and that only a comparison with the baseline makes notable.
 _ONLY_IF_NEW = frozenset({"driver", "host-driver", "host", "artifact-host", "secret-path"})
@@ -85,14 +85,14 @@ class ActionTexts:
         """Return the token that Nomad recorded for an action."""
         if not action.accessor or is_by_nomad(action):
             return None
-        name = self._cluster.tokens.get(action.accessor) or action.accessor[:8]
+        name = self._cluster.distinct_names.get(action.accessor) or action.accessor[:8]
         return RecordedToken(action.accessor, plain(name))
 
     def known_author(self, action: Action) -> str:
         """Return the name of an action's author. Empty if it is unknown."""
         if not action.accessor and not action.sender and not is_by_nomad(action):
             return ""
-        return plain(author_of(action, self._cluster.tokens))
+        return plain(author_of(action, self._cluster.distinct_names))
 
     def _time(self, action: Action) -> str:
         """Return the time of an action as text: a timestamp or a time range."""
@@ -226,7 +226,7 @@ class ActionTexts:
         lines: list[str] = []
         has_one_author = len(set(map(self._author, actions))) == 1
         for action in actions:
-            line = f"{action.action} {name_of(action, self._cluster.tokens)}"
+            line = with_object(action.action, name_of(action, self._cluster.tokens))
             if action.action == Verb.REGISTERED and action.version is not None:
                 line += f", version {action.version}"
             if not has_one_author:
@@ -276,6 +276,17 @@ class ActionTexts:
         lines = list(first | rest)
         limit = max(MAX_LINES, len(first))
         return lines[:limit] + ([f"and {len(lines) - limit} more indicators"] if len(lines) > limit else [])
+
+    def difference(self, action: Action, rule: Rule) -> str:
+        """Return what a rule has found in an action: a value, or else the changed fields."""
+        named = rule.condition.values_of("Indicators")
+        indicators = [each for each in self._finder.indicators(action) if each.id in named]
+        for indicator in indicators:
+            if "{}" in INDICATORS[indicator.id]:
+                return plain(indicator.described(self._cluster.mask))
+        if paths := dict.fromkeys(_short(each.path) for each in indicators if each.path):
+            return plain(mask_credentials(f"in {listed(list(paths), MAX_REMARKS)}", self._cluster.mask))
+        return "" if action.after is None else plain(self.values.detail(action))
 
     def brief_evidence(self, action: Action) -> Sequence[str]:
         """Return the few indicators of an action that decide most, for its line. Those that rules name come first."""

@@ -17,6 +17,7 @@ from snapkit.analysis.records.packed import Key
 from snapkit.analysis.triage.changed_values import is_tuning
 from snapkit.analysis.triage.routines import Routines
 from snapkit.raftlog.verbs import Verb
+from snapkit.report.text import told_apart
 from snapkit.schema.codec import EMPTY_MAP, Buffer, pick
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keyring import VariableReader
@@ -32,6 +33,7 @@ class ClusterActions:
         self.snapshots = snapshots  # the earliest first
         self.log = log
         self.tokens: Mapping[str, str] = names_of_tokens(snapshots, log)  # by AccessorID
+        self.distinct_names = told_apart(self.tokens)  # An intruder can give a token the name of another.
         self.mask = mask_of(snapshots, reveal)
         self._variables = VariableReader(snapshots)
         #: Returns the records of a table in the last snapshot.

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from snapkit.analysis.triage.questions import questions
 from snapkit.report.html import display, render
 from snapkit.report.picture import Axis, Cell, Column, Mark, key_of
 from snapkit.report.text import counted
@@ -27,7 +28,6 @@ class FindingRow(NamedTuple):
     finding: TriageFinding
     when: str
     lane: list[Cell]
-    token_finding: int | None  # the number of the finding about the token that made the change
 
 
 def triage_html(triage: Triage) -> str:
@@ -42,6 +42,7 @@ def triage_html(triage: Triage) -> str:
         triage=triage,
         axis=axis,
         shown=shown,
+        question=" ".join(questions({row.number: row.finding for row in shown[:1]}).values()),
         folded=folded[:MAX_FOLDED],
         fold_title=fold_title(folded, MAX_FOLDED),
         others=[line for line in triage.lines if line.number is None],
@@ -62,22 +63,14 @@ def log_columns(findings: Sequence[TriageFinding]) -> list[Column]:
 
 def finding_rows(findings: Sequence[TriageFinding], axis: Axis) -> list[FindingRow]:
     """Return a row for each finding."""
-    token_findings: dict[str, int] = {}
-    for number, finding in enumerate(findings, 1):
-        for action in finding.actions:
-            if action.table == "acl_tokens" and action.key and finding.severity != "note":
-                token_findings.setdefault(str(action.key[0]), number)
     rows = []
     for number, finding in enumerate(findings, 1):
         start = finding.start
         if start is None:
-            rows.append(FindingRow(number, finding, finding.when, axis.blank_lane(), None))
+            rows.append(FindingRow(number, finding, finding.when, axis.blank_lane()))
             continue
-        token_finding = token_findings.get(start.token.accessor) if start.token else None
-        if token_finding == number:
-            token_finding = None
         when = axis.when(start.earliest, start.latest)
-        rows.append(FindingRow(number, finding, when, _lane(finding, start, axis), token_finding))
+        rows.append(FindingRow(number, finding, when, _lane(finding, start, axis)))
     return rows
 
 

@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from snapkit.analysis.actions import Action, name_of
 from snapkit.analysis.triage.action_texts import MAX_NAMES, ActionTexts
-from snapkit.analysis.triage.findings import TriageFinding
+from snapkit.analysis.triage.context import ClusterActions
+from snapkit.analysis.triage.exposures import Exposure, Exposures
+from snapkit.analysis.triage.findings import Event, TriageFinding
 from snapkit.analysis.triage.next_steps import Holder, next_step
 from snapkit.analysis.triage.outcomes import Outcome, Outcomes
 from snapkit.analysis.triage.rule_files import FactFinder
 from snapkit.analysis.triage.scoring import Match, ObjectScore
-from snapkit.analysis.triage.traits import RoutineActions
 from snapkit.compat.rule_ids import with_old_ids
+from snapkit.errors import SnapshotError
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.findings import Severity
 from snapkit.report.picture import short_job_name
 from snapkit.report.text import key_text, listed
 
+MAX_WITH_READERS = 10  # exposures; each takes a pass over all tokens
 _REVERTS = ("setting-reverted", "variable-reverted")
 
 
@@ -24,9 +29,10 @@ class FindingWriter:
     """Writes the findings about one cluster."""
 
     def __init__(
-        self, finder: FactFinder, texts: ActionTexts, holders: Mapping[Action, Holder], routine: RoutineActions
+        self, finder: FactFinder, texts: ActionTexts, holders: Mapping[Action, Holder], exposures: Exposures
     ) -> None:
-        self._routine = routine
+        self._exposures = exposures
+        self._readers_left = MAX_WITH_READERS
         self._finder = finder
         self._cluster = finder.cluster
         self._texts = texts
@@ -36,8 +42,8 @@ class FindingWriter:
     def finding(self, severity: Severity, group: Sequence[ObjectScore]) -> TriageFinding:
         """Return the finding for objects with the same change. It describes the first, and names the others."""
         cluster, texts = self._cluster, self._texts
-        matches = group[0].described  # the matches of its highest-scoring actions; the first match gives the title
-        rule, action, _ = matches[0]
+        matches = group[0].described  # the matches of its highest-scoring actions
+        rule, action, _ = title_match(group[0], cluster)
         actions = self._described_actions(group[0])
         others = [score.matches[0].action for score in group[1:]]
 
@@ -76,7 +82,7 @@ class FindingWriter:
             subject=subject,
             code=code,
             actions=(*actions, *others),
-            checks=_checks([matches[0], *all_matches]),
+            checks=_checks([Match(rule, action), *all_matches]),
             in_baseline=not any(cluster.is_recent(match.action) for match in decisive),
             named_title=named_title,
             benign=rule.benign,
@@ -84,7 +90,34 @@ class FindingWriter:
             start=texts.event(start),
             outcome=outcome,
             end=None if end is None else texts.event(end),
+            difference=texts.difference(start, rule),
+            by_others=self._by_others(start, actions),
+            exposure=self._exposure(group[0], action),
         )
+
+    def _by_others(self, start: Action, actions: Sequence[Action]) -> tuple[Event, ...]:
+        first_actions = {(start.accessor, start.sender): start}
+        for action in actions:
+            first_actions.setdefault((action.accessor, action.sender), action)
+        events = []
+        for action in list(first_actions.values())[1:]:
+            event = self._texts.event(action)
+            events.append(event._replace(verb="reverted") if self._is_revert(action) else event)
+        return tuple(events)
+
+    def _exposure(self, score: ObjectScore, action: Action) -> Exposure | None:
+        """Return the exposure of an object, with its readers in the last snapshot that has this version."""
+        exposure = self._exposures.of(score.matches)
+        holder = self._holders.get(action)
+        if exposure is None or holder is None or not self._readers_left:
+            return exposure
+        from snapkit.analysis.access.readers import readers_of  # It imports pandas, which takes long.
+
+        self._readers_left -= 1
+        try:
+            return replace(exposure, readers=readers_of(holder.snapshot, action.table, action.key))
+        except SnapshotError:  # a damaged ACL record
+            return exposure
 
     def _described_actions(self, score: ObjectScore) -> list[Action]:
         """Return the main actions on an object in order, with the changes that they undid, and its deletion."""
@@ -92,7 +125,8 @@ class FindingWriter:
         actions = [first.action]
         for match in others:
             # It would misdate the finding, and hide its author among others.
-            is_padding = score.is_minor(match.action) and match.action in self._routine
+            is_older = self._cluster.is_recent(first.action) and not self._cluster.is_recent(match.action)
+            is_padding = score.is_minor(match.action) and (is_older or match.action in self._finder.routine)
             if match.is_hard_evidence or not is_padding:
                 actions.append(match.action)
         reverts = list(filter(self._is_revert, actions))
@@ -105,6 +139,8 @@ class FindingWriter:
         return actions
 
     def _is_revert(self, action: Action) -> bool:
+        if action.action == Verb.SCALED:  # An autoscaler returns to each count.
+            return False
         return action.is_revert or any(indicator.id in _REVERTS for indicator in self._finder.indicators(action))
 
     def _start(self, action: Action) -> Action:
@@ -128,6 +164,12 @@ class FindingWriter:
             if end is not None and other_end is not None and other_end.latest_index > end.latest_index:
                 end = other_end
         return outcome, end
+
+
+def title_match(score: ObjectScore, cluster: ClusterActions) -> Match:
+    """Return the match that gives the title. An error in the baseline must not hide a new one on the same object."""
+    recent_errors = (match for match in score.described if match.is_hard_evidence and cluster.is_recent(match.action))
+    return next(recent_errors, score.described[0])
 
 
 def _short_name(action: Action) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from snapkit.analysis.triage.display import triage_html
 from snapkit.analysis.triage.lines import Line, count_kinds
@@ -15,12 +15,13 @@ from snapkit.parameters import normalize_arguments
 from snapkit.report.findings import Finding, Report
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import plain
-from snapkit.report.text import counted
+from snapkit.report.text import counted, numbered
 
 if TYPE_CHECKING:
     import pandas as pd
 
     from snapkit.analysis.actions import Action
+    from snapkit.analysis.triage.exposures import Exposure
     from snapkit.analysis.triage.outcomes import Outcome
 
 
@@ -52,6 +53,15 @@ class Event(NamedTuple):
     author: str  # the name of the token, task or node, or `Nomad`. Empty if it is unknown
 
 
+class Link(NamedTuple):
+    """A reference from a finding to the one about its token, or about a secret that it reads."""
+
+    number: int  # of the other finding, from 1
+    accessor: str  # of the token that made this finding. Empty: the link is about a secret
+    token_is: Literal["exposed", "flagged", ""]
+    text: str
+
+
 @dataclass(frozen=True, slots=True)
 class TriageFinding(Finding):
     """A triage finding, with the context that a reader new to Nomad needs to assess it."""
@@ -79,6 +89,26 @@ class TriageFinding(Finding):
     start: Event | None = None  # the change that gives the title. For a revert, the change that it undid
     outcome: Outcome = ""  # what became of `start`
     end: Event | None = None  # the action that undid `start`, or else the next change of its object
+    difference: str = ""  # the field or the value that decides, in a few words. Empty if the title says it all
+    by_others: tuple[Event, ...] = ()  # the first action of each author other than that of `start`
+    exposure: Exposure | None = None  # the tokens whose secrets the object had
+    links: tuple[Link, ...] = ()
+    token_made: tuple[int, ...] = ()  # the numbers of the findings that its exposed or flagged token made
+
+    @property
+    def is_history(self) -> bool:
+        """Whether its title is an exposure whose tokens were revoked, and not seen in use."""
+        return self.is_exposure and self.exposure is not None and self.exposure.is_history
+
+    @property
+    def is_standing(self) -> bool:
+        """Whether it was so in the first snapshot, and led to no other finding."""
+        return self.in_baseline and not self.token_made
+
+    @property
+    def is_exposure(self) -> bool:
+        """Whether an exposure gives its title. Then its readers matter, and not its author."""
+        return self.check in ("triage.holds-management-secret", "triage.holds-secret")
 
     def __repr__(self) -> str:
         return plain(f"<TriageFinding {self.check}, {self.severity}: {self.title} ({self.place})>")
@@ -122,15 +152,19 @@ class Triage(Report):
     def answer(self) -> str:
         """What to look at first, in one or two sentences."""
         errors = [finding for finding in self.finding_list if finding.severity == "error"]
-        recent = [finding for finding in errors if not finding.in_baseline]
+        recent = [finding for finding in errors if not finding.is_standing]
         if errors:
             lead = "Urgent" if recent else "Urgent, but from before the first snapshot"
             first = (recent or errors)[0]
             more = f" {counted(len(errors) - 1, 'more error')} below." if errors[1:] else ""
+            if first.token_made:
+                more = f" The token then made {numbered('finding', first.token_made)}.{more}"
             return plain(f"{lead}: {first.named_title or first.title}.{more}")
         for finding in self.finding_list:
-            if finding.severity == "warning":
+            if finding.severity == "warning" and not finding.is_history:
                 return plain(f"No rule found hard evidence. Review first: {finding.named_title or finding.title}.")
+        if any(finding.is_history for finding in self.finding_list):
+            return "Nothing is urgent: the exposed tokens were revoked. Rules miss some attacks, so read the list."
         if self.lines:
             return "No rule gave a warning. Rules miss some attacks, so read the list."
         if self.routine_lines:

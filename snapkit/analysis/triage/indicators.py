@@ -55,8 +55,9 @@ INDICATORS: Mapping[str, str] = {
     "identity-exposed": "exposes the workload identity token to the task",
     "health-check-removed": "a health check was removed",
     "secret-added": "reads a secret that the previous version did not",
+    "variable-inherited": "reads the secret {} by its name",
     "highest-priority": "is above that of all jobs in the first snapshot",
-    "service-name-taken": "registers a service name that belongs to another job",
+    "service-name-taken": "registers the service {}",
     "unusual-author": "all known earlier versions are by one other token",
     "history-flooded": "one of many versions without a change",
     "schedule-disabled": "the schedule is disabled",
@@ -81,11 +82,13 @@ INDICATORS: Mapping[str, str] = {
     # Permissions, tokens and nodes.
     "permission-gained": "grants a capability that it did not grant before",
     "write-gained": "grants a write capability that it did not grant before",
+    "secret-read-gained": "now grants reading variables, logs, files or snapshots",
     "cluster-wide-gained": "grants a new cluster-wide write capability, or access to secrets",
     "exec-gained": "now grants alloc-exec or alloc-node-exec",
     "write-lost": "lost a write capability, and gained none",
     "workload-writes-everywhere": "gives {} write access in all namespaces",
     "workload-crosses-namespaces": "gives {} access outside its namespace",
+    "workload-saves-snapshots": "lets {} save snapshots",
     "bootstrap-reset": "the ACL bootstrap was reset at {}",
     "older-token-valid": "the older management token {} is still valid",
     "duplicate-name": "another token has the same name",
@@ -102,7 +105,7 @@ HARD_EVIDENCE = frozenset({"cryptominer", "reverse-shell"})
 SELF_EVIDENT = frozenset({
     "first-version", "already-ended", "setting-changed", "command-changed", "task-added", "scaled-to-zero",
     "scaled-far-up", "item-changed", "similar-item", "rewritten", "permission-gained", "write-gained",
-    "cluster-wide-gained", "exec-gained", "write-lost",
+    "cluster-wide-gained", "exec-gained", "write-lost", "secret-read-gained",
 })  # fmt: skip
 NO_VALUE = Excerpt("{}")
 

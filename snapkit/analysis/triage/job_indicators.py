@@ -6,9 +6,10 @@ Most compare a job with its other versions or with other jobs. The data for thes
 from __future__ import annotations
 
 import re
+from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from functools import cached_property
+from functools import cache, cached_property
 from statistics import median
 from typing import Any
 
@@ -25,7 +26,7 @@ from snapkit.analysis.triage.changed_values import (
     without_numbers,
 )
 from snapkit.analysis.triage.context import ClusterActions, is_first_version
-from snapkit.analysis.triage.indicators import Indicator
+from snapkit.analysis.triage.indicators import Indicator, public
 from snapkit.analysis.triage.job_contents import job_content, services
 from snapkit.analysis.triage.routines import Routines
 from snapkit.analysis.triage.settings import TASKS, ChangedSetting, changed_settings
@@ -45,9 +46,13 @@ class JobIndicators:
 
     def __init__(self, cluster: ClusterActions) -> None:
         self._cluster = cluster
+        self._indexes = [snapshot.meta.index or 0 for snapshot in cluster.snapshots]
+        self._job_variables = cache(self._find_job_variables)
 
     def of(self, action: Action) -> Iterator[Indicator]:
         """Yield the indicators of an action on a job."""
+        for _, path in self.inherited_variables(action):
+            yield Indicator("variable-inherited", value=public(str(path)))
         match action.action:
             case Verb.REGISTERED:
                 yield from self._version_indicators(action)
@@ -71,8 +76,8 @@ class JobIndicators:
         if self._cluster.is_recent(action):  # These compare with the first snapshot.
             if index_of(action.after, "Priority") > max(self._highest_priority, 50):  # Nomad's default
                 yield Indicator("highest-priority", "Priority")
-            if self._reuses_service_name(action):
-                yield Indicator("service-name-taken", "Services.Name")
+            for service in self._taken_services(action):
+                yield Indicator("service-name-taken", "Services.Name", public(service))
         if self._is_noop(action) and self._noop_versions[action.key, action.between] >= FLOOD_VERSIONS:
             yield Indicator("history-flooded")
 
@@ -220,6 +225,39 @@ class JobIndicators:
                 submissions[*job_of(fields), number(fields, "JobModifyIndex")] = bytes(record)
         return submissions
 
+    # -- variables
+
+    def inherited_variables(self, action: Action) -> Sequence[Key]:
+        """Return the variables that a new job can read by its name, and that the snapshot before it already had."""
+        is_new = action.before is None or is_first_version(action)
+        if action.table != "jobs" or action.action not in (Verb.REGISTERED, Verb.PURGED) or not is_new:
+            return ()
+        position = bisect_left(self._indexes, action.latest_index) - 1
+        variables = self._job_variables(position).get(action.key, ()) if position >= 0 else ()
+        if not variables:
+            return ()
+        predecessor = self._cluster.snapshots[position].records("jobs").get(action.key)
+        if predecessor is not None and not _replaces(action, bytes(predecessor)):
+            return ()
+        return [key for key in variables if self._existed_at(key, action)]
+
+    def _existed_at(self, variable: Key, action: Action) -> bool:
+        """Whether a variable may have existed at the time of an action. One that was created again does not count."""
+        deletion = self._cluster.deletions.get(("variables", variable))
+        return deletion is None or not action.between[0] < deletion.latest_index < action.latest_index
+
+    def _find_job_variables(self, position: int) -> Mapping[Key, Sequence[Key]]:
+        """Return the variables below `nomad/jobs` in a snapshot, by the job whose name they have."""
+        variables: dict[Key, list[Key]] = defaultdict(list)
+        for namespace, path in self._cluster.snapshots[position].records("variables"):
+            workload = str(path).removeprefix("nomad/jobs/")
+            if workload == path:
+                continue
+            # The last parts can be a group and a task, but the ID of a job can have slashes too.
+            for job in {workload.rsplit("/", parts)[0] for parts in range(3)}:
+                variables[namespace, job].append((namespace, path))
+        return variables
+
     # -- other jobs
 
     def is_one_of_several(self, action: Action) -> bool:
@@ -238,14 +276,16 @@ class JobIndicators:
         jobs = self._cluster.snapshots[0].records("jobs").values()
         return max((index_of(job, "Priority") for job in jobs), default=100)
 
-    def _reuses_service_name(self, action: Action) -> bool:
-        """Whether a job registers a service that only other jobs registered in the first snapshot."""
-        names = _services(action.key, action.after)
-        return any(self._providers.get(name) and action.key not in self._providers[name] for name in names)
+    def _taken_services(self, action: Action) -> Iterator[str]:
+        """Yield the services of a job that only other jobs registered in the first snapshot: `db of job shop/db`."""
+        for name, namespace in dict.fromkeys(_services(action.key, action.after)):
+            providers = self._providers.get((name, namespace))
+            if providers and action.key not in providers:
+                yield f"{name} of job {min(map(key_text, providers))}"
 
     @cached_property
-    def _providers(self) -> Mapping[str, set[Key]]:
-        """The jobs of the first snapshot that register a service, by service name."""
+    def _providers(self) -> Mapping[tuple[str, str], set[Key]]:
+        """The jobs of the first snapshot that register a service, by the result of `_services()`."""
         providers = defaultdict(set)
         for key, record in self._cluster.snapshots[0].records("jobs").items():
             for name in _services(key, bytes(record)):
@@ -273,6 +313,16 @@ class JobIndicators:
             for path, value in task_settings(bytes(record), None):
                 jobs[path.rpartition(".Env.")[2], value].add(key)
         return jobs
+
+
+def _replaces(action: Action, predecessor: bytes) -> bool:
+    """Whether an action registered other programs under the name of a job that was just purged."""
+    if action.after is None or not is_first_version(action):
+        return False
+    old, new = (
+        {without_numbers(value) for _, value in task_settings(job, None)} for job in (predecessor, action.after)
+    )
+    return old != new
 
 
 def _field_indicators(change: ChangedSetting) -> Iterator[str]:
@@ -329,17 +379,15 @@ def _cron_fields(schedule: Any) -> list[str]:
     return fields
 
 
-def _services(job: Key, record: bytes | None) -> Iterator[str]:
-    """Yield the discovery names of a job's services. Those of the Nomad provider are scoped to the namespace."""
+def _services(job: Key, record: bytes | None) -> Iterator[tuple[str, str]]:
+    """Yield the name of each of a job's services, and its namespace. Only those of the Nomad provider have one."""
     if record is None or not _HAS_SERVICES.search(record):  # much faster than decoding the job
         return
     for service in services(json_of("jobs", record)):
         if "${" in str(service.get("Name")):
             continue  # The name differs from job to job.
-        if service.get("Provider") == "nomad":
-            yield f"{service.get('Name')} in {job[0]}"
-        else:
-            yield str(service.get("Name"))
+        namespace = str(job[0]) if service.get("Provider") == "nomad" else ""
+        yield str(service.get("Name")), namespace
 
 
 def _numeric_parameters(action: Action) -> Iterator[tuple[str, float]]:

@@ -18,9 +18,9 @@ from snapkit.analysis.triage.findings import TriageFinding
 from snapkit.analysis.triage.lines import Line, Step
 from snapkit.analysis.triage.settings import changed_settings
 from snapkit.analysis.triage.traits import RoutineActions
-from snapkit.raftlog.verbs import Verb
+from snapkit.raftlog.verbs import Verb, with_object
 from snapkit.report.html import brief, plain
-from snapkit.report.text import counted, key_text, listed
+from snapkit.report.text import counted, key_text, listed, numbered
 
 MAX_PHRASES = 6  # different actions in one line
 MAX_PHRASE = 200  # characters of the details of one action
@@ -88,6 +88,10 @@ class ListWriter:
             what += f"; same change: {', '.join(names)}"
         if finding.outcome == "undone" and finding.end is not None:
             what += "; undone later"
+        for link in finding.links:
+            what += f"; {link.text}"
+        if finding.token_made:
+            what += f"; the token then made {numbered('finding', finding.token_made)}"
         line = self._line([*own, *others], what)
         return line._replace(number=number, severity=finding.severity, title=finding.title)
 
@@ -113,33 +117,37 @@ class ListWriter:
         )
 
     def _step(self, action: Action) -> Step:
-        what = f"{action.action} {name_of(action, self._cluster.tokens)}"
+        what = with_object(action.action, name_of(action, self._cluster.tokens))
         if details := self._details(action, limit=None):
             what += f": {details}"
         return Step(self._texts.period([action]), self._texts.known_author(action), kind_of(action), plain(what))
 
     def _what(self, actions: Sequence[Action]) -> str:
         """Return the actions on one object: `registered job shop/web: version 3, Count 2 → 4; then stopped`."""
-        repeats: dict[tuple[Verb, str], list[Action]] = defaultdict(list)
+        repeats: dict[tuple[Verb, str, str], list[Action]] = defaultdict(list)
         for action in actions:
-            repeats[action.action, self._details(action, MAX_PHRASE)].append(action)
+            repeats[action.action, self._details(action, MAX_PHRASE), self._texts.known_author(action)].append(action)
+        has_one_author = len({author for _, _, author in repeats}) == 1
         shown = _most_unusual(list(repeats.values()))
         phrases: list[str] = []
-        for (verb, details), same in repeats.items():
+        for (verb, details, author), same in repeats.items():
             if same[0] not in shown:
                 continue
+            by_author = "" if has_one_author else f" (by {author or 'unknown'})"
             if phrases and verb == Verb.REGISTERED and same[0].version is not None and len(same) == 1:
-                phrases.append(f"then {details}")  # They begin with the version.
+                phrases.append(f"then {details}{by_author}")  # They begin with the version.
                 continue
             if not phrases:
-                phrase = f"{verb} {name_of(same[0], self._cluster.tokens)}"
+                phrase = with_object(verb, name_of(same[0], self._cluster.tokens))
             elif verb.value.endswith((" of", " for")):
                 phrase = f"then {verb} it"
             else:
                 phrase = f"then {verb}"
             if len(same) > 1:
                 phrase += f" {len(same):,} times"
-            phrases.append(f"{phrase}: {details}" if details else phrase)
+            if details:
+                phrase += f": {details}"
+            phrases.append(phrase + by_author)
         left_out = sum(len(same) for same in repeats.values() if same[0] not in shown)
         if left_out:
             phrases.append(f"and {counted(left_out, 'more action')}")

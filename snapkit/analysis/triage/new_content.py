@@ -12,12 +12,12 @@ from snapkit.analysis.actions import Action
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.triage.changed_values import is_typo, without_numbers
-from snapkit.analysis.triage.context import ClusterActions
+from snapkit.analysis.triage.context import ClusterActions, is_first_version
 from snapkit.analysis.triage.indicators import HARD_EVIDENCE, Indicator, public
 from snapkit.analysis.triage.job_contents import job_content
 from snapkit.analysis.triage.scripts import indicators_in, is_ip_address
 from snapkit.raftlog.verbs import Verb
-from snapkit.schema.codec import Buffer, pick, text_field
+from snapkit.schema.codec import Buffer, pick
 from snapkit.snapshot.ids import job_of_run
 
 MIN_COMPANY = 5  # characters; shorter company names resemble others by chance, as gcr.io does ghcr.io
@@ -55,6 +55,8 @@ class NewContent:
             # A scaling or stop action can be the only remaining record of a job's history.
             if action.action not in (Verb.REGISTERED, Verb.DISPATCHED) and job in last:
                 continue
+            if is_first_version(action):  # It shares only its name with a purged job.
+                last[job] = set()
             content = job_content(action.after)
             added = [each for each in content if each not in last[job]]
             new = [each for each in added if each.id in HARD_EVIDENCE or each not in self._baseline_content]
@@ -132,20 +134,26 @@ class NewContent:
 
     def _tokens_in(self, table: str, record: bytes | None) -> Mapping[str, str]:
         """Return the tokens whose secrets occur in a job or a variable, as indicator ID -> token name."""
+        tokens = {}
+        for accessor in self.accessors_in(table, record):
+            kind = "management-secret" if accessor in self._cluster.management else "client-secret"
+            tokens[kind] = self._cluster.tokens.get(accessor, "")
+        return tokens
+
+    def accessors_in(self, table: str, record: bytes | None) -> list[str]:
+        """Return the accessor IDs of the tokens whose secrets occur in a job or a variable."""
         content = record or b""
         if table == "variables":
             content = "\n".join(self._cluster.items(record).values()).encode()
         # A UUID has 8 digits before its middle, and 12 after it.
         uuids = (content[match.start() - 8 : match.end() + 12] for match in _MIDDLE.finditer(content))
-        return dict(self._secrets[secret] for secret in uuids if secret in self._secrets)
+        return sorted({self._secrets[secret] for secret in uuids if secret in self._secrets})
 
     @cached_property
-    def _secrets(self) -> Mapping[bytes, tuple[str, str]]:
-        """The indicator and the name of each token by its secret."""
+    def _secrets(self) -> Mapping[bytes, str]:
+        """The accessor ID of each token by its secret."""
         secrets = {}
-        for record in self._cluster.newest("acl_tokens").values():
-            token = pick(record, dict.fromkeys(("SecretID", "Type", "Name")))
-            if isinstance(secret := token.get(b"SecretID"), bytes):
-                kind = "management-secret" if token.get(b"Type") == b"management" else "client-secret"
-                secrets[secret] = kind, text_field(token.get(b"Name"))
+        for (accessor,), record in self._cluster.newest("acl_tokens").items():
+            if isinstance(secret := pick(record, {"SecretID": None}).get(b"SecretID"), bytes):
+                secrets[secret] = str(accessor)
         return secrets

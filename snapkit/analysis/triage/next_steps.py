@@ -25,7 +25,7 @@ MAX_WITHOUT_PATTERN = 3  # snapshots; for more, a glob such as `*.snap` is short
 class Holder(NamedTuple):
     """The last snapshot with the version that an action wrote, or else the last one with its object."""
 
-    source: str
+    snapshot: Snapshot
     has_version: bool
 
 
@@ -39,7 +39,7 @@ def find_holders(actions: Sequence[Action], snapshots: Sequence[Snapshot]) -> di
             for action in (each for each in in_table if each.key in records):
                 has_version = content_of(bytes(records[action.key])) == content_of(action.after or action.before)
                 if has_version or action not in holders:
-                    holders[action] = Holder(snapshot.meta.source, has_version)
+                    holders[action] = Holder(snapshot, has_version)
         pending = [action for action in pending if action not in holders or not holders[action].has_version]
     return holders
 
@@ -61,7 +61,7 @@ def next_step(
         "first": sources[0],
         "following": following[0] if following else sources[-1],  # Later ones lose the traces of a purged job.
         "last": sources[-1],
-        "file": holder.source if holder else sources[-1],
+        "file": holder.snapshot.meta.source if holder else sources[-1],
         "table": action.table,
         "key": key_text(action.key),
         "namespace": "".join(map(str, action.key[:1])),

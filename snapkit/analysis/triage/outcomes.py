@@ -54,13 +54,19 @@ class Outcomes:
             return "", None
         later = self._writes_after(change)
         for write in later[:MAX_COMPARED]:
-            if self._undoes(write, change):
+            if self._undoes(write, change) and not self._is_redone(write, later[-1]):
                 return "undone", write
         if later:
             return "changed again", later[0]
         if change.action in _REMOVALS or self._has_vanished(change):
             return "", None
         return "no later change seen", None
+
+    def _is_redone(self, undoing: Action, last: Action) -> bool:
+        """Whether the last write of an object has a change again, after another write had undone it."""
+        if undoing.action in _REMOVALS:
+            return last.action not in _REMOVALS
+        return last is not undoing and self._undoes(last, undoing)
 
     def _writes_after(self, change: Action) -> Sequence[Action]:
         writes = self._writes.get((change.table, change.key), [])

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from snapkit.analysis.access.acl import Acl, split_name
 from snapkit.analysis.access.rules import DENY, UNLABELLED, parse_rules
+from snapkit.analysis.access.scopes import SECRET_READS
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.records.packed import json_of
 from snapkit.analysis.triage.indicators import Indicator, public
@@ -32,9 +33,13 @@ class Permission(NamedTuple):
         return not _READ_ONLY.search(self.capability)
 
     @property
+    def reads_secrets(self) -> bool:
+        return (self.scope, self.capability) in SECRET_READS
+
+    @property
     def is_cluster_wide(self) -> bool:
         """Whether it allows changes, or reading secrets, in the whole cluster."""
-        reads_secrets = self.capability in ("read-fs", "snapshot-save") or self[::2] == ("variable", "read")
+        reads_secrets = self.reads_secrets and self.capability != "read-logs"  # Many teams may read all logs.
         return (self.name == "*" or self.scope in UNLABELLED) and (self.is_write or reads_secrets)
 
 
@@ -67,6 +72,7 @@ def permission_indicators(was: Acl, now: Acl) -> Iterator[Indicator]:
     observed = {
         "permission-gained": bool(added),
         "write-gained": _writes(added),
+        "secret-read-gained": any(each.reads_secrets for each in added),
         "cluster-wide-gained": any(each.is_cluster_wide for each in added),
         "exec-gained": any(each.capability in ("alloc-exec", "alloc-node-exec") for each in added),
         "write-lost": _writes(removed) and not _writes(added),
@@ -87,6 +93,8 @@ def workload_indicators(action: Action) -> Iterator[Indicator]:
     workload = public(workload_of(action.after))
     if _writes(each for each in outside if each[:2] == ("namespace", "*")):
         yield Indicator("workload-writes-everywhere", "JobACL", workload)
+    if any(each.capability == "snapshot-save" for each in added):
+        yield Indicator("workload-saves-snapshots", "JobACL", workload)
     if outside:
         yield Indicator("workload-crosses-namespaces", "JobACL", workload)
 

@@ -12,8 +12,10 @@ from snapkit.analysis.log import LogSource, enter_log
 from snapkit.analysis.records.changed_fields import content_of, split_path
 from snapkit.analysis.triage.action_texts import ActionTexts
 from snapkit.analysis.triage.context import ClusterActions
-from snapkit.analysis.triage.finding_writer import FindingWriter
+from snapkit.analysis.triage.exposures import Exposures
+from snapkit.analysis.triage.finding_writer import FindingWriter, title_match
 from snapkit.analysis.triage.findings import ExaminedSnapshot, Triage, TriageFinding
+from snapkit.analysis.triage.links import linked
 from snapkit.analysis.triage.listing import ListWriter
 from snapkit.analysis.triage.matching import find_matches
 from snapkit.analysis.triage.next_steps import find_holders
@@ -29,7 +31,6 @@ from snapkit.analysis.triage.scoring import (
     score_objects,
 )
 from snapkit.analysis.triage.trails import Trails
-from snapkit.analysis.triage.traits import RoutineActions
 from snapkit.errors import SnapshotError
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import phase
@@ -92,11 +93,12 @@ def _examine(cluster: ClusterActions, source: str, rules: Sequence[Rule]) -> Tri
     skipped = [rule for rule in rules if rule.needs_baseline and not cluster.baseline]
     earlier = [action for action in cluster.user_actions if not cluster.is_recent(action)]
     matches = find_matches(finder, earlier, [rule for rule in usable if not rule.needs_baseline])
-    matches = discounted(matches + find_matches(finder, cluster.actions, usable), cluster)
+    matches += find_matches(finder, cluster.actions, usable)
+    exposures = Exposures(finder)
+    matches = discounted(list(map(exposures.as_of_last_snapshot, matches)), cluster)
     texts = ActionTexts(finder, matches)
-    routine = RoutineActions(cluster)
-    findings = tuple(_findings(finder, matches, texts, routine))
-    listing = ListWriter(cluster, texts, routine).listing(findings)
+    findings = linked(list(_findings(finder, matches, texts, exposures)), finder.jobs)
+    listing = ListWriter(cluster, texts, finder.routine).listing(findings)
     return Triage(
         source,
         findings,
@@ -124,7 +126,7 @@ def _examined(snapshot: Snapshot) -> ExaminedSnapshot:
 
 
 def _findings(
-    finder: FactFinder, matches: Sequence[Match], texts: ActionTexts, routine: RoutineActions
+    finder: FactFinder, matches: Sequence[Match], texts: ActionTexts, exposures: Exposures
 ) -> Iterator[TriageFinding]:
     """Yield the findings, the most urgent first."""
     cluster = finder.cluster
@@ -135,13 +137,17 @@ def _findings(
         urgency = score.urgency(suspects)
         groups[urgency, _grouping_key(score, urgency, cluster)].append(score)
     trails = Trails(cluster)
-    holders = find_holders([group[0].described[0].action for group in groups.values()], cluster.snapshots)
-    writer = FindingWriter(finder, texts, holders, routine)
+    holders = find_holders([title_match(group[0], cluster).action for group in groups.values()], cluster.snapshots)
+    writer = FindingWriter(finder, texts, holders, exposures)
     for (urgency, _), group in sorted(groups.items(), key=lambda item: item[0][0], reverse=True):
         finding = writer.finding(group[0].severity(urgency), group)
         followed = [token for token in group[0].tokens if token in suspects]
         suspects.difference_update(followed)  # Each trail is shown once, under the token's first finding.
         trail = [line for token in followed for line in texts.trail(token, trails.of(token), finding.actions)]
+        for exposed in finding.exposure.tokens if finding.exposure else ():
+            if exposed.accessor not in followed:
+                trail += texts.trail(exposed.accessor, exposed.uses, finding.actions)
+                suspects.discard(exposed.accessor)
         yield replace(finding, trail="\n".join(trail))
 
 

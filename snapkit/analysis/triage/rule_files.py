@@ -25,6 +25,7 @@ from snapkit.analysis.triage.job_indicators import JobIndicators
 from snapkit.analysis.triage.new_content import NewContent
 from snapkit.analysis.triage.object_indicators import ObjectIndicators
 from snapkit.analysis.triage.rule_conditions import check_condition
+from snapkit.analysis.triage.traits import RoutineActions
 from snapkit.compat import rule_words
 from snapkit.errors import SnapshotError
 from snapkit.files import open_regular
@@ -44,6 +45,7 @@ class FactFinder:
         self.jobs = JobIndicators(cluster)
         self.objects = ObjectIndicators(cluster)
         self.content = NewContent(cluster)
+        self.routine = RoutineActions(cluster)
         self.indicators = cache(self._indicators)  # rules and several sentences need them
 
     def _indicators(self, action: Action) -> Sequence[Indicator]:
@@ -70,6 +72,7 @@ FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
     "Allows": lambda action, _: capabilities_of(action.after) if action.table == "acl_policies" else "",
     "Allowed": lambda action, _: capabilities_of(action.before) if action.table == "acl_policies" else "",
     "PutBack": lambda action, _: action.is_revert,
+    "Routine": lambda action, find: action in find.routine,
     "OneOfSeveral": lambda action, find: find.jobs.is_one_of_several(action),
     "Unseen": lambda action, _: not action.key or (action.before is None and action.after is None),
     "IsNew": lambda action, find: (action.table, action.key) in find.cluster.created,

@@ -74,6 +74,8 @@ class RoutineActions:
         if action.action == Verb.SCALED and action.counts:
             was, now = action.counts
             yield action.action, action.key, now == 0, now > MAX_GROWTH * max(was, 1)
+            if now == 0:  # Without a log, only its message tells an autoscaler from a person.
+                yield "message", action.key, shape(action.message.value) if action.message else ""
         elif action.table == "variables" and action.before and action.after:
             yield from self._item_traits(action)
         elif action.table == "jobs" and action.action == Verb.REGISTERED:

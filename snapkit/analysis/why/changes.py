@@ -13,6 +13,7 @@ from snapkit.analysis.why.explanation import Change, utc_time
 from snapkit.analysis.why.outage import Outage
 from snapkit.analysis.why.suspects import Suspect
 from snapkit.raftlog.verbs import BY_NOMAD, Verb
+from snapkit.report.html import brief
 from snapkit.report.text import key_text, told_apart
 from snapkit.schema.codec import Mask
 from snapkit.schema.credentials import mask_credentials
@@ -88,7 +89,10 @@ def _difference(suspect: Suspect, action: Action, mask: Mask) -> str:
         text = describe_change((relevant or others)[0], mask)
     else:
         text = ""
-    return text if len(text) <= MAX_DIFFERENCE else ""
+    if len(text) <= MAX_DIFFERENCE:
+        return text
+    # The text begins with the field, and `changed` says nothing without it.
+    return brief(text, MAX_DIFFERENCE) if action.action == Verb.CHANGED else ""
 
 
 def _changed_rule(action: Action) -> str:

@@ -194,7 +194,7 @@ def write_everything(address: str, root: str) -> Iterator[Expected]:
     # A batch job keeps running until the deadline, so the drain can't end by itself.
     until(lambda: [a for a in alice.get(f"/v1/job/{child}/allocations") if a["ClientStatus"] == "running"])
     bob.put(f"/v1/node/{node}/eligibility", {"NodeID": node, "Eligibility": "ineligible"})
-    yield Expected("bob", "nodes", (node,), "made ineligible node node1")
+    yield Expected("bob", "nodes", (node,), "made node node1 ineligible")
     alice.put(f"/v1/node/{node}/drain", {"NodeID": node, "DrainSpec": {"Deadline": 60_000_000_000}})
     yield Expected("alice", "nodes", (node,), "drained node node1")
     bob.put(f"/v1/node/{node}/drain", {"NodeID": node, "DrainSpec": None, "MarkEligible": True})

@@ -108,7 +108,7 @@ def test_summaries_describe_the_recorded_week() -> None:
         by_intruder = log.writes[log.writes["Token"] == "svc-backup"]["Summary"]
     assert sentences[105] == "registered shop/web, version 1: front Count 3 → 4, Env.IMAGE changed"
     assert sentences[110] == "scaled shop/web, group cache to 5 (warm caches)"
-    assert sentences[119] == "made ineligible node client2"
+    assert sentences[119] == "made node client2 ineligible"
     assert sentences[121] == "created token intern"
     assert sentences[175] == "deleted variable payments/psp/credentials"
     assert list(by_intruder) == [

@@ -76,6 +76,20 @@ def levels(*each, name="team"):
     return f"policy `{name}`: {' → '.join(each)}", *(policy(level, name=name) for level in each)
 
 
+def anonymous(rules):
+    return put("acl_policies", Name="anonymous", Rules=f'namespace "default" {{ {rules} }}')
+
+
+def readable(path):
+    return anonymous(f'variables {{ path "{path}" {{ capabilities = ["read"] }} }}')
+
+
+def operator(capability):
+    rules = f'operator {{ capabilities = ["{capability}"] }}'
+    workload = {"Namespace": "default", "JobID": "web"}
+    return f"`{capability}` for a job", [], put("acl_policies", Name="backup", Rules=rules, JobACL=workload)
+
+
 def attached(level, namespace):
     workload = {"Namespace": "default", "JobID": "web"}
     return f"{level} in `{namespace}` for the job `default/web`", [], policy(level, namespace, JobACL=workload)
@@ -143,6 +157,14 @@ EXAMPLES = {
         deleted("it is deleted", ADMIN),
         ("a token with its name replaces it", ADMIN, [gone(ADMIN), token("eve2", Name="eve")]),
     ),
+    "anonymous-may-read": (
+        ("variables at `public/*` → `*`", readable("public/*"), readable("*")),
+        ("it may list jobs", [], anonymous('capabilities = ["list-jobs"]')),
+    ),
+    "anonymous-may-see": (
+        ("it may list jobs", [], anonymous('capabilities = ["list-jobs"]')),
+        ("it denies everything", [], anonymous('policy = "deny"')),
+    ),
     "anonymous-may-write": (levels("read", "write", name="anonymous"), levels("deny", "read", name="anonymous")),
     "auth-method-changed": (("a new clock skew leeway", auth(), auth(ClockSkewLeeway=2)), ("a new method", [], auth())),
     "auth-method-trusts": (
@@ -202,6 +224,10 @@ EXAMPLES = {
     "job-hardly-ever-runs": (cron("0 3 * * *", "0 3 29 2 *"), cron("0 3 * * *", "0 3 1 * *")),
     "job-has-debug-console": (setting("DEBUG_PORT", "0", "9000"), setting("DEBUG_PORT", "9000", "0")),
     "job-history-pushed-out": (repeated(5), repeated(4)),
+    "job-inherits-variable": (
+        ("the previous snapshot has `nomad/jobs/web`", variable("nomad/jobs/web", key="a"), job()),
+        ("the variable is new too", [], [variable("nomad/jobs/web", key="a"), job()]),
+    ),
     "job-keeps-to-itself": (
         ("one of two jobs changes `MODE`", [env("a", MODE="fast"), env(MODE="fast")], env(MODE="slow")),
         ("both do", [env("a", MODE="fast"), env(MODE="fast")], [env("a", MODE="slow"), env(MODE="slow")]),
@@ -306,6 +332,7 @@ EXAMPLES = {
     "object-removed": (deleted("an old variable", variable()), ("a new variable", [], variable(), gone(variable()))),
     "policy-for-a-job-crosses-namespaces": (attached("read", "shop"), attached("read", "default")),
     "policy-for-a-job-is-wide": (attached("write", "*"), attached("read", "*")),
+    "policy-for-a-job-saves-snapshots": (operator("snapshot-save"), operator("license-read")),
     "policy-narrower": (levels("write", "read"), levels("read", "deny")),
     "policy-opens-shells": (levels("read", "write"), levels("read", "scale")),
     "policy-wider": (
