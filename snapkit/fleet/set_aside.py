@@ -19,6 +19,9 @@ NAMED_BY_HAND = "its name suggests that a person saved it"
 LOOKS_SET_ASIDE = "its path suggests that it was set aside"
 RECENT = timedelta(days=14)  # the backups of this period show what the schedule writes
 MAX_OCCASIONS = 3  # days on which a person may reuse a name such as `before-acl-change`
+EXAMPLES = 24  # of the newest scheduled backups, with which a rare name is compared
+SAME_TIME = timedelta(minutes=2)  # by which the runs of a schedule differ
+_DAY = timedelta(days=1)
 _OCCASION = frozenset(["before", "after"])
 _SUFFIXES = frozenset(["snap", "age", "gz"])
 _WORD = re.compile(r"keep|hold|manual|upgrade|archive|weekly|monthly|yearly|do.?not.?delete")
@@ -78,32 +81,44 @@ def _named_by_hand(dated: Sequence[Backup]) -> list[Backup]:
     """Return the backups whose name has words that the schedule does not write, such as `acl-change-DATE.snap`."""
     by_words: dict[frozenset[str], list[Backup]] = defaultdict(list)
     for backup in dated:
-        by_words[frozenset(words_of(backup.name)) - _SUFFIXES].append(backup)
+        by_words[_words(backup)].append(backup)
 
-    rare = {}
-    scheduled: dict[str, set[frozenset[str]]] = defaultdict(set)  # the words of the schedule's names, by their shape
+    rare: list[Backup] = []
+    scheduled: list[Backup] = []
     for words, backups in by_words.items():
         max_days = MAX_OCCASIONS if words & _OCCASION else 1
         if words and len(_days(backups)) <= max_days:
-            rare[words] = backups
+            rare += backups
         else:
-            for backup in backups:
-                scheduled[_shape(backup.name)].add(words)
+            scheduled += backups
+    scheduled = sorted(scheduled, key=created_at)[-EXAMPLES:]
 
     named = []
-    for words, backups in rare.items():
-        if not scheduled and not words & _OCCASION:
-            continue
-        for backup in backups:
-            # In the place of an ID such as `x7kqz`, a word is an ID that happens to have no digit.
-            has_random_id = any(usual < words for usual in scheduled.get(_shape(backup.name), ()))
-            if not has_random_id:
-                named.append(backup)
+    for backup in rare:
+        stands_out = bool(scheduled) and not any(_is_variant(backup, usual) for usual in scheduled)
+        if stands_out or _words(backup) & _OCCASION:
+            named.append(backup)
 
     recent = [backup for backup in named if created_at(dated[-1]) - created_at(backup) <= RECENT]
     if 2 * len(_days(recent)) > RECENT.days:  # a program makes up these names
         return []
     return named
+
+
+def _is_variant(backup: Backup, scheduled: Backup) -> bool:
+    """Whether the schedule has probably written a backup too, although its name has other words."""
+    words, usual_words = _words(backup), _words(scheduled)
+    # In the place of an ID such as `x7kqz`, a word is an ID that happens to have no digit.
+    if usual_words < words and _shape(backup.name) == _shape(scheduled.name):
+        return True
+    # The last file of a replaced host has the usual prefix and time of day: `nomad-castor` and `nomad-pollux`.
+    has_usual_form = len(words) == len(usual_words) and not words.isdisjoint(usual_words)
+    offset = (created_at(backup) - created_at(scheduled)) % _DAY
+    return has_usual_form and min(offset, _DAY - offset) <= SAME_TIME
+
+
+def _words(backup: Backup) -> frozenset[str]:
+    return frozenset(words_of(backup.name)) - _SUFFIXES
 
 
 def _days(backups: Iterable[Backup]) -> set[date]:

@@ -106,6 +106,14 @@ def test_a_random_id_without_a_digit_is_no_name_from_a_person():
     assert [file for file in files if file.exists()] == files[-3:]
 
 
+def test_the_last_file_of_a_replaced_host_is_pruned():
+    nightly("prod/nomad-pollux-%Y%m%d.snap")
+    of_old_host = save("prod/nomad-castor-%Y%m%d.snap", -1)
+    by_hand = save("prod/nomad-migration-%Y%m%d.snap", 1.4)
+    checked(prune=True)
+    assert (of_old_host.exists(), by_hand.exists()) == (False, True)
+
+
 def test_new_words_on_most_days_come_from_a_program():
     nightly()
     for night, branch in enumerate(["login", "cart", "search", "mail", "tax", "menu", "logo", "price"]):

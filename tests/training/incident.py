@@ -24,7 +24,7 @@ import snapkit
 
 from ..conftest import DATA, ROOT
 
-PACKED = ROOT / "snapkit" / "jupyter" / "training" / "incident.txt"
+PACKED = ROOT / "snapkit" / "training" / "incident.txt"
 
 WEB, SYNC, TRAIN = ("shop", "web"), ("payments", "invoice-sync"), ("batch", "train")
 DEPLOYER, ON_CALL = "abc240bf-5227-addf-1f09-4d66f24261bf", "658c8d9a-6632-ba10-798e-f993cf4181c3"
