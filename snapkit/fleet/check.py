@@ -23,13 +23,13 @@ from snapkit.fleet.unread import read_errors
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.report.findings import Severity
-from snapkit.snapshot import Snapshots
+from snapkit.snapshot.series_sources import SnapshotFiles
 
 
 @with_progress("Checking backups")
 @normalize_arguments
 def check(
-    catalog: Catalog | Snapshots,
+    catalog: Catalog | SnapshotFiles,
     *,
     keep: Keep | None = None,
     prune: bool = False,

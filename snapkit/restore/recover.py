@@ -59,6 +59,13 @@ def recover(
 ) -> Recovery:
     """Recover individual objects from a snapshot into a live cluster.
 
+    Example::
+
+        client = snapkit.Client.from_env()
+        snapkit.recover(client, "backup.snap", ["jobs/shop/web"], dry_run=True)
+
+    Omit `dry_run` to write. An object that still exists, and differs, needs `overwrite`.
+
     It compares all objects with the live ones first, and writes nothing if one of them needs `overwrite`. Dependencies
     are written first. After each write, the object is read again: it is an error if it is absent, or has lost a
     value. Objects that can't be recovered are skipped, and the error at the end names them: expired tokens, objects

@@ -48,6 +48,14 @@ def compare(
 ) -> Changes:
     """Compare two snapshots.
 
+    Example::
+
+        changes = snapkit.compare("monday.snap", "friday.snap", tables=["jobs"])
+        changes.objects  # a row for each object that was added, removed or changed
+        changes.fields  # a row for each changed field, with Before and After
+
+    Pass the earlier snapshot first. Without `tables`, it compares all of them.
+
     Args:
         a: The earlier snapshot: anything that `open()` takes, or an open Snapshot (which stays open).
         b: The later snapshot.
