@@ -29,6 +29,7 @@ from snapkit.restore.planning.plan import ConfirmationError, plan_from
 from snapkit.restore.planning.plan_screen import expected_checks, plan_screen
 from snapkit.restore.planning.preflight_inputs import collect_inputs
 from snapkit.restore.planning.screen import Screen
+from snapkit.restore.planning.screen_warnings import WATCHERS
 from snapkit.restore.restore import Plan
 from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.wording import STOPS_NEWER_TASKS
@@ -226,8 +227,8 @@ class RestoreCluster(RestoreSteps):
         return tuple(each for each in findings if each.check.startswith("preflight.") or each.severity != "warning")
 
     def _has_warnings(self) -> bool:
-        harmless = expected_checks(self.planned)
-        return any(each.severity != "note" and each.check not in harmless for each in self._plan_findings())
+        not_shown = {*expected_checks(self.planned), WATCHERS}
+        return any(each.severity != "note" and each.check not in not_shown for each in self._plan_findings())
 
     def _plan_screen(self) -> Screen:
         report = replace(self.planned.report, finding_list=self._plan_findings())

@@ -147,7 +147,7 @@ def _preface(plan: Plan) -> Iterator[Line]:
     if _is_empty_cluster(plan):
         yield Line("They get its cluster ID, clients, ACLs and keys.")
     else:
-        yield Line("All writes since are reverted, ACL tokens included.")
+        yield Line("All newer writes are reverted, ACL tokens included.")
     if has_unknown_clients(plan) and any(job.now != "unknown" for job in plan.jobs):
         yield Line("These servers can't see what the backup's clients run, so their jobs have the worst case.")
     elif has_unknown_clients(plan):
