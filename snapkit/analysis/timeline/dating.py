@@ -156,13 +156,15 @@ def _date(
             "Message": pd.array(messages, dtype=STR),
             "Index": pd.arrays.IntegerArray(indexes, mask=indexes == 0),
             "Token": pd.array([event.token for event in events], dtype=STR),
-            "Action": pd.array([action and action.action.value for action in actions], dtype=STR),
-            "Summary": pd.array(summaries, dtype=STR),
-            "Author": pd.array([action and author_of(action, authors) for action in actions], dtype=STR),
-            "Object": pd.array([action and _object_path(action) for action in actions], dtype=STR),
         }
     )
-    return own_frame(frame.iloc[order].reset_index(drop=True))
+    frame = own_frame(frame).assign(  # These columns follow KeyText, which `own_frame()` appends.
+        Action=pd.array([action and action.action.value for action in actions], dtype=STR),
+        Summary=pd.array(summaries, dtype=STR),
+        Author=pd.array([action and author_of(action, authors) for action in actions], dtype=STR),
+        Object=pd.array([action and _object_path(action) for action in actions], dtype=STR),
+    )
+    return frame.iloc[order].reset_index(drop=True)
 
 
 def _object_path(action: Action) -> str:

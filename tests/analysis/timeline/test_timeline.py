@@ -832,3 +832,8 @@ def test_messages_can_be_limited_to_the_last_events():
     assert limited.tail(5).equals(complete.tail(5))
     assert limited["Summary"].iloc[:-5].isna().all()
     assert limited.drop(columns=["Message", "Summary"]).equals(complete.drop(columns=["Message", "Summary"]))
+
+
+def test_the_columns_of_actions_come_last():
+    columns = timeline(archive({}, 5, "")).columns
+    assert list(columns[-5:]) == ["KeyText", "Action", "Summary", "Author", "Object"]
