@@ -166,8 +166,10 @@ def as_command(*arguments: object) -> str:
         (as_command("--help"), set()),
         (as_command("diff", path_of("v2.0.5/tuesday"), path_of("v2.0.5/thursday")), {"rich", "numpy", "cryptography"}),
         (as_command("timeline", MONDAY), {"rich", "numpy"}),
+        (as_command("triage", MONDAY, path_of("v2.0.5/tuesday")), {"rich", "numpy", "cryptography"}),
+        (as_command("show", MONDAY, "jobs/shop/web"), {"rich"}),
     ],
-    ids=["import snapkit", "inspect --json", "inspect", "--help", "diff", "timeline"],
+    ids=["import snapkit", "inspect --json", "inspect", "--help", "diff", "timeline", "triage", "show an object"],
 )
 def test_slow_libraries_are_imported_only_if_needed(code: str, allowed: set[str]) -> None:
     found = imported(code)

@@ -122,7 +122,7 @@ def _limits(cluster: ClusterActions, skipped: Sequence[Rule]) -> Iterator[str]:
 
 
 def _examined(snapshot: Snapshot) -> ExaminedSnapshot:
-    return ExaminedSnapshot(snapshot.meta.source, snapshot.meta.created, snapshot.meta.index or 0)
+    return ExaminedSnapshot(snapshot.meta.source, snapshot.meta.taken, snapshot.meta.index or 0)
 
 
 def _findings(
