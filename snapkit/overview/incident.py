@@ -85,7 +85,7 @@ class Backups(OpenSeries):
         self._notes: list[str] = []  # on the files that do not count as backups
         self._series = SeriesOpener()
         rows: list[tuple[str, str, bool, str]] = []
-        names = list_names("" if source is None else source)
+        names = list_names(source)
         listed = backups_of_one_cluster(names, self._notes.append)
         self._file_count = len(listed)
         with ExitStack() as stack:

@@ -26,7 +26,7 @@ def test_05_lists_the_client_token_that_did_it(shell):
     Path("backups").mkdir()
     for name, content in material(4, DATA).items():
         Path("backups", name).write_bytes(content)
-    run(shell, "05-forensics", {"backups": "backups"})
+    run(shell, "05-forensics", {"backups": "backups", "finding": 1})
     chosen, focus = shell.user_ns["chosen"], shell.user_ns["focus"]
     could = chosen.who_could(focus.action).set_index("AccessorID").loc[focus.action.accessor]
     assert (could.Name, could.Could) == ("shop deployer", "yes")
