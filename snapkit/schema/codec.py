@@ -78,16 +78,15 @@ def text(raw: bytes) -> str:
     return raw.decode("utf-8", errors="go")
 
 
-_ESCAPED_BYTE = re.compile(r"[\udc80-\udcff]")  # what `surrogateescape` makes of a byte that is not UTF-8
-
-
 def _replace_as_go_does(error: Any) -> tuple[str, int]:
     """Return one U+FFFD for each byte that is not UTF-8, as in Go's JSON. Python would use one for several bytes.
 
     It decodes all the rest, because binary data would need a call for every other byte.
     """
     rest = error.object[error.start :].decode("utf-8", errors="surrogateescape")
-    return _ESCAPED_BYTE.sub("\N{REPLACEMENT CHARACTER}", rest), len(error.object)
+    # Encoding turns each escaped byte into `?`, many times faster than a regular expression would replace it.
+    parts = (part.encode(errors="replace").decode() for part in rest.split("?"))
+    return "?".join(part.replace("?", "\N{REPLACEMENT CHARACTER}") for part in parts), len(error.object)
 
 
 codecs.register_error("go", _replace_as_go_does)

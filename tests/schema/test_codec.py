@@ -479,3 +479,7 @@ def test_a_field_of_a_hostile_record_has_the_type_that_its_reader_names(value: A
     assert type(as_list(value)) is list
     assert all(isinstance(each, dict) for each in maps({"Field": value}, "Field"))
     assert type(dict(entries({"Field": value}, "Field"))) is dict
+
+
+def test_each_invalid_byte_is_replaced_and_all_other_text_stays():
+    assert text(b"a?\xe2\x82?\xc3\xa4\xff\xed\xb2\x80?") == "a?\ufffd\ufffd?ä\ufffd\ufffd\ufffd\ufffd?"
