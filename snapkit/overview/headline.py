@@ -45,7 +45,8 @@ def headline(story: Story, files: Sequence[EvidenceFile]) -> str:
 def _facts(story: Story) -> list[str]:
     """Return the facts that could be in the headline, the most important first."""
     by_rule: dict[str, str] = {}
-    for finding in sorted(story.urgent, key=lambda finding: finding.is_standing):
+    # What is new, and still there in the last snapshot, comes first.
+    for finding in sorted(story.urgent, key=lambda finding: (finding.is_standing, finding.outcome == "undone")):
         by_rule.setdefault(finding.check, _title(finding))
     titles = list(by_rule.values())
     trouble = _trouble(story)

@@ -85,6 +85,8 @@ def _repairs(story: Story, files: Sequence[EvidenceFile]) -> list[Step]:
             without_advice.append(job)
             continue
         problem = explanation.cause.headline if explanation.cause else job.reason
+        if explanation.cause and explanation.cause.verb == "changed" and explanation.cause.difference:
+            problem += f" ({explanation.cause.difference})"
         groups.setdefault((problem, explanation.advice, explanation.command), []).append(job)
     steps = []
     for (problem, advice, command), jobs in groups.items():

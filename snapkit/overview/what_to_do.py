@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Container, Sequence
 
 from snapkit.analysis.triage.display import MAX_OPEN
+from snapkit.analysis.triage.findings import TriageFinding
 from snapkit.analysis.triage.questions import questions
 from snapkit.overview.evidence_files import EvidenceFile
 from snapkit.overview.flagged_jobs import flagged_jobs
@@ -99,6 +100,9 @@ def _for_findings(story: Story) -> str:
     asked = list(questions({number: to_review[number] for number in numbers}).items())[:MAX_QUESTIONS]
     sentences = [sentence for _, sentence in asked]
     covered = {number for of_question, _ in asked for number in of_question}
+    for of_question, sentence in list(questions(_ways_in(story, covered)).items())[:1]:
+        sentences.append(sentence)
+        covered.update(of_question)
     remedies = _for_flagged_jobs(story, covered)
     if story.urgent:
         remedies.insert(0, "lock out" if story.has_tokens else "enable ACLs")
@@ -107,6 +111,16 @@ def _for_findings(story: Story) -> str:
     if others := len(to_review.keys() - covered):
         sentences.append(f"Then review {others:,} more.")
     return " ".join(sentences)
+
+
+def _ways_in(story: Story, covered: Container[int]) -> dict[int, TriageFinding]:
+    """Return the other findings about jobs that could read the exposed token of a covered one."""
+    ways = {}
+    for number, finding in story.to_review.items():
+        reads_token = any(link.number in covered and not link.accessor for link in finding.links)
+        if reads_token and number not in covered and finding.actions[0].table == "jobs":
+            ways[number] = finding
+    return ways
 
 
 def _for_flagged_jobs(story: Story, covered: Container[int]) -> list[str]:

@@ -12,7 +12,7 @@ import pytest
 import snapkit
 from snapkit.analysis.actions import Action
 from snapkit.analysis.triage.display import finding_rows, fold_title, split_rows
-from snapkit.analysis.triage.findings import Triage, TriageFinding
+from snapkit.analysis.triage.findings import Link, Triage, TriageFinding
 from snapkit.analysis.triage.lock_out import RotationRow, lock_out_steps
 from snapkit.analysis.triage.rotation_list import Rotation
 from snapkit.analysis.why.explanation import Change, Explanation
@@ -229,6 +229,19 @@ def test_the_changed_field_is_in_the_headline_and_in_the_first_step():
     assert what_to_do(told(web), INTACT) == "Repair node a (now lacks meta.rack)."
 
 
+def test_a_breach_through_an_exposure_names_the_way_in():
+    exposure = replace(finding("error", "triage.holds-management-secret"), token_made=(2,))
+    way_in = about_job("heir", severity="warning", links=(Link(1, "", "", ""),))
+    case = told(job("heir", "absent", "healthy"), findings=[exposure, finding("warning"), way_in])
+    assert headline(case, INTACT) == "An exposed management token made 1 flagged change."
+    assert what_to_do(case, INTACT).endswith("made change 3. If nobody can account for it: lock out; stop job heir.")
+
+
+def test_the_headline_begins_with_what_was_not_undone():
+    case = told(findings=[replace(finding("error", "A"), outcome="undone"), finding("error", "B")])
+    assert headline(case, INTACT) == "B. A."
+
+
 def test_a_flagged_job_is_not_missed():
     case = told(job("miner", "healthy", "absent"), findings=[finding("warning", place="jobs/default/miner")])
     assert what_to_do(case, INTACT) == "Find out who made change 1."
@@ -361,7 +374,7 @@ def test_an_intrusion_leads_with_its_findings_and_accuses_nobody():
     text = text_of(*INTRUSION)
     assert "Job metrics-agent looks like a cryptominer. Anonymous requests were granted write access." in text
     assert "by token svc-backup (flagged in 4)" in text
-    assert "Ask who used token svc-backup for change 1." in text
+    assert "Ask who used token svc-backup for change 1 (job default/metrics-agent)." in text
     assert text.count("may be benign") == 1
     assert text.index("Suspicious changes between") < text.index("Jobs in each snapshot")
     assert "intruder" not in text.lower()

@@ -100,7 +100,8 @@ class AclReview:
         kind = _KINDS[table]
         own_name = self._decoded(table, record).get("Name")
         name = key_text(key)
-        how = instruction = f"Unless you know who wrote it and why, revert the change, or delete the {kind}."
+        instruction = f"Unless you know who wrote it and why, revert the change, or delete the {kind}."
+        how = f"{instruction} To revert it: snapkit recover BASELINE {table}/NAME --overwrite"
         command = ""
         if kind == "token":
             instruction = f"Delete the token. {_NEW_TOKEN}"

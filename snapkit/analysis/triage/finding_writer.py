@@ -61,6 +61,9 @@ class FindingWriter:
         also = "; ".join(dict.fromkeys(match.rule.title for match in matches if match.rule.id != rule.id))
         all_matches = [match for score in group for match in score.matches]
         decisive = [match for match in all_matches if match.is_hard_evidence] or all_matches
+        exposure = self._exposure(group[0], action)
+        if exposure is not None and exposure.is_history:  # Its cleanup does not make it recent.
+            decisive = [match for match in decisive if match.action.after is not None] or decisive
         command, code = next_step(rule, action, self._holders.get(action), cluster.snapshots, cluster.log)
         tokens = filter(None, map(texts.token, (*actions, *others)))
         start = self._start(action)
@@ -92,7 +95,7 @@ class FindingWriter:
             end=None if end is None else texts.event(end),
             difference=texts.difference(start, rule),
             by_others=self._by_others(start, actions),
-            exposure=self._exposure(group[0], action),
+            exposure=exposure,
         )
 
     def _by_others(self, start: Action, actions: Sequence[Action]) -> tuple[Event, ...]:

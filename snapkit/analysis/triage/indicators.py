@@ -97,7 +97,7 @@ INDICATORS: Mapping[str, str] = {
     "bulk-deletion": "was deleted together with other non-expiring tokens",
     "no-successor": "no remaining token has its name",
     "still-ineligible": "the node is still ineligible",
-    "selector-changed": "a job refers to this metadata key",
+    "selector-changed": "is a metadata key that a job refers to",
 }
 #: Indicators of compromise. They are reported however common they are in the cluster.
 HARD_EVIDENCE = frozenset({"cryptominer", "reverse-shell"})

@@ -71,7 +71,8 @@ class NewContent:
         """The content indicators of the jobs in the first snapshot; empty if there is no later snapshot."""
         tables = ("jobs", "job_versions") if self._cluster.baseline else ()
         jobs = chain(*(self._cluster.snapshots[0].records(table).values() for table in tables))
-        return dict.fromkeys(indicator for job in jobs for indicator in job_content(bytes(job))).keys()
+        distinct = dict.fromkeys(map(bytes, jobs))  # A job often has the same bytes as its newest version.
+        return dict.fromkeys(indicator for job in distinct for indicator in job_content(job)).keys()
 
     def _lookalikes(self, indicator: Indicator) -> Iterator[Indicator]:
         """Yield an indicator for a domain that resembles a known one, or contains the company name of one."""

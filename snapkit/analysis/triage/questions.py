@@ -30,12 +30,12 @@ def questions(findings: Mapping[int, TriageFinding]) -> dict[tuple[int, ...], st
     for author, numbers in groups.items():
         first = findings[numbers[0]]
         changes = numbered("change", numbers)
+        if len(numbers) == 1 and first.subject:
+            changes += f" ({brief(first.subject, MAX_NAME)})"
         if first.is_exposure:
             sentences[*numbers, *first.token_made] = _about_exposure(first)
         elif author:
             sentences[tuple(numbers)] = f"Ask who used {author} for {changes}."
-        elif len(numbers) == 1 and first.subject:
-            sentences[tuple(numbers)] = f"Find out who made {changes} ({brief(first.subject, MAX_NAME)})."
         else:
             sentences[tuple(numbers)] = f"Find out who made {changes}."
     return sentences

@@ -141,7 +141,8 @@ def _findings(
     writer = FindingWriter(finder, texts, holders, exposures)
     for (urgency, _), group in sorted(groups.items(), key=lambda item: item[0][0], reverse=True):
         finding = writer.finding(group[0].severity(urgency), group)
-        followed = [token for token in group[0].tokens if token in suspects]
+        # An exposure follows the exposed token, and not the one that stored it.
+        followed = [token for token in group[0].tokens if token in suspects and not finding.is_exposure]
         suspects.difference_update(followed)  # Each trail is shown once, under the token's first finding.
         trail = [line for token in followed for line in texts.trail(token, trails.of(token), finding.actions)]
         for exposed in finding.exposure.tokens if finding.exposure else ():

@@ -92,7 +92,7 @@ def _difference(suspect: Suspect, action: Action, mask: Mask) -> str:
     if len(text) <= MAX_DIFFERENCE:
         return text
     # The text begins with the field, and `changed` says nothing without it.
-    return brief(text, MAX_DIFFERENCE) if action.action == Verb.CHANGED else ""
+    return brief(text, 2 * MAX_DIFFERENCE) if action.action == Verb.CHANGED else ""
 
 
 def _changed_rule(action: Action) -> str:

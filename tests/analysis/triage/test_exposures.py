@@ -103,6 +103,7 @@ def test_an_exposure_is_history_only_if_its_tokens_are_revoked_and_unused(later,
     finding = by_place([TOOL, STORED], *later)[PLACE]
     assert (finding.check, finding.severity) == ("triage.holds-management-secret", severity)
     assert tense in finding.title
+    assert finding.in_baseline
 
 
 def test_a_use_before_the_exposure_does_not_count():
