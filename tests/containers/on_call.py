@@ -49,7 +49,7 @@ class OnCall:
 
     def plan(self, backup):
         self._backup = shlex.quote(backup)
-        (example,) = manual.pastes("read-the-plan")
+        example = manual.pastes("read-the-plan")[0]
         return self._paste(re.sub(r"\S+\.snap", self._backup, example))
 
     def save_data(self, screen):
