@@ -56,6 +56,7 @@ def plan_screen(
         every_job: Give each job its own row.
     """
     location = _location(plan)
+    name = backup[0] if backup else Path(plan.archive["source"]).name  # a plan stores the absolute path
     backup = backup or [plan.archive["source"]]
     expected = expected_checks(plan)
     table = job_table(plan.jobs, every_job=every_job)
@@ -72,7 +73,7 @@ def plan_screen(
     if any(job.possible_disks for job in plan.jobs):
         commands += sticky_recipe(location, plan.archive.get("clients", ()))
     return Screen(
-        title=_title(plan, backup[0]),
+        title=_title(plan, name),
         preface=list(_preface(plan)),
         errors=list(error_lines(blocking)),
         table=table,
