@@ -141,6 +141,15 @@ def test_a_list_behind_the_files_can_come_from_the_environment_too(zone):
     assert job_variables(submission, {"Datacenters": [zone]}).merged() == f'x = ["{zone}"]\n'
 
 
+@pytest.mark.parametrize(("numbers", "verdict"), [((3, 4, 5), "is outdated"), ((4, 5), "may be outdated")])
+def test_a_job_file_is_outdated_for_certain_only_if_its_own_version_is_left(numbers, verdict, tmp_path):
+    versions = [version(number) | {"Priority": number} for number in numbers]
+    sources = [{"Namespace": "n", "JobID": "j", "Version": number, "Format": "hcl2", "Source": ""} for number in (4, 5)]
+    snapshot = samples.archive({"jobs": versions[-1:], "job_versions": versions, "job_submissions": sources})
+    _, source = write_files(snapshot, ["jobs/n/j"], tmp_path)
+    assert verdict in source.notes[0]
+
+
 def test_only_real_calls_count_as_files_that_are_read():
     source = """
     # a = file("comment")

@@ -1,12 +1,13 @@
 """Jobs are recovered through the printed commands. Their processes, and Nomad's plan, are the judges."""
 
+import re
 from contextlib import contextmanager
 
 import pytest
 
 from tests.cli import output_of
-from tests.restore.test_recover_real import Api
-from tests.support.agents import agent, binary, until, wait_for_leader
+from tests.restore.test_recover_real import Api, stable
+from tests.support.agents import real_client, servers, until, wait_for_key
 
 pytestmark = pytest.mark.nomad
 
@@ -41,6 +42,7 @@ job "NAME" {
 """
 SERVICE = "update { max_parallel = 0 }"  # a deployment would block the scaling
 KINDS = {"stopped": SERVICE, "scaled": SERVICE, "edited": SERVICE, "report": 'type = "batch"\nparameterized {}'}
+OUTDATED = {"scaled": ["Count"], "edited": ["Env[TAG]"]}  # the fields in which the job file differs
 #: The file that each process creates: its job, its index, and the values that it got.
 PROCESSES = {"stopped-0-2-m", "scaled-0-1-m", "scaled-1-1-m", "edited-0-9-s", "report-0-3-m"}
 
@@ -50,13 +52,17 @@ def cluster(folder):
     """Yield the API of a new cluster, and a function that returns the processes that have started in it."""
     out = folder / "out"
     out.mkdir(parents=True)
-    client = {"enabled": True, "meta": {"out": str(out)}, "cpu_total_compute": 1000}
-    server = {"enabled": True, "bootstrap_expect": 1}
-    with agent(folder, "both", nomad=binary(), server=server, client=client, acl={"enabled": False}) as running:
-        wait_for_leader(running.address)
-        api = Api(running)
-        until(lambda: [node["Status"] for node in api("GET", "nodes")] == ["ready"])
-        yield api, lambda: {file.name for file in out.iterdir()}
+    settings = {"client": {"meta": {"out": str(out)}, "cpu_total_compute": 1000}, "acl": {"enabled": False}}
+    with servers(folder, 1, acls=False) as (server,):
+        wait_for_key(server.address, "")  # a client that registers earlier waits long for its next attempt
+        with real_client(folder, f"127.0.0.1:{server.ports['rpc']}", **settings):
+            api = Api(server)
+            until(lambda: [node["Status"] for node in api("GET", "nodes")] == ["ready"])
+            yield api, lambda: {file.name for file in out.iterdir()}
+
+
+def specification(job):
+    return stable(job | {"Version": 0, "Stable": False})
 
 
 def submit_jobs(api):
@@ -92,13 +98,13 @@ def test_stopped_scaled_edited_and_parameterized_jobs_run_as_before(tmp_path):
         for name, job in before.items():
             printed = output_of("recover", backup, f"jobs/default/{name}", "--running", "--to", tmp_path / name)
             assert "registration successful" in api.shell(printed.replace("job run", "job run -detach"))
-            assert api("PUT", f"job/{name}/plan", {"Job": job, "Diff": True})["Diff"]["Type"] == "None"
+            assert specification(api("GET", f"job/{name}")) == specification(job)
             assert api("GET", f"job/{name}")["TaskGroups"][0]["Scaling"]["Enabled"]
 
             arguments = printed.partition("nomad job plan")[2].splitlines()[0]
             plan = api.shell(f"nomad job plan -no-color {arguments}")
-            assert ("outdated" in printed) is (name in ("scaled", "edited"))
-            assert ("Env[" in plan) is (name == "edited")
-            assert plan.startswith("+/- Job" if "outdated" in printed else "Job"), plan
+            assert "Scheduler dry-run" in plan
+            assert re.findall(r"(\S+): .* => ", plan) == OUTDATED.get(name, []), plan
+            assert ("outdated" in printed) is (name in OUTDATED)
         api("PUT", "job/report/dispatch", {})
         until(lambda: processes() == PROCESSES)

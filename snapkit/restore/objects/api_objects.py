@@ -20,7 +20,7 @@ from snapkit.remedies import remedy
 from snapkit.report.text import listed
 from snapkit.restore.objects.job_files import submission_of
 from snapkit.restore.objects.job_variables import job_variables
-from snapkit.restore.objects.job_versions import before_stop, first_with_same_file, started
+from snapkit.restore.objects.job_versions import SubmittedVersion, before_stop, first_with_same_file, started
 from snapkit.restore.objects.older_states import older_copies
 from snapkit.restore.objects.selection import TABLES, TableAndKey, has_finished, is_pattern, matching, parse
 from snapkit.restore.options import ObjectOptions
@@ -67,7 +67,7 @@ class ApiObject:
     problem: str = ""  # the reason why it can't be recovered; empty if it can
     by_pattern: bool = False  # selected by a pattern, and not by name
     version: int = 0  # the version that a job has in the snapshot
-    submitted_as: Object | None = field(default=None, repr=False)  # an earlier version with the same job file
+    submitted_as: SubmittedVersion | None = field(default=None, repr=False)  # an earlier one with the same job file
 
     @property
     def live_key(self) -> tuple[str, ...]:

@@ -71,9 +71,11 @@ def job_file_notes(obj: ApiObject, mask: Mask) -> list[str]:
     files = [mask_credentials(name, mask) for name in files_read(str(obj.submission["Source"]))]
     if files:
         notes.append(f"the job file reads {listed(files, MAX_LISTED)}, which the snapshot lacks")
-    if obj.submitted_as is not None and (changes := _changes_since(obj, obj.submitted_as, mask)):
-        verdict = "may be outdated" if files else "is outdated"  # a change can come from these files
-        version = obj.submitted_as.get("Version")
+    earlier = obj.submitted_as
+    if earlier is not None and (changes := _changes_since(obj, earlier.job, mask)):
+        is_certain = earlier.is_original and not files  # a change can come from these files
+        verdict = "is outdated" if is_certain else "may be outdated"
+        version = earlier.job.get("Version")
         notes.append(f"the job file {verdict}. Changed since version {version}: {listed(changes, MAX_LISTED)}")
     return notes
 

@@ -122,7 +122,7 @@ def _scalars(expression: str) -> list[str]:
 def _value_used(name: str, values: Sequence[str], source: str, job: Mapping[str, Any]) -> str | None:
     """Return the only one of a variable's values that a job contains, or None."""
     reference = rf"var\.{name}(?![\w-])"
-    attributes = []
+    attributes: list[str] = []
     for line in source.splitlines():
         if re.search(reference, line):
             attributes += map(_comparable, re.findall(r'(?<![\w-])([\w-]++)"?\s*+=', line))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from copy import deepcopy
-from typing import Any
+from typing import Any, NamedTuple
 
 from snapkit.errors import RecordError
 from snapkit.snapshot import Snapshot
@@ -12,12 +12,19 @@ from snapkit.snapshot import Snapshot
 _SUBMITTED = ("Source", "Format", "Variables", "VariableFlags")
 
 
+class SubmittedVersion(NamedTuple):
+    """The oldest version in a snapshot that has a certain job file."""
+
+    job: dict[str, Any]
+    is_original: bool  # whether the file came with it. Otherwise, it may be a copy from a version that Nomad deleted
+
+
 def before_stop(snapshot: Snapshot, key: tuple[str, ...], job: Mapping[str, Any]) -> dict[str, Any] | None:
     """Return the last version of a stopped job that was not stopped. None if the snapshot lacks it."""
     return _first_not_stopped(snapshot, _earlier_keys(snapshot, key, job), job)
 
 
-def first_with_same_file(snapshot: Snapshot, key: tuple[str, ...], job: Mapping[str, Any]) -> dict[str, Any] | None:
+def first_with_same_file(snapshot: Snapshot, key: tuple[str, ...], job: Mapping[str, Any]) -> SubmittedVersion | None:
     """Return the oldest earlier version that has the same job file and variables, or None.
 
     Nomad copies them to a version that comes without any: a stop, a scaling, a revert, or an edit through the API.
@@ -26,7 +33,11 @@ def first_with_same_file(snapshot: Snapshot, key: tuple[str, ...], job: Mapping[
     if submitted is None:
         return None
     same = [earlier for earlier in _earlier_keys(snapshot, key, job) if _submitted(snapshot, earlier) == submitted]
-    return _first_not_stopped(snapshot, same[::-1], job)
+    oldest = _first_not_stopped(snapshot, same[::-1], job)
+    if oldest is None:
+        return None
+    number = same[-1][-1]
+    return SubmittedVersion(oldest, number == 0 or (*key, number - 1) in snapshot.records("job_versions"))
 
 
 def _earlier_keys(snapshot: Snapshot, key: tuple[str, ...], job: Mapping[str, Any]) -> list[tuple[Any, ...]]:
