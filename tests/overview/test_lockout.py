@@ -3,6 +3,7 @@
 import base64
 import html
 import json
+import os
 import re
 import shlex
 import sys
@@ -105,6 +106,7 @@ class Intruder:
 
 
 @pytest.mark.nomad
+@pytest.mark.skipif(os.geteuid() != 0, reason="a client needs root")
 def test_the_lock_out_leaves_the_intruder_nothing_and_brings_ci_back(tmp_path):
     with servers(tmp_path, 1) as (server,), real_client(tmp_path, f"127.0.0.1:{server.ports['rpc']}"):
         secret = bootstrap(server.address)

@@ -166,6 +166,10 @@ EXAMPLES = {
         ("it denies everything", [], anonymous('policy = "deny"')),
     ),
     "anonymous-may-write": (levels("read", "write", name="anonymous"), levels("deny", "read", name="anonymous")),
+    "anonymous-sees-more": (
+        ("it may now list jobs", [], anonymous('capabilities = ["list-jobs"]')),
+        ("it could in the first snapshot", anonymous('capabilities = ["list-jobs"]'), []),
+    ),
     "auth-method-changed": (("a new clock skew leeway", auth(), auth(ClockSkewLeeway=2)), ("a new method", [], auth())),
     "auth-method-trusts": (
         ("a new JWKS URL", auth(), auth(JWKSURL="https://b.example")),

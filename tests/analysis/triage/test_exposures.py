@@ -55,6 +55,7 @@ def test_other_anonymous_access_is_a_finding_but_no_error():
     grant = anonymous('capabilities = ["list-jobs"]')
     assert [each.severity for each in triage([], grant).finding_list] == ["warning"]
     assert [each.severity for each in triage(grant, []).finding_list] == ["note"]
+    assert [each.severity for each in triage(grant).finding_list] == ["note"]
     with snapkit.open(snapshots(grant)[0]) as snapshot:
         assert overview(snapshot).open_access == ""
 
