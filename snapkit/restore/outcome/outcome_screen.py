@@ -40,7 +40,7 @@ def outcome_screen(replacement: Replacement, checked: Checked, outcome: Outcome)
     steps = StepList(outcome.next_steps, recipe, names, on_new_servers=is_in_plan)
 
     findings = findings_to_read(outcome)
-    in_rows = _jobs_in_steps(findings, checked) if outcome.next_steps else {}
+    in_rows = _jobs_in_steps(findings, checked) if "repair" in steps.numbers else {}
     warnings = []
     for finding in findings:
         has_row = finding.place in in_rows and finding.check in (*_IN_ROWS, BLOCKED)
