@@ -17,6 +17,7 @@ from snapkit.cli.options import FILE, Identity, Json, Output, Overwrite, RaftLog
 from snapkit.cli.output import echo, json_text, note, output_format, print_prose, write_document
 from snapkit.cli.tables import draw_actions, show_frame
 from snapkit.errors import SnapshotError
+from snapkit.memory import gc_paused
 from snapkit.report.html import escaped, page, plain
 from snapkit.report.html import table as html_table
 from snapkit.report.text import counted, listed
@@ -79,7 +80,7 @@ def diff(
             message, "", "Use it without --all, --table, --noise, --summary and --output, or add --json."
         )
     require_free(overwrite, output, inputs=files)
-    with ExitStack() as stack:
+    with gc_paused(), ExitStack() as stack:
         snapshots = _enter_sides(stack, files, live, stale, identity)
         changes = compare(snapshots[0], snapshots[-1], tables=table, noise=noise, reveal=reveal)
         # Snapshots of different clusters have no actions in between. The list of changes warns about them.

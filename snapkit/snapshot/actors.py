@@ -204,6 +204,8 @@ def _registration_indexes(snapshot: Snapshot) -> set[tuple[Any, ...]]:
     """Return the namespace, job and Raft index of registrations. Each wrote an evaluation at that index."""
     indexes = set()
     for record in snapshot.records("evals").values():
+        if b"job-register" not in bytes(record):  # far faster than decoding
+            continue
         evaluation = pick(record, _EVAL_FIELDS)
         if evaluation.get(b"TriggeredBy") == b"job-register":
             index = number_field(evaluation.get(b"CreateIndex"))

@@ -238,7 +238,11 @@ class JobActions:
 
     def _tags(self) -> Iterator[Action]:
         """Yield the changes of tags. A later version can have a copy of a tag, which does not count."""
-        changed = [(key, old, new) for key, old, new in self._changed_versions if version_tag(old) or version_tag(new)]
+        written_jobs = {key[:2] for key, _, new in self._changed_versions if index_of(new) > self._period.since}
+        changed = []
+        for key, old, new in self._changed_versions:
+            if key[:2] in written_jobs and (version_tag(old) or version_tag(new)):
+                changed.append((key, old, new))
         changed.sort(key=lambda each: index_of(each[2], "JobModifyIndex"))
         seen = {(key[:2], version_tag(old)) for key, old, _ in changed}
         for key, old, new in changed:
