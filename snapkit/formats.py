@@ -63,6 +63,8 @@ PLAN = Format("plan")  # the plan of a restore
 #: `fleet/upgrade.py` converts them. Version 1 has the same tables, but masks other values: see `fleet/old_masks.py`.
 #: Writers of version 2 ignore copies and generations, and some the flat tables. `fleet/schema.py` adds their columns.
 STORE = Format("store", 3, {1: lambda tables: tables, 2: lambda tables: tables})
+#: A store has the HMAC of these bytes, to recognize its key. They are no module path, and must never change.
+STORE_KEY_CHECK = b"snapkit.fleet"
 #: The store keeps findings as text. These parts of a finding about a root key belong to its format, in all versions.
 BEFORE_KEY_ID, BEFORE_KMS = "root key ", "is wrapped by "
 #: The problems that `fleet check` reported. Version 1 was only the list.
@@ -72,3 +74,9 @@ COURSE = Format("course")
 #: How `redact` derives replacements from a key. Version 1 is still supported: it replaces UUIDs differently, and
 #: replaces keywords that a valid job needs.
 REPLACEMENTS = Format("replacements", 2)
+
+# The JSON output of commands. Scripts compare its `schema`.
+REPORT = Format("report")  # the findings about one source
+REPORTS = Format("reports")  # those about several sources
+OVERVIEW = Format("overview")
+FLEET_CHECK = Format("fleet-check", 2)

@@ -18,6 +18,7 @@ from snapkit.errors import as_sentence, requires
 from snapkit.files import atomic
 from snapkit.fleet.backup import VERDICTS, Backup, created_at
 from snapkit.fleet.protection import Cluster, Decision
+from snapkit.formats import FLEET_CHECK
 from snapkit.remedies import remedy
 from snapkit.report.findings import Finding, Report, junit
 from snapkit.report.frames import typed_frame
@@ -172,7 +173,7 @@ class FleetCheck:
         names = ("kind", "cluster", "file", "message", "advice")
         problems = [{name: plain(getattr(problem, name)) for name in names} for problem in self.problems]
         return {
-            "schema": "snapkit.fleet-check/2",
+            "schema": FLEET_CHECK.schema,
             "status": self.status,
             "now": self.now.isoformat(),
             "clusters": [_summary(cluster) for cluster in self.clusters],

@@ -33,7 +33,7 @@ from snapkit.fleet.schema import (
     require_compatible,
 )
 from snapkit.fleet.writer import Writer
-from snapkit.formats import STORE
+from snapkit.formats import STORE, STORE_KEY_CHECK
 from snapkit.snapshot.secrets import masker
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ class Store:
         self.key = key if key is not None else _load_key(directory / KEY)
         self.mask = masker(self.key)
         # The store saves this key check value, so that it can reject a different key.
-        self._key_check = hmac.new(self.key, b"snapkit.fleet", hashlib.sha256).hexdigest()
+        self._key_check = hmac.new(self.key, STORE_KEY_CHECK, hashlib.sha256).hexdigest()
 
     # -- reading
 

@@ -24,6 +24,7 @@ from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.words import JobHealth
 from snapkit.analysis.health.workload import NOT_FINE, ClusterHealth, headline, ranked
 from snapkit.errors import SnapshotError
+from snapkit.formats import OVERVIEW
 from snapkit.overview.health import LEGACY_STATES, TONES, Tone, failed_allocs, why_failed
 from snapkit.report.headline import cluster_headline
 from snapkit.report.html import AMBER, RED, brief, plain, render
@@ -172,7 +173,7 @@ class Overview:
     def to_json(self) -> dict[str, Any]:
         """Return the overview as JSON-serializable data."""
         return {
-            "schema": "snapkit.overview/1",
+            "schema": OVERVIEW.schema,
             "source": self.source,
             "created": self.created and self.created.isoformat(),
             "headline": self.headline,

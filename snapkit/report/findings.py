@@ -16,6 +16,7 @@ from xml.etree import ElementTree as ET
 from snapkit.archive import Member
 from snapkit.compat import with_old_arguments, with_old_attributes
 from snapkit.errors import as_sentence
+from snapkit.formats import REPORT, REPORTS
 from snapkit.parameters import normalize_arguments
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import page as html_page
@@ -249,7 +250,7 @@ class Report:
     def to_json(self) -> dict[str, Any]:
         """Return the report as JSON-serializable data. Its `schema` is `snapkit.report/1`."""
         return {
-            "schema": "snapkit.report/1",
+            "schema": REPORT.schema,
             "source": plain(self.source),
             "ok": self.ok,
             "worst": self.worst,
@@ -337,7 +338,7 @@ def document(reports: Iterable[Report], unread: Iterable[UnreadableSource] = ())
     """Return one or more reports as JSON-serializable data. Its `schema` is `snapkit.reports/1`."""
     reports, unread = list(reports), list(unread)
     return {
-        "schema": "snapkit.reports/1",
+        "schema": REPORTS.schema,
         "ok": not unread and all(report.ok for report in reports),
         "reports": [report.to_json() for report in reports],
         "unread": [{"source": plain(u.source), "message": plain(u.message)} for u in unread],
