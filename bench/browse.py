@@ -28,8 +28,8 @@ from bench.grow import Copier
 from bench.speed import SMALL
 from bench.turns import publish
 from snapkit import archive
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.jupyter import prepare_lab
-from snapkit.schema.types import BY_TABLE
 from tests.browser.driving import CHROMIUM, PANEL, SCREEN, TOKEN, Lab, run_all, running_lab, wait_until_idle
 
 ALLOC = BY_TABLE["allocs"].byte

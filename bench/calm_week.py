@@ -21,8 +21,8 @@ from bench.compare import reordered
 from bench.grow import ONCE, grow
 from bench.month import SAMPLES, later_meta
 from snapkit import archive
-from snapkit.schema.codec import pack, unpack
-from snapkit.schema.types import BY_TABLE
+from snapkit._internal.schema.codec import pack, unpack
+from snapkit._internal.schema.types import BY_TABLE
 
 MEGABYTES_PER_COPY = 0.195  # of Monday's state
 REPLACED_PERCENT = 3

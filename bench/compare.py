@@ -23,7 +23,7 @@ from bench.grow import grow
 from bench.speed import SMALL, floor, peak_memory
 from bench.turns import medians, options, publish
 from snapkit import archive
-from snapkit.schema.codec import pack, unpack
+from snapkit._internal.schema.codec import pack, unpack
 
 EVERY = 100  # One of this many records differs.
 

@@ -24,9 +24,9 @@ import pandas as pd
 
 import snapkit
 from snapkit import archive
+from snapkit._internal.schema.codec import UNIX_EPOCH, pack
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.actions.clock import INDEX_TIME_PAIRS, TOLERANCE, Clock, IndexTimePair, read_pairs, times
-from snapkit.schema.codec import UNIX_EPOCH, pack
-from snapkit.schema.types import BY_TABLE
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray

@@ -22,15 +22,15 @@ from platform import python_version
 
 import snapkit
 from bench.turns import ROOT, medians, options, publish
-from snapkit.raftlog import boltdb
-from snapkit.raftlog.entries import read_entries, write_entries
+from snapkit._internal.raftlog import boltdb
+from snapkit._internal.raftlog.entries import read_entries, write_entries
 
 MEMORY_AIM = 300  # MB
 
 
 def write_log(folder: Path, megabytes: int) -> None:
     """Write a raft.db of at least this size, with as few entries on a page as Nomad's has."""
-    from tests.raftlog.servers import data_directory
+    from tests._internal.raftlog.servers import data_directory
 
     week = read_entries(data_directory("v2.0.5")).entries
     count = megabytes * 10**6 * len(week) // sum(len(entry.data) for entry in week) * 3 // 4

@@ -20,8 +20,8 @@ from bench.grow import grow
 from bench.speed import SMALL, peak_memory
 from bench.turns import medians, options, publish
 from snapkit import archive
-from snapkit.schema.codec import pack, text, unpack
-from snapkit.schema.types import BY_BYTE
+from snapkit._internal.schema.codec import pack, text, unpack
+from snapkit._internal.schema.types import BY_BYTE
 from snapkit.snapshot import Snapshot
 
 ROOT = Path(__file__).parent.parent

@@ -21,8 +21,8 @@ import cramjam
 
 import snapkit
 from snapkit import archive
-from snapkit.schema.codec import pack, unpack
-from snapkit.schema.types import BY_TABLE
+from snapkit._internal.schema.codec import pack, unpack
+from snapkit._internal.schema.types import BY_TABLE
 
 #: Tables that do not grow with the cluster.
 ONCE = {

@@ -20,10 +20,10 @@ from statistics import median
 import msgpack
 
 from bench.turns import options, publish
+from snapkit._internal.raftlog.boltdb import read_bucket
+from snapkit._internal.raftlog.entries import COMMAND, read_entries, write_entries
 from snapkit.analysis.log import Log
-from snapkit.raftlog.boltdb import read_bucket
-from snapkit.raftlog.entries import COMMAND, read_entries, write_entries
-from tests.raftlog.servers import data_directory
+from tests._internal.raftlog.servers import data_directory
 
 ENTRIES = 20_000
 AIM = 5

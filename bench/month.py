@@ -20,7 +20,7 @@ from bench.compare import reordered
 from bench.grow import grow
 from bench.turns import ROOT
 from snapkit import archive
-from snapkit.schema.codec import pack, unpack
+from snapkit._internal.schema.codec import pack, unpack
 
 MEGABYTES_PER_COPY = 0.271  # of Friday's state
 WORKDAYS = ("monday", "tuesday", "wednesday", "thursday", "friday")

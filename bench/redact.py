@@ -22,8 +22,8 @@ from bench.grow import grow
 from bench.speed import SMALL, floor
 from bench.turns import medians, options, publish
 from snapkit import archive
-from snapkit.redact.profiles import Profile
-from snapkit.redact.redactor import redact
+from snapkit.investigate.redact.profiles import Profile
+from snapkit.investigate.redact.redactor import redact
 
 PROFILES: tuple[Profile, ...] = ("share", "training", "strict")
 LOOK = 0.05  # seconds between two measurements of the memory

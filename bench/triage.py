@@ -20,7 +20,7 @@ from bench.speed import peak_memory
 from bench.turns import ROOT, medians, options, publish
 
 COPIES = 60
-DAYS = sorted((ROOT / "tests/analysis/triage/incidents/insider").glob("day*.snap"))
+DAYS = sorted((ROOT / "tests/investigate/triage/incidents/insider").glob("day*.snap"))
 
 
 def timeline_and_diff(paths: list[str]) -> None:

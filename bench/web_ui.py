@@ -17,9 +17,9 @@ from typing import Any
 
 import snapkit
 from snapkit import archive
+from snapkit._internal.schema.codec import pack, unpack
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.client.isolated_server import IsolatedServer
-from snapkit.schema.codec import pack, unpack
-from snapkit.schema.types import BY_TABLE
 
 SOURCE = Path(__file__).parent.parent / "data" / "v2.0.5" / "friday.snap"
 PER_JOB = 100  # allocations

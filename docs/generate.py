@@ -9,7 +9,7 @@ from functools import partial
 from importlib.resources import files
 from pathlib import Path
 
-from snapkit.remedies import advice_for, with_remedies
+from snapkit._internal.remedies import advice_for, with_remedies
 
 DOCS = Path(__file__).parent
 MARK = "<!-- docs/generate.py writes the rest of this page"
@@ -37,9 +37,9 @@ def check_tables(package: str) -> str:
 def rule_tables() -> str:
     """Return the rules of triage with their tested examples, and the indicators."""
     sys.path.append(str(DOCS.parent))
-    from snapkit.analysis.triage import load_rules
-    from snapkit.analysis.triage.indicators import INDICATORS
-    from tests.analysis.triage.examples import EXAMPLES
+    from snapkit.investigate.triage import load_rules
+    from snapkit.investigate.triage.indicators import INDICATORS
+    from tests.investigate.triage.examples import EXAMPLES
 
     lines = []
     for level in ("error", "warning", "note"):

@@ -22,11 +22,12 @@ import sys
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from snapkit import compat
+from snapkit import _compat
 from snapkit.errors import SnapshotError
 from snapkit.version import __version__
 
 if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
+    from snapkit._internal.display.dataframe import plain as plain
     from snapkit.analysis.access.rotation import secrets_to_rotate as secrets_to_rotate
     from snapkit.analysis.access.who import rights as rights
     from snapkit.analysis.access.who import rights_changes as rights_changes
@@ -34,44 +35,45 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.analysis.access.who import who_could as who_could
     from snapkit.analysis.access.who import who_did as who_did
     from snapkit.analysis.actions import actions as actions
-    from snapkit.analysis.diff.compare import compare as compare
-    from snapkit.analysis.diff.history import history as history
-    from snapkit.analysis.diff.result import Changes as Changes
-    from snapkit.analysis.health.workload import health as health
+    from snapkit.analysis.health.cluster_health import health as health
     from snapkit.analysis.log import open_log as open_log
     from snapkit.analysis.sizes import duplication as duplication
     from snapkit.analysis.sizes import growth as growth
     from snapkit.analysis.sizes import sizes as sizes
     from snapkit.analysis.timeline import timeline as timeline
-    from snapkit.analysis.triage import triage as triage
-    from snapkit.analysis.triage.rotation_list import rotation_list as rotation_list
-    from snapkit.analysis.why import why as why
     from snapkit.archive import Limits as Limits
-    from snapkit.charts.allocations import allocation_chart as allocation_chart
-    from snapkit.charts.capacity import capacity_chart as capacity_chart
-    from snapkit.charts.chart import Chart as Chart
-    from snapkit.charts.frames import bar_chart as bar_chart
-    from snapkit.charts.frames import growth_chart as growth_chart
-    from snapkit.charts.frames import timeline_chart as timeline_chart
-    from snapkit.charts.placement import placement_chart as placement_chart
-    from snapkit.charts.tokens import token_chart as token_chart
-    from snapkit.charts.why import why_chart as why_chart
     from snapkit.checks import verify as verify
     from snapkit.client.client import Client as Client
-    from snapkit.fleet.catalog import Catalog as Catalog
-    from snapkit.fleet.check import check as check_backups  # noqa: F401
+    from snapkit.diff.compare import compare as compare
+    from snapkit.diff.history import history as history
+    from snapkit.diff.result import Changes as Changes
+    from snapkit.emulator.server import serve as serve
+    from snapkit.investigate.backups import Backups as Backups
+    from snapkit.investigate.backups import follow_token as follow_token
+    from snapkit.investigate.case import Case as Case
+    from snapkit.investigate.charts.allocations import allocation_chart as allocation_chart
+    from snapkit.investigate.charts.capacity import capacity_chart as capacity_chart
+    from snapkit.investigate.charts.chart import Chart as Chart
+    from snapkit.investigate.charts.frames import bar_chart as bar_chart
+    from snapkit.investigate.charts.frames import growth_chart as growth_chart
+    from snapkit.investigate.charts.frames import timeline_chart as timeline_chart
+    from snapkit.investigate.charts.placement import placement_chart as placement_chart
+    from snapkit.investigate.charts.tokens import token_chart as token_chart
+    from snapkit.investigate.charts.why import why_chart as why_chart
+    from snapkit.investigate.fleet.catalog import Catalog as Catalog
+    from snapkit.investigate.fleet.check import check as check_backups  # noqa: F401
+    from snapkit.investigate.overview.health_tables import failures as failures
+    from snapkit.investigate.overview.health_tables import placements as placements
+    from snapkit.investigate.overview.overview import overview as cluster_overview  # noqa: F401
+    from snapkit.investigate.redact.leaks import leaks as leaks
+    from snapkit.investigate.redact.redactor import redact as redact_snapshot  # noqa: F401
+    from snapkit.investigate.report.handout import handout as handout
+    from snapkit.investigate.triage import triage as triage
+    from snapkit.investigate.triage.rotation_list import rotation_list as rotation_list
+    from snapkit.investigate.why import why as why
     from snapkit.jupyter.browse import browse as browse
     from snapkit.jupyter.wizard import RestoreWizard as RestoreWizard
-    from snapkit.overview.case import Case as Case
-    from snapkit.overview.health import failures as failures
-    from snapkit.overview.health import placements as placements
-    from snapkit.overview.incident import Backups as Backups
-    from snapkit.overview.incident import follow_token as follow_token
-    from snapkit.overview.overview import overview as cluster_overview  # noqa: F401
-    from snapkit.overview.page import handout as handout
-    from snapkit.redact.leaks import leaks as leaks
-    from snapkit.redact.redactor import redact as redact_snapshot  # noqa: F401
-    from snapkit.report.dataframe import plain as plain
+    from snapkit.restore.data_directory.peers import write_peers as write_peers
     from snapkit.restore.rebuild import rebuild as rebuild
     from snapkit.restore.recover import recover as recover
     from snapkit.restore.rehearse import rehearse as rehearse
@@ -80,7 +82,6 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.restore.restore import preflight as preflight
     from snapkit.restore.restore import resume as resume_restore  # noqa: F401
     from snapkit.restore.restore import rollback as rollback_restore  # noqa: F401
-    from snapkit.restore.servers.peers import write_peers as write_peers
     from snapkit.runbooks.lost_quorum import LostQuorum as LostQuorum
     from snapkit.runbooks.lost_token import LostToken as LostToken
     from snapkit.runbooks.recover_objects import RecoverObjects as RecoverObjects
@@ -89,7 +90,6 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.runbooks.runbook import Runbook as Runbook
     from snapkit.runbooks.server_will_not_start import ServerWillNotStart as ServerWillNotStart
     from snapkit.runbooks.undo_restore import UndoRestore as UndoRestore
-    from snapkit.server.server import serve as serve
     from snapkit.snapshot import Snapshot as Snapshot
     from snapkit.snapshot import open_snapshot as open
     from snapkit.snapshot.export import export as export
@@ -97,11 +97,11 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
 
 # The module and the name of each attribute. They are imported on first use, because pandas takes long to import.
 _LAZY = {
-    "Backups": ("snapkit.overview.incident", "Backups"),
-    "Case": ("snapkit.overview.case", "Case"),
-    "Catalog": ("snapkit.fleet.catalog", "Catalog"),
-    "Changes": ("snapkit.analysis.diff.result", "Changes"),
-    "Chart": ("snapkit.charts.chart", "Chart"),
+    "Backups": ("snapkit.investigate.backups", "Backups"),
+    "Case": ("snapkit.investigate.case", "Case"),
+    "Catalog": ("snapkit.investigate.fleet.catalog", "Catalog"),
+    "Changes": ("snapkit.diff.result", "Changes"),
+    "Chart": ("snapkit.investigate.charts.chart", "Chart"),
     "Client": ("snapkit.client.client", "Client"),
     "Limits": ("snapkit.archive", "Limits"),
     "LostQuorum": ("snapkit.runbooks.lost_quorum", "LostQuorum"),
@@ -116,60 +116,60 @@ _LAZY = {
     "Snapshot": ("snapkit.snapshot", "Snapshot"),
     "UndoRestore": ("snapkit.runbooks.undo_restore", "UndoRestore"),
     "actions": ("snapkit.analysis.actions", "actions"),
-    "allocation_chart": ("snapkit.charts.allocations", "allocation_chart"),
+    "allocation_chart": ("snapkit.investigate.charts.allocations", "allocation_chart"),
     "apply_restore": ("snapkit.restore.restore", "apply"),
-    "bar_chart": ("snapkit.charts.frames", "bar_chart"),
+    "bar_chart": ("snapkit.investigate.charts.frames", "bar_chart"),
     "browse": ("snapkit.jupyter.browse", "browse"),
-    "capacity_chart": ("snapkit.charts.capacity", "capacity_chart"),
-    "check_backups": ("snapkit.fleet.check", "check"),
-    "cluster_overview": ("snapkit.overview.overview", "overview"),
-    "compare": ("snapkit.analysis.diff.compare", "compare"),
+    "capacity_chart": ("snapkit.investigate.charts.capacity", "capacity_chart"),
+    "check_backups": ("snapkit.investigate.fleet.check", "check"),
+    "cluster_overview": ("snapkit.investigate.overview.overview", "overview"),
+    "compare": ("snapkit.diff.compare", "compare"),
     "duplication": ("snapkit.analysis.sizes", "duplication"),
     "export": ("snapkit.snapshot.export", "export"),
-    "failures": ("snapkit.overview.health", "failures"),
-    "follow_token": ("snapkit.overview.incident", "follow_token"),
+    "failures": ("snapkit.investigate.overview.health_tables", "failures"),
+    "follow_token": ("snapkit.investigate.backups", "follow_token"),
     "growth": ("snapkit.analysis.sizes", "growth"),
-    "growth_chart": ("snapkit.charts.frames", "growth_chart"),
-    "handout": ("snapkit.overview.page", "handout"),
-    "health": ("snapkit.analysis.health.workload", "health"),
-    "history": ("snapkit.analysis.diff.history", "history"),
-    "leaks": ("snapkit.redact.leaks", "leaks"),
+    "growth_chart": ("snapkit.investigate.charts.frames", "growth_chart"),
+    "handout": ("snapkit.investigate.report.handout", "handout"),
+    "health": ("snapkit.analysis.health.cluster_health", "health"),
+    "history": ("snapkit.diff.history", "history"),
+    "leaks": ("snapkit.investigate.redact.leaks", "leaks"),
     "open": ("snapkit.snapshot", "open_snapshot"),
     "open_log": ("snapkit.analysis.log", "open_log"),
     "permissions": ("snapkit.analysis.access.who", "subjects"),
-    "placement_chart": ("snapkit.charts.placement", "placement_chart"),
-    "placements": ("snapkit.overview.health", "placements"),
-    "plain": ("snapkit.report.dataframe", "plain"),
+    "placement_chart": ("snapkit.investigate.charts.placement", "placement_chart"),
+    "placements": ("snapkit.investigate.overview.health_tables", "placements"),
+    "plain": ("snapkit._internal.display.dataframe", "plain"),
     "plan_restore": ("snapkit.restore.restore", "plan"),
     "preflight": ("snapkit.restore.restore", "preflight"),
     "rebuild": ("snapkit.restore.rebuild", "rebuild"),
     "recover": ("snapkit.restore.recover", "recover"),
-    "redact_snapshot": ("snapkit.redact.redactor", "redact"),
+    "redact_snapshot": ("snapkit.investigate.redact.redactor", "redact"),
     "rehearse": ("snapkit.restore.rehearse", "rehearse"),
     "resume_restore": ("snapkit.restore.restore", "resume"),
     "rights": ("snapkit.analysis.access.who", "rights"),
     "rights_changes": ("snapkit.analysis.access.who", "rights_changes"),
     "rollback_restore": ("snapkit.restore.restore", "rollback"),
-    "rotation_list": ("snapkit.analysis.triage.rotation_list", "rotation_list"),
+    "rotation_list": ("snapkit.investigate.triage.rotation_list", "rotation_list"),
     "secrets_to_rotate": ("snapkit.analysis.access.rotation", "secrets_to_rotate"),
-    "serve": ("snapkit.server.server", "serve"),
+    "serve": ("snapkit.emulator.server", "serve"),
     "sizes": ("snapkit.analysis.sizes", "sizes"),
     "timeline": ("snapkit.analysis.timeline", "timeline"),
-    "timeline_chart": ("snapkit.charts.frames", "timeline_chart"),
-    "token_chart": ("snapkit.charts.tokens", "token_chart"),
-    "triage": ("snapkit.analysis.triage", "triage"),
+    "timeline_chart": ("snapkit.investigate.charts.frames", "timeline_chart"),
+    "token_chart": ("snapkit.investigate.charts.tokens", "token_chart"),
+    "triage": ("snapkit.investigate.triage", "triage"),
     "verify": ("snapkit.checks", "verify"),
     "who_could": ("snapkit.analysis.access.who", "who_could"),
     "who_did": ("snapkit.analysis.access.who", "who_did"),
-    "why": ("snapkit.analysis.why", "why"),
-    "why_chart": ("snapkit.charts.why", "why_chart"),
-    "write_peers": ("snapkit.restore.servers.peers", "write_peers"),
+    "why": ("snapkit.investigate.why", "why"),
+    "why_chart": ("snapkit.investigate.charts.why", "why_chart"),
+    "write_peers": ("snapkit.restore.data_directory.peers", "write_peers"),
 }
 
 __all__ = ["SnapshotError", "__version__", "open"]
 __all__ += [name for name in _LAZY if name != "open"]
 
-compat.install()
+_compat.install()
 
 if "ipykernel" in sys.modules:  # in a notebook
     from snapkit.jupyter.progress import install as show_progress
@@ -179,7 +179,7 @@ if "ipykernel" in sys.modules:  # in a notebook
 
 def __getattr__(name: str) -> Any:
     if name not in _LAZY:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return _compat.moved_submodule(__name__, name)
     module, attribute = _LAZY[name]
     # Cache the attribute, so that later lookups bypass this function.
     return globals().setdefault(name, getattr(import_module(module), attribute))

@@ -15,7 +15,7 @@ import snapkit
 from .conftest import ROOT, path_of
 
 #: These pass their options on to functions that check them.
-PASSED_ON = ("snapkit.cli", "snapkit.compat", "snapkit.report.dataframe")
+PASSED_ON = ("snapkit.cli", "snapkit._compat", "snapkit._internal.display.dataframe")
 
 
 def functions_with_options() -> list[str]:

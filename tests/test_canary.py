@@ -29,11 +29,11 @@ from typer.core import TyperArgument
 
 import snapkit
 from snapkit import cli
+from snapkit._internal.raftlog.entries import Entry, write_entries
+from snapkit._internal.raftlog.requests import REQUEST, REQUESTS
+from snapkit._internal.schema.types import LIST_NAMES, SECRETS, TYPES, Type, fields
 from snapkit.cli.app import app
-from snapkit.raftlog.entries import Entry, write_entries
-from snapkit.raftlog.requests import REQUEST, REQUESTS
-from snapkit.schema.types import LIST_NAMES, SECRETS, TYPES, Type, fields
-from snapkit.server.server import ServedCluster
+from snapkit.emulator.server import ServedCluster
 from snapkit.snapshot.export import _DATABASES, _TABLE_FORMATS, export
 from tests import failing_jobs
 from tests.cli import run

@@ -16,8 +16,8 @@ from packaging.specifiers import SpecifierSet
 
 import snapkit
 from snapkit import archive as container
+from snapkit._internal.schema.types import BY_TABLE, type_name
 from snapkit.archive.records import Framer
-from snapkit.schema.types import BY_TABLE, type_name
 
 from .conftest import ARCHIVES, DATA, ORACLES, RAFT_DIRECTORIES, oracle, path_of, with_oracle
 

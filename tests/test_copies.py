@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.archive.finding import backups_in
-from snapkit.fleet.catalog import LeftOutWarning
+from snapkit.archive.backup_search import backups_in
+from snapkit.investigate.fleet.catalog import LeftOutWarning
 from snapkit.jupyter.browser import neighbours
 from snapkit.restore.objects.sources import CopyWarning
 from tests.cli import output_of, run

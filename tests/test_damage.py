@@ -10,7 +10,7 @@ from collections import Counter
 import pytest
 
 import snapkit
-from snapkit.schema.codec import unpack
+from snapkit._internal.schema.codec import unpack
 from tests.support import damage as catalogue
 from tests.support.damage import DAMAGES, VERDICTS, Damage, damaged, valid_archive, verdict_of
 

@@ -25,8 +25,8 @@ import typer
 
 import snapkit
 from snapkit import cli
+from snapkit._internal.schema.types import STREAM_ORDER, TYPES
 from snapkit.cli.app import app
-from snapkit.schema.types import STREAM_ORDER, TYPES
 from tests.support.agents import binary, bootstrap, real_client, servers, until
 from tests.support.snippets import SHELLS, Reader, blocks
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from snapkit._internal.schema.types import TYPES
 from snapkit.errors import SnapshotError
-from snapkit.schema.types import TYPES
 from tests import test_hostile_forensics
 from tests.support import samples
 from tests.tools.fuzz import one

@@ -17,9 +17,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import snapkit
+from snapkit._internal.schema.types import BY_TABLE, TYPES
 from snapkit.archive import Limits
 from snapkit.errors import LimitError, SnapshotError
-from snapkit.schema.types import BY_TABLE, TYPES
 from tests.conftest import DATA, path_of
 from tests.snapshot.test_snapshot import all_tables
 from tests.support import capped, forge, samples

@@ -12,14 +12,14 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 import snapkit
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.access.who import rights, rights_changes, subjects, who_could, who_did
 from snapkit.analysis.actions.clock import Clock
-from snapkit.analysis.diff.compare import compare
-from snapkit.analysis.diff.result import Changes
 from snapkit.analysis.sizes import By, duplication, growth, sizes
+from snapkit.diff.compare import compare
+from snapkit.diff.result import Changes
 from snapkit.errors import SnapshotError
-from snapkit.redact.leaks import leaks
-from snapkit.schema.types import BY_TABLE
+from snapkit.investigate.redact.leaks import leaks
 from tests.support import forge
 from tests.test_hostile import SMALL, odd_records, real_state, says_what_and_where
 

@@ -71,7 +71,7 @@ def test_checkpoints_are_not_copied(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     (source / ".ipynb_checkpoints").mkdir(parents=True)
     (source / ".ipynb_checkpoints" / "x-checkpoint.ipynb").touch()
     (source / "x.ipynb").write_text('{"cells": [], "metadata": {}}')
-    monkeypatch.setattr("snapkit.bundled.shared", lambda name: source)
+    monkeypatch.setattr("snapkit._internal.bundled.shared", lambda name: source)
     prepare_lab(tmp_path / "lab")
     assert {"notebooks/x.ipynb", "data/x.ipynb"} <= set(files(tmp_path / "lab"))
     assert not list((tmp_path / "lab").rglob(".ipynb_checkpoints"))
@@ -79,7 +79,7 @@ def test_checkpoints_are_not_copied(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
 def test_a_lab_in_the_data_folder_does_not_copy_itself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "x.snap").touch()
-    monkeypatch.setattr("snapkit.bundled.shared", lambda name: tmp_path)
+    monkeypatch.setattr("snapkit._internal.bundled.shared", lambda name: tmp_path)
     prepare_lab(tmp_path / "lab")
     assert (tmp_path / "lab" / "data" / "x.snap").exists()
     assert not (tmp_path / "lab" / "data" / "lab").exists()
@@ -89,8 +89,8 @@ def test_shared_files_are_in_the_wheel_or_next_to_the_package(tmp_path: Path, mo
     assert shared("data") == DATA
     package = tmp_path / "site" / "snapkit"
     package.mkdir(parents=True)
-    monkeypatch.setattr("snapkit.bundled.__file__", str(package / "bundled.py"))
-    monkeypatch.setattr("snapkit.bundled.INSTALLED", package / "_share")
+    monkeypatch.setattr("snapkit._internal.bundled.__file__", str(package / "_internal" / "bundled.py"))
+    monkeypatch.setattr("snapkit._internal.bundled.INSTALLED", package / "_share")
     with pytest.raises(SourceError, match="data/ is missing"):
         shared("data")
     (package / "_share" / "notebooks").mkdir(parents=True)

@@ -15,12 +15,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import snapkit
+from snapkit._internal.schema.types import BY_TABLE, SECRETS, TYPES, Type, fields
 from snapkit.analysis import sizes
 from snapkit.analysis.access import who
 from snapkit.errors import SnapshotError
-from snapkit.overview.page import handout
-from snapkit.redact.redactor import redact
-from snapkit.schema.types import BY_TABLE, SECRETS, TYPES, Type, fields
+from snapkit.investigate.redact.redactor import redact
+from snapkit.investigate.report.handout import handout
 from snapkit.snapshot.export import export
 from tests.cli import run
 from tests.support import forge, samples

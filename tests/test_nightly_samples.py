@@ -5,7 +5,7 @@ import re
 import pytest
 
 import snapkit
-from snapkit.schema.codec import go_time, walk
+from snapkit._internal.schema.codec import go_time, walk
 from tests.conftest import DATA
 from tests.tools.nightly_samples import DAYS, WEEKS, records_of, write_week
 

@@ -70,8 +70,8 @@ def test_no_dtype_is_named_as_only_pandas_3_understands_it():
 
 def test_the_wheel_contains_notebooks_data_and_types(wheel: zipfile.ZipFile) -> None:
     names = set(wheel.namelist())
-    assert {"snapkit/py.typed", "snapkit/cli/app.py", "snapkit/schema/nomad_types.json"} <= names
-    assert "snapkit/config/labconfig/default_setting_overrides.json" in names
+    assert {"snapkit/py.typed", "snapkit/cli/app.py", "snapkit/_internal/schema/nomad_types.json"} <= names
+    assert "snapkit/jupyter/config/labconfig/default_setting_overrides.json" in names
     assert {"snapkit/checks/checks.toml", "snapkit/restore/checks.toml"} <= names
     for source in ("notebooks", "data"):
         files = [path.relative_to(ROOT) for path in tracked() if path.is_relative_to(ROOT / source)]
@@ -137,7 +137,7 @@ def test_the_viewer_has_the_version_of_the_package() -> None:
 # -- the small core
 
 #: What opens, shows and verifies a snapshot. `docs/design.md` begins with it, because it can be read on its own.
-CORE = ("archive", "checks", "raftlog", "report", "schema", "snapshot")
+CORE = ("_internal", "archive", "checks", "snapshot")
 
 
 def test_the_core_imports_no_other_package() -> None:
@@ -151,11 +151,11 @@ print(*{{name.split(".")[1] for name in sys.modules if name.startswith("snapkit.
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, cwd=ROOT, check=True)
     packages = {folder.parent.name for folder in (ROOT / "snapkit").glob("*/__init__.py")}
-    assert packages & set(done.stdout.split()) == {*CORE, "compat"}
+    assert packages & set(done.stdout.split()) == {*CORE, "_compat"}
 
 
 def test_no_module_of_the_core_names_another_package() -> None:
-    packages = {folder.parent.name for folder in (ROOT / "snapkit").glob("*/__init__.py")} - {*CORE, "compat"}
+    packages = {folder.parent.name for folder in (ROOT / "snapkit").glob("*/__init__.py")} - {*CORE, "_compat"}
     modules = [path for folder in CORE for path in (ROOT / "snapkit" / folder).rglob("*.py")]
     found = {}
     for path in modules:

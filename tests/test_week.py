@@ -11,8 +11,8 @@ import pytest
 
 import snapkit
 from snapkit.analysis.access.who import rights_changes, who_could
-from snapkit.analysis.diff.compare import compare
-from snapkit.analysis.diff.result import Changes
+from snapkit.diff.compare import compare
+from snapkit.diff.result import Changes
 
 from .conftest import path_of
 

@@ -13,11 +13,11 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import IO, Any, TypeAlias
 
+from snapkit._internal.parameters import as_path
+from snapkit._internal.remedies import remedy
+from snapkit._internal.text_files import decode
 from snapkit.archive.pipes import Consumer, stream_from
 from snapkit.errors import ArchiveError, SnapshotError, SourceError, requires
-from snapkit.parameters import as_path
-from snapkit.remedies import remedy
-from snapkit.text_files import decode
 
 #: The path of an age identity file or SSH private key, or its text. It decrypts files.
 Identity: TypeAlias = str | os.PathLike[str]

@@ -9,16 +9,16 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TypeAlias
 
+from snapkit._internal.files import read_errors
 from snapkit.archive.age import Identity
-from snapkit.archive.finding import Found, choose_backups, find_backups, is_server_directory
+from snapkit.archive.backup_search import Found, choose_backups, find_backups, is_server_directory
+from snapkit.archive.globbing import matching_paths
 from snapkit.archive.locations import BackupAccess, Location, has_backup_suffix, shown
 from snapkit.archive.model import created_milliseconds
 from snapkit.archive.reading import read_meta
 from snapkit.archive.source import open_decrypted
 from snapkit.archive.storage import describe
-from snapkit.archive.walking import matching_paths
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.files import read_errors
 
 #: Receives a sentence about files that were left out.
 OnNote: TypeAlias = Callable[[str], object]

@@ -14,9 +14,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Literal, Protocol, TypeVar
 
+from snapkit._internal.formats import JOURNAL
 from snapkit.archive.locations import Location, shown
 from snapkit.errors import SourceError
-from snapkit.formats import JOURNAL
 
 MARK = "SnapkitCopy"
 SAFETY = "safety snapshot"

@@ -18,11 +18,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from snapkit._internal.files import open_regular, read_errors
+from snapkit._internal.raftlog.entries import RAFT_DB, WAL
 from snapkit.archive.model import DEFAULT_LIMITS, Limits, ReadOptions
-from snapkit.archive.raft import PEERS_INFO, read_copy, read_copy_meta
+from snapkit.archive.raft_snapshots import PEERS_INFO, read_copy, read_copy_meta
 from snapkit.errors import ArchiveError, LimitError, SourceError
-from snapkit.files import open_regular, read_errors
-from snapkit.raftlog.entries import RAFT_DB, WAL
 
 RETAINED = 2  # the number of Raft snapshots that a server tries at startup
 MAX_SMALL_FILE = 4 << 20  # the maximum bytes read from node-id, peers.json or Serf's journal

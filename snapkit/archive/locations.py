@@ -12,7 +12,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO, Any, Literal
 
+from snapkit._internal.files import open_regular
+from snapkit._internal.schema.codec import parse_time
 from snapkit.archive.age import Identity
+from snapkit.archive.globbing import matching_paths
 from snapkit.archive.model import DEFAULT_LIMITS, Limits
 from snapkit.archive.storage import (
     AZURE_CONTAINER,
@@ -23,10 +26,7 @@ from snapkit.archive.storage import (
     open_remote,
     storage_errors,
 )
-from snapkit.archive.walking import matching_paths
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.files import open_regular
-from snapkit.schema.codec import parse_time
 
 SUFFIXES = (".snap", ".snap.age")  # backup file suffixes, case-insensitive, as `snapkit save` writes them
 _SCHEMES = {"s3a": "s3", "az": "abfs", "abfss": "abfs", "gcs": "gs", "local": "file"}  # alias -> canonical scheme
@@ -145,7 +145,7 @@ def version_of(size: int | None, modified: int | None, etag: str) -> tuple[int |
 
 
 def list_files(sources: Sequence[str], access: BackupAccess, *, recursive: bool = True) -> list[Location]:
-    """Return the files in the sources, each once. `finding.py` decides which of them are backups."""
+    """Return the files in the sources, each once. `backup_search.py` decides which of them are backups."""
     locations: dict[str, Location] = {}
     for source in sources:
         list_source = _list_local

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import IO, Any, Protocol, TypeAlias, runtime_checkable
 
-from snapkit.compat import with_old_attributes
+from snapkit._compat import with_old_attributes
 from snapkit.errors import ArchiveError, LimitError
 
 META, STATE, SUMS = "meta.json", "state.bin", "SHA256SUMS"

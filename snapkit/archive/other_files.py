@@ -7,12 +7,12 @@ import zlib
 from contextlib import suppress
 from pathlib import Path
 
+from snapkit._internal.files import open_regular
+from snapkit._internal.raftlog.boltdb import MAGIC, BoltFile
+from snapkit._internal.raftlog.other_directories import CLIENT_STATE, DEBUG_BUNDLE, SOURCE_ADVICE, is_client_state
+from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.archive.model import BLOCK, GZIP_HEADER, GZIP_MAGIC, GZIP_WBITS
 from snapkit.errors import ArchiveError, SnapshotError
-from snapkit.files import open_regular
-from snapkit.raftlog.boltdb import MAGIC, BoltFile
-from snapkit.raftlog.other_directories import CLIENT_STATE, DEBUG_BUNDLE, SOURCE_ADVICE, is_client_state
-from snapkit.schema.credentials import mask_credentials
 
 ADVICE = "A snapshot is a gzipped tar archive, as `nomad operator snapshot save` writes it."
 STATE_DUMP = rb'(?:\xef\xbb\xbf)?\s*\{\s*"ACLPolicies"\s*:'

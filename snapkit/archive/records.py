@@ -14,11 +14,11 @@ from itertools import groupby, pairwise
 
 import msgpack
 
+from snapkit._internal.schema.codec import is_map
+from snapkit._internal.schema.types import type_name
 from snapkit.archive.model import DEFAULT_LIMITS, Limits
 from snapkit.archive.value_limits import SAMPLE_BYTES, ValueCount, count_values
 from snapkit.errors import LimitError, RecordError
-from snapkit.schema.codec import is_map
-from snapkit.schema.types import type_name
 
 FEED_BYTES = 1 << 20  # bytes fed to msgpack at once
 

@@ -20,7 +20,7 @@ from snapkit.archive.model import BLOCK, DEFAULT_LIMITS, GZIP_MAGIC, GZIP_WBITS,
 from snapkit.archive.other_files import STATE_DUMP, foreign_encryption, one_line
 from snapkit.archive.records import other_product
 from snapkit.archive.targz import TarReader
-from snapkit.archive.wrapping import ARCHIVE_BEGIN, MAX_LAYERS
+from snapkit.archive.unwrapping import ARCHIVE_BEGIN, MAX_LAYERS
 from snapkit.errors import SnapshotError, SourceError
 
 HEAD = 16 << 10  # bytes to read first

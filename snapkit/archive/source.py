@@ -11,7 +11,8 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import IO, Self
 
-from snapkit.archive import age, wrapping
+from snapkit._internal.files import read_errors
+from snapkit.archive import age, unwrapping
 from snapkit.archive.age import Identity
 from snapkit.archive.model import BLOCK, CHUNK, DEFAULT_LIMITS, Limits, Progress, Source
 from snapkit.archive.other_files import reject_other_nomad_file
@@ -19,7 +20,6 @@ from snapkit.archive.pipes import read_interruptibly
 from snapkit.archive.spool import Spool
 from snapkit.archive.storage import NamedStream, describe, open_remote
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.files import read_errors
 
 
 @contextmanager
@@ -44,19 +44,19 @@ def open_decrypted(
         size = _size(source)
         # During the scan, `progress` receives 0 bytes, and can raise an exception to cancel.
         on_chunk = partial(progress, 0, size) if progress is not None else None
-        needs_unwrapping = wrapping.is_converted_or_joined(raw, on_chunk)  # rewinds `raw` afterwards
+        needs_unwrapping = unwrapping.is_converted_or_joined(raw, on_chunk)  # rewinds `raw` afterwards
         stream = PeekedStream(raw, size, progress)
         reject_other_nomad_file(stream.head, Path(source) if isinstance(source, str | os.PathLike) else None)
-        if needs_unwrapping or not wrapping.is_plain(stream.head):
+        if needs_unwrapping or not unwrapping.is_plain(stream.head):
             copy = Spool(limits.total)
             stream = _unwrapped(stream, copy, limits, stack, on_wrapped)
-        for _ in range(wrapping.MAX_LAYERS):  # it can be encrypted more than once
+        for _ in range(unwrapping.MAX_LAYERS):  # it can be encrypted more than once
             if not age.is_encrypted(stream.head):
                 break
             on_encrypted()
             decrypted = age.decrypted(stream, stream.head, identity)  # type: ignore[arg-type] # only read() is used
             stream = PeekedStream(stack.enter_context(decrypted))
-            if not wrapping.is_plain(stream.head):
+            if not unwrapping.is_plain(stream.head):
                 copy_in_memory = Spool(limits.total, spills=False)
                 stream = _unwrapped(stream, copy_in_memory, limits, stack, on_wrapped)
         yield stream  # type: ignore[misc] # only read() is used
@@ -67,7 +67,7 @@ def _unwrapped(
 ) -> PeekedStream:
     """Copy a stream, and return the content of the copy without its wrappers."""
     stack.enter_context(copy.fill(stream.chunks()))
-    content, names = wrapping.unwrap(copy, limits, stack)
+    content, names = unwrapping.unwrap(copy, limits, stack)
     for name in names:
         on_wrapped(name)
     return PeekedStream(content.open())

@@ -15,21 +15,21 @@ from itertools import islice
 from pathlib import Path
 
 from snapkit import archive
+from snapkit._compat import with_old_arguments
+from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.progress import with_progress
+from snapkit._internal.schema.types import releases
 from snapkit.archive import DEFAULT_LIMITS, Limits, Progress, Source
 from snapkit.archive.age import Identity
 from snapkit.archive.data_directory import find_data_directory
 from snapkit.checks import container, references, state_bin, target_release  # noqa: F401 - they register checks
+from snapkit.checks.check_input import CheckInput
+from snapkit.checks.data_directory import CheckedState, DirectoryCheck, TargetRelease, usable_keystore
 from snapkit.checks.decoding import Decoding
-from snapkit.checks.directory import CheckedState, DirectoryCheck, TargetRelease, usable_keystore
 from snapkit.checks.registry import CHECKS, DIRECTORY, LEVELS, REHEARSAL, Check, columns_of
 from snapkit.checks.source_pass import read_source
-from snapkit.checks.subject import CheckInput
-from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
-from snapkit.parameters import normalize_arguments
-from snapkit.progress import with_progress
-from snapkit.report.findings import MORE_FINDINGS, SEVERITIES, Finding, Report
-from snapkit.schema.types import releases
+from snapkit.findings import MORE_FINDINGS, SEVERITIES, Finding, Report
 from snapkit.snapshot import Snapshot, enter_snapshot
 from snapkit.snapshot.release import KNOWN, parse
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
-from snapkit.report.findings import Finding, Report
+from snapkit.findings import Finding, Report
 
 _PACKING = r"(gzip|xz|bzip2|zstd|base64|a zip file|a repacked tar archive|a tar archive that is not gzipped)"
 _ONLY_PACKED = re.compile(rf"The snapshot is wrapped in: {_PACKING}( and {_PACKING})*")

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
+from snapkit._internal.bundled import INSTALLED
 from snapkit.archive import created_milliseconds
 from snapkit.archive.copy_marks import describe_copy
-from snapkit.bundled import INSTALLED
+from snapkit.checks.check_input import CheckInput
 from snapkit.checks.registry import PlaceAndMessage, check
-from snapkit.checks.subject import CheckInput
 
 
 @check("archive.member-missing")

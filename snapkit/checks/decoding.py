@@ -14,9 +14,7 @@ from typing import Annotated, Any, TypeAlias
 
 import msgspec
 
-from snapkit.errors import RecordError
-from snapkit.report.findings import PlaceAndMessage
-from snapkit.schema.codec import (
+from snapkit._internal.schema.codec import (
     MSGSPEC_ERRORS,
     NIL,
     UNIX_EPOCH,
@@ -33,7 +31,9 @@ from snapkit.schema.codec import (
     unpack_texts,
     walk,
 )
-from snapkit.schema.types import ANY, BY_BYTE, TIME_TABLE, RecordType, Type, fields, type_name
+from snapkit._internal.schema.types import ANY, BY_BYTE, TIME_TABLE, RecordType, Type, fields, type_name
+from snapkit.errors import RecordError
+from snapkit.findings import PlaceAndMessage
 
 INDEXES = ("CreateIndex", "ModifyIndex")
 EXTENSIONS = {bytes([byte]) for byte in (*range(0xC7, 0xCA), *range(0xD4, 0xD9))}  # the first byte of ext types

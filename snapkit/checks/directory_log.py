@@ -7,15 +7,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from snapkit._internal.raftlog.continuity import Run, add_to_runs
+from snapkit._internal.raftlog.damage import Damage
+from snapkit._internal.raftlog.entries import CONFIGURATION, Entry, LogScan, version_of
+from snapkit._internal.raftlog.requests import REQUEST, RequestType, field_of, fields_of, first_release, request_type_of
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import MSGSPEC_ERRORS, to_json, unpack
+from snapkit._internal.schema.types import ANY, BY_TABLE
 from snapkit.checks.decoding import decoder
 from snapkit.errors import ArchiveError, RecordError, SourceError, as_sentence
-from snapkit.raftlog.continuity import Run, add_to_runs
-from snapkit.raftlog.damage import Damage
-from snapkit.raftlog.entries import CONFIGURATION, Entry, LogScan, version_of
-from snapkit.raftlog.requests import REQUEST, RequestType, field_of, fields_of, first_release, request_type_of
-from snapkit.raftlog.verbs import Verb
-from snapkit.schema.codec import MSGSPEC_ERRORS, to_json, unpack
-from snapkit.schema.types import ANY, BY_TABLE
 from snapkit.snapshot.root_keys import AEAD, KeyringError, keys_in_record
 
 #: The requests whose fields have the types that the schema gives them, and whether they must have their object.

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from snapkit.report.server_status import RaftPeer
+from snapkit._internal.display.server_status import RaftPeer
 
 
 def peers_in(configuration: Any) -> list[RaftPeer]:

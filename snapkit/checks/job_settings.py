@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import PurePosixPath
 from typing import Any
 
-from snapkit.report.text import listed
+from snapkit._internal.display.text import listed
 from snapkit.snapshot.release import parse
 
 

@@ -7,13 +7,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
+from snapkit._internal.display.text import counted
+from snapkit._internal.formats import BEFORE_KEY_ID
+from snapkit._internal.schema.types import BY_TABLE
+from snapkit.checks.check_input import CheckInput
 from snapkit.checks.registry import PlaceAndMessage, check
 from snapkit.checks.state_bin import name_of, place_of
-from snapkit.checks.subject import CheckInput
 from snapkit.errors import RecordError, as_sentence
-from snapkit.formats import BEFORE_KEY_ID
-from snapkit.report.text import counted
-from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.reservations import ENDED
 from snapkit.snapshot.root_keys import KeyringError
 

@@ -8,14 +8,14 @@ from dataclasses import dataclass, field, replace
 from importlib.resources import files
 from typing import TYPE_CHECKING, TypeAlias
 
-from snapkit.manual import with_manual_paths
-from snapkit.remedies import with_remedies
-from snapkit.report.findings import LEVELS as LEVELS
-from snapkit.report.findings import Finding, Severity
-from snapkit.report.findings import PlaceAndMessage as PlaceAndMessage
+from snapkit._internal.manual import with_manual_paths
+from snapkit._internal.remedies import with_remedies
+from snapkit.findings import LEVELS as LEVELS
+from snapkit.findings import Finding, Severity
+from snapkit.findings import PlaceAndMessage as PlaceAndMessage
 
 if TYPE_CHECKING:
-    from snapkit.checks.subject import CheckInput
+    from snapkit.checks.check_input import CheckInput
 
 #: A function that yields the location and the message of each finding, and optionally its own advice.
 Run: TypeAlias = "Callable[[CheckInput], Iterator[PlaceAndMessage | tuple[str, str, str]]]"

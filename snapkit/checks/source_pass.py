@@ -11,17 +11,17 @@ from itertools import groupby, islice, pairwise
 from typing import NamedTuple, TypeAlias
 
 from snapkit import archive
+from snapkit._internal.schema.codec import unpack
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.archive import Archive, Limits, Progress, Source
 from snapkit.archive.age import Identity
 from snapkit.archive.records import Framer
 from snapkit.archive.spool import Spool
+from snapkit.checks.check_input import FramedState
 from snapkit.checks.decoding import Decoding
 from snapkit.checks.registry import CHECKS
-from snapkit.checks.subject import FramedState
 from snapkit.errors import ArchiveError, LimitError, RecordError
-from snapkit.report.findings import Finding
-from snapkit.schema.codec import unpack
-from snapkit.schema.types import BY_TABLE
+from snapkit.findings import Finding
 from snapkit.snapshot import SAMPLES, Snapshot
 from snapkit.snapshot.opening import StateWriter
 from snapkit.snapshot.secrets import masker

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from itertools import groupby, pairwise, repeat
 
+from snapkit._internal.schema.codec import GoTime
+from snapkit._internal.schema.types import BY_TABLE, STREAM_ORDER, TYPES, fields, index_row, record_type, type_name
 from snapkit.archive import created_milliseconds
+from snapkit.checks.check_input import CheckInput
 from snapkit.checks.decoding import INDEXES
 from snapkit.checks.registry import PlaceAndMessage, Run, check
-from snapkit.checks.subject import CheckInput
-from snapkit.schema.codec import GoTime
-from snapkit.schema.types import BY_TABLE, STREAM_ORDER, TYPES, fields, index_row, record_type, type_name
 
 #: The rows of the Index table that equal the highest ModifyIndex of a table, unless a record was deleted -> this table.
 STAMPED: Mapping[str, str] = {index_row(kind.table): kind.table for kind in TYPES if kind.stamped}

@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from snapkit._internal.display.text import counted
+from snapkit._internal.schema.types import BY_BYTE, table_type
+from snapkit.checks.check_input import CheckInput
 from snapkit.checks.job_settings import retired_settings
 from snapkit.checks.registry import PlaceAndMessage, check
 from snapkit.checks.state_bin import name_of
-from snapkit.checks.subject import CheckInput
-from snapkit.report.findings import JOB_SETTING
-from snapkit.report.text import counted
-from snapkit.schema.types import BY_BYTE, table_type
+from snapkit.findings import JOB_SETTING
 from snapkit.snapshot.release import parse
 
 ENTERPRISE = 65  # the first type byte of Nomad Enterprise

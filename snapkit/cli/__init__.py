@@ -11,22 +11,22 @@ import gc
 import sys
 from importlib import import_module
 
+from snapkit._internal.memory import THRESHOLD
 from snapkit.cli.progress import terminal_progress
-from snapkit.memory import THRESHOLD
 
 #: Module -> its subcommands. Only the module of the given subcommand is imported, which saves time.
 SUBCOMMANDS = {
-    "cluster": ("save", "serve"),
+    "save_serve": ("save", "serve"),
     "fleet": ("fleet",),
-    "full_restore": ("restore",),
-    "investigate": ("diff", "history"),
-    "learn": ("demo", "lab"),
+    "restore": ("restore",),
+    "diff_history": ("diff", "history"),
+    "demo_lab": ("demo", "lab"),
     "log": ("log",),
-    "pages": ("case", "report"),
+    "report_case": ("case", "report"),
     "read": ("export", "inspect", "overview", "search", "sizes"),
-    "recovery": ("rebuild", "recover"),
+    "recover_rebuild": ("rebuild", "recover"),
     "redact": ("redact",),
-    "rights": ("who",),
+    "who": ("who",),
     "show": ("show",),
     "timeline": ("timeline",),
     "triage": ("triage",),

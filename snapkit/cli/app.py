@@ -13,12 +13,12 @@ from typing import Annotated, Any, TypeVar
 import typer
 from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 
+from snapkit._compat.options import old_command, with_new_options
+from snapkit._internal.remedies import advice_for
 from snapkit.cli import corrections
 from snapkit.cli.output import echo, note
 from snapkit.cli.progress import terminal_progress
-from snapkit.compat.options import old_command, with_new_options
 from snapkit.errors import OUT_OF_MEMORY, SnapshotError
-from snapkit.remedies import advice_for
 from snapkit.version import __version__
 
 F = TypeVar("F", bound=Callable[..., Any])

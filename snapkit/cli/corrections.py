@@ -13,8 +13,8 @@ from typing import Any
 
 from typer.core import TyperArgument, TyperGroup
 
+from snapkit._internal.schema.types import BY_TABLE, table_name
 from snapkit.errors import SnapshotError
-from snapkit.schema.types import BY_TABLE, table_name
 
 
 def is_file(word: str) -> bool:

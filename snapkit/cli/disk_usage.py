@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from snapkit._internal.display.text import size_text
 from snapkit.cli.output import echo, note
 from snapkit.cli.tables import show_frame
 from snapkit.errors import SnapshotError
-from snapkit.report.text import size_text
 
 if TYPE_CHECKING:
     from snapkit.analysis.log.disk_usage import DiskUsage

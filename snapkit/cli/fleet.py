@@ -11,19 +11,19 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
+from snapkit._compat import with_old_arguments
+from snapkit._internal.display.text import counted, format_time
 from snapkit.cli.app import App, Group, app
 from snapkit.cli.inputs import moment_of, require_free
 from snapkit.cli.options import Identity, Json, Limit, Overwrite, Target, argument, option
 from snapkit.cli.output import echo, note, print_json, print_prose, write_document
 from snapkit.cli.tables import show_frame
-from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError, requires
-from snapkit.report.text import counted, format_time
 
 if TYPE_CHECKING:
     import pandas as pd
 
-    from snapkit.fleet.catalog import Catalog
+    from snapkit.investigate.fleet.catalog import Catalog
 
 fleet = App(
     name="fleet",
@@ -54,7 +54,7 @@ def catalog_of(
     target: str | None = None,
 ) -> Iterator[Catalog]:
     """Create the catalog of a command, and print its warnings as notes."""
-    from snapkit.fleet.catalog import Catalog, LeftOutWarning
+    from snapkit.investigate.fleet.catalog import Catalog, LeftOutWarning
 
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always", LeftOutWarning)
@@ -109,9 +109,9 @@ def check(
 
     Exit status: 0 on success; 1 if there are findings that need attention; 2 if an operation failed.
     """
-    from snapkit.fleet.check import check as run_check
-    from snapkit.fleet.gaps import parse_interval
-    from snapkit.fleet.retention import parse_rule
+    from snapkit.investigate.fleet.check import check as run_check
+    from snapkit.investigate.fleet.gaps import parse_interval
+    from snapkit.investigate.fleet.retention import parse_rule
 
     if prune and keep is None:
         raise SnapshotError("--prune requires a retention policy", "", "Example: --keep daily=14,monthly=12")
@@ -273,8 +273,8 @@ def growth(
     json_: Json = False,
 ) -> None:
     """Show state growth by job or table, largest first."""
-    from snapkit.fleet.growth import chart_data
-    from snapkit.fleet.growth import growth as growth_of
+    from snapkit.investigate.fleet.growth import chart_data
+    from snapkit.investigate.fleet.growth import growth as growth_of
 
     require_free(overwrite, output, inputs=backups)
     with catalog_of(backups, store, workers, name, identity) as catalog:
@@ -282,7 +282,7 @@ def growth(
         if by == "job" and len(catalog.sql("SELECT 1 FROM jobs WHERE ParentID != '' LIMIT 1")):
             note("Child jobs (dispatched or periodic) count towards their parent. --by run lists them separately.")
     if output is not None:
-        from snapkit.charts.frames import growth_chart
+        from snapkit.investigate.charts.frames import growth_chart
 
         title = f"{'Bytes of state' if measure == 'bytes' else 'Records'} by {by}, UTC"
         growth_chart(chart_data(sizes, CHART_LINES), title).save(output, overwrite=overwrite)

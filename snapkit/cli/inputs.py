@@ -97,7 +97,7 @@ def opened_log(source: str | None, snapshots: Sequence[Snapshot] = ()) -> Abstra
 
 
 def note_gaps(gaps: list[tuple[int, int]]) -> None:
-    from snapkit.raftlog.continuity import describe_gaps
+    from snapkit._internal.raftlog.continuity import describe_gaps
 
     note(*describe_gaps(gaps))
 
@@ -116,7 +116,7 @@ def advise_salvage(source: Any) -> Iterator[None]:
 
 def require_free(overwrite: bool, *outputs: Path | None, inputs: Iterable[str | Path | None]) -> None:
     """Check before the work begins that the outputs can be written, and that none of them replaces an input."""
-    from snapkit.files import refuse_existing
+    from snapkit._internal.files import refuse_existing
 
     paths = [path for path in outputs if path is not None]
     for path in paths:
@@ -132,8 +132,8 @@ def require_free(overwrite: bool, *outputs: Path | None, inputs: Iterable[str | 
 
 def _local_files(name: str) -> list[Path]:
     """Return the files that an input refers to. It is a path, a glob pattern, or a directory of snapshots."""
-    from snapkit.archive.finding import backups_in
-    from snapkit.archive.walking import matching_paths
+    from snapkit.archive.backup_search import backups_in
+    from snapkit.archive.globbing import matching_paths
 
     paths = [Path(name)]
     with suppress(OSError):  # reading the input reports it
@@ -161,7 +161,7 @@ def end_of(text: str | None) -> datetime | None:
 
 def moment_of(text: str | None) -> datetime | None:
     """Parse the time of an option. Without a time zone, it is UTC."""
-    from snapkit.schema.codec import parse_time
+    from snapkit._internal.schema.codec import parse_time
 
     if text is None:
         return None

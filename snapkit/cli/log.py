@@ -7,14 +7,14 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
+from snapkit._internal.display.text import counted, format_time, told_apart
+from snapkit._internal.progress import paused
 from snapkit.cli.app import app
 from snapkit.cli.inputs import end_of, moment_of, note_gaps, note_missing, require_free
 from snapkit.cli.options import Json, Limit, Output, Overwrite, Reveal, argument, one_namespace, option
 from snapkit.cli.output import cell, echo, note, print_json, print_prose, print_result
 from snapkit.cli.tables import count_summary, draw, row_limit, show_frame
 from snapkit.errors import SnapshotError
-from snapkit.progress import paused
-from snapkit.report.text import counted, format_time, told_apart
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -140,7 +140,7 @@ def _append(opened: Log, path: Path, json_: bool) -> None:
 
 
 def _about_jump(first: int, last: int) -> str:
-    from snapkit.raftlog.continuity import is_jump
+    from snapkit._internal.raftlog.continuity import is_jump
 
     return " A restore raised the index in that range, so few of them existed." if is_jump(first, last) else ""
 

@@ -20,7 +20,7 @@ def option(text: str, metavar: str | None = None, *names: str, **more: Any) -> A
 
 def as_tables(names: list[str] | None) -> list[str] | None:
     """Normalize table names: `job` becomes `jobs`. None: the option was not given."""
-    from snapkit.schema.types import table_name
+    from snapkit._internal.schema.types import table_name
 
     return names and [table_name(name) for name in names]
 

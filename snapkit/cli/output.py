@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
+from snapkit._internal.display.html import brief, plain
+from snapkit._internal.display.shell import with_ascii_words
+from snapkit._internal.display.text import printable_json
+from snapkit._internal.progress import paused
 from snapkit.cli.progress import writing_to
 from snapkit.errors import SnapshotError
-from snapkit.progress import paused
-from snapkit.report.html import brief, plain
-from snapkit.report.shell import with_ascii_words
-from snapkit.report.text import printable_json
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -82,7 +82,7 @@ def cell(text: str) -> str:
 
 def note_warnings(archive: Archive, tallies: dict[int, TypeCount] | None = None) -> None:
     """Print the warnings about a readable snapshot, and the unknown record types in `tallies`."""
-    from snapkit.schema.types import BY_BYTE, type_name
+    from snapkit._internal.schema.types import BY_BYTE, type_name
 
     for warning in archive.warnings:
         message = warning.message
@@ -140,7 +140,7 @@ def output_format(json_: bool, format_: str | None) -> str:
 def write_document(text: str, fmt: str, output: Path | None, overwrite: bool) -> None:
     """Write a document to a file, or else print it. Only the format `text` is word-wrapped."""
     if output is not None:
-        from snapkit.files import atomic
+        from snapkit._internal.files import atomic
 
         with atomic(output, overwrite) as file:
             file.write(text.encode("utf-8", "replace"))

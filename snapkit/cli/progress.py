@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import TextIO
 
-from snapkit.progress import Indicator, Status, paused
+from snapkit._internal.progress import Indicator, Status, paused
 
 STARTED = time.monotonic()  # `snapkit.cli` imports this module first
 ERASE_LINE = "\r\x1b[K"

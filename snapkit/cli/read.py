@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
+from snapkit._internal.display.text import counted, format_time, size_text
+from snapkit._internal.progress import phase, title_of
 from snapkit.cli.app import app
 from snapkit.cli.disk_usage import introduce_directory, show_disk_usage
 from snapkit.cli.inputs import (
@@ -49,8 +51,6 @@ from snapkit.cli.output import (
 from snapkit.cli.tables import draw, show_frame, show_rows
 from snapkit.cli.why import why_command
 from snapkit.errors import SnapshotError
-from snapkit.progress import phase, title_of
-from snapkit.report.text import counted, format_time, size_text
 
 if TYPE_CHECKING:
     from snapkit.archive import Archive
@@ -62,8 +62,8 @@ CHART_BARS = 20  # the largest groups, which --output draws without --limit
 @app.subcommand("overview friday.snap", "overview friday.snap --json")
 def overview(file: File, identity: Identity = None, json_: Json = False) -> None:
     """Show cluster status: jobs, nodes, recent failures, privileged tokens. Shorthand: `snapkit FILE`."""
-    from snapkit.analysis.health.workload import NOT_FINE
-    from snapkit.overview.overview import overview
+    from snapkit.analysis.health.cluster_health import NOT_FINE
+    from snapkit.investigate.overview.overview import overview
 
     with opened(file, identity) as snapshot:
         result = overview(snapshot)
@@ -88,8 +88,8 @@ def inspect(file: File, identity: Identity = None, json_: Json = False) -> None:
     --json has the same keys as `nomad operator snapshot inspect -json`.
     """
     from snapkit import archive
+    from snapkit._internal.schema.types import record_type, type_name
     from snapkit.archive.records import Framer
-    from snapkit.schema.types import record_type, type_name
 
     framer = Framer()  # counts the records of state.bin, which archive.read() passes to it
     source = source_of(file, identity)
@@ -235,7 +235,7 @@ def sizes(
     if output is None:
         show_frame(frame, json_, limit, columns="filled")
         return
-    from snapkit.charts.frames import bar_chart
+    from snapkit.investigate.charts.frames import bar_chart
 
     largest = frame["Bytes"].head(limit or CHART_BARS)
     bar_chart(largest, f"Bytes of state by {by}").save(output, overwrite=overwrite)

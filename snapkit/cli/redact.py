@@ -11,18 +11,18 @@ from pathlib import Path
 from textwrap import wrap
 from typing import TYPE_CHECKING, Annotated, Literal
 
+from snapkit._internal.display.text import counted
+from snapkit._internal.formats import REPLACEMENTS
+from snapkit._internal.text_files import key_as_typed
 from snapkit.cli.app import app
 from snapkit.cli.inputs import opened, require_free
 from snapkit.cli.options import FILE, Identity, Json, Overwrite, argument, option
 from snapkit.cli.output import cell, echo, note, print_json, width
 from snapkit.cli.tables import draw
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.formats import REPLACEMENTS
-from snapkit.report.text import counted
-from snapkit.text_files import key_as_typed
 
 if TYPE_CHECKING:
-    from snapkit.redact.redactor import Redaction
+    from snapkit.investigate.redact.redactor import Redaction
 
 KEY, TOKEN = "SNAPKIT_REDACT_KEY", "SNAPKIT_REDACT_TOKEN"
 MAX_FIELDS = 4  # fields to print for each sensitivity
@@ -91,7 +91,7 @@ def redact(
     if out is None:
         raise SnapshotError("Missing argument OUT.", advice="Example: snapkit redact friday.snap shared.snap")
     require_free(overwrite, out, inputs=[file])
-    from snapkit.redact.redactor import redact as redacted
+    from snapkit.investigate.redact.redactor import redact as redacted
 
     with opened(file, identity) as snapshot:
         done = redacted(
@@ -159,9 +159,9 @@ def _read_key(path: Path) -> bytes:
 
 
 def _check(file: str, original: str | None, identity: str | None, json_: bool) -> None:
-    from snapkit.redact.forms import PATTERNS
-    from snapkit.redact.known_secrets import KnownSecrets, collect_secrets
-    from snapkit.redact.leaks import find_leaks, quoted_in_events
+    from snapkit.investigate.redact.forms import PATTERNS
+    from snapkit.investigate.redact.known_secrets import KnownSecrets, collect_secrets
+    from snapkit.investigate.redact.leaks import find_leaks, quoted_in_events
 
     known, quoted = KnownSecrets(()), {}
     if original is not None:

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import typer
 
+from snapkit._internal.progress import paused
 from snapkit.cli.output import echo
-from snapkit.progress import paused
 from snapkit.restore.dialog import Dialog, RestartOffer, Stage
 from snapkit.restore.outcome.screen import short_names
 

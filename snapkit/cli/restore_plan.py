@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TextIO
 
+from snapkit._internal.display.shell import shell_line
 from snapkit.cli.output import echo, prompt, width
-from snapkit.report.shell import shell_line
 from snapkit.restore.disk_commands import write_beside
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import ConfirmationError, Plan, closing_lines, prompt_of

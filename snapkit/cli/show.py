@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from snapkit._compat import with_old_arguments
+from snapkit._internal.display.text import counted
+from snapkit._internal.schema.types import table_type
 from snapkit.cli.app import app
 from snapkit.cli.inputs import note_unmatched, opened
 from snapkit.cli.options import File, Identity, Json, Keystore, Limit, Metadata, Namespace, Reveal, argument, option
 from snapkit.cli.output import echo, note, print_json, width
 from snapkit.cli.tables import show_frame
-from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
-from snapkit.report.text import counted
-from snapkit.schema.types import table_type
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -189,8 +189,8 @@ def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, r
 
 def _show_with_health(snapshot: Snapshot, table: str, frame: pd.DataFrame, limit: int | None) -> None:
     """Print the rows of a table with the most important columns first, such as the health of jobs."""
-    from snapkit.analysis.health.workload import headline
-    from snapkit.overview.health import with_health
+    from snapkit.analysis.health.cluster_health import headline
+    from snapkit.investigate.overview.health_tables import with_health
 
     frame = with_health(snapshot, table, frame)
     kind = table_type(table)

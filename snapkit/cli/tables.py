@@ -13,9 +13,9 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from textwrap import wrap
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
+from snapkit._internal.display.html import brief, plain
+from snapkit._internal.display.text import aligned, counted
 from snapkit.cli.output import cell, echo, print_json, print_text, width
-from snapkit.report.html import brief, plain
-from snapkit.report.text import aligned, counted
 
 if TYPE_CHECKING:
     import pandas as pd

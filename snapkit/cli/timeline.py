@@ -8,13 +8,13 @@ from pathlib import Path
 from textwrap import wrap
 from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 
+from snapkit._internal.display.text import counted
 from snapkit.cli.app import app
 from snapkit.cli.inputs import end_of, moment_of, note_missing, opened_all, opened_log, require_free
 from snapkit.cli.options import FILE, Identity, Json, Limit, Output, Overwrite, RaftLog, Tables, argument, option
 from snapkit.cli.output import cell, echo, note, print_result, width
 from snapkit.cli.tables import count_summary, draw, row_limit, show_frame
 from snapkit.errors import SnapshotError, as_sentence, suggest
-from snapkit.report.text import counted
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -94,10 +94,10 @@ def timeline(
 
 def _events(snapshots: Sequence[Snapshot], log: Log | None, filters: Filters, only_actions: bool) -> pd.DataFrame:
     """Return the events that match all filters, and print a note for each filter that matches nothing."""
+    from snapkit._internal.progress import phase
     from snapkit.analysis.actions.clock import Clock
     from snapkit.analysis.records.names import names_in
     from snapkit.analysis.timeline import dated_events, select
-    from snapkit.progress import phase
     from snapkit.snapshot.ids import keys_named
 
     clock = Clock.of(*snapshots)
@@ -137,8 +137,8 @@ def _note_unknown_jobs(events: pd.DataFrame, patterns: Sequence[str], text: str)
 
 def _write(events: pd.DataFrame, output: Path, fmt: str | None, overwrite: bool, json_: bool) -> None:
     from snapkit.analysis.timeline import write
-    from snapkit.charts.chart import IMAGE_SUFFIXES
-    from snapkit.charts.frames import timeline_chart
+    from snapkit.investigate.charts.chart import IMAGE_SUFFIXES
+    from snapkit.investigate.charts.frames import timeline_chart
 
     if fmt is None and output.suffix.lower() in IMAGE_SUFFIXES:
         timeline_chart(events).save(output, overwrite=overwrite)

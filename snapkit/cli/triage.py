@@ -9,13 +9,13 @@ from typing import Annotated
 
 import typer
 
+from snapkit._internal.display.text import counted
 from snapkit.cli.app import app
 from snapkit.cli.inputs import opened_all, opened_log
 from snapkit.cli.options import FILE, Identity, Json, RaftLog, Reveal, argument, option
 from snapkit.cli.output import echo, note, print_json, print_prose
 from snapkit.cli.why import why_command
 from snapkit.errors import SnapshotError
-from snapkit.report.text import counted
 
 
 @app.subcommand(
@@ -40,11 +40,11 @@ def triage(
     Exits 1 if a finding has the severity error, such as anonymous write access or a reverse shell. With several
     snapshots, only what happened after the first one counts.
     """
-    from snapkit.analysis.health.workload import NOT_FINE, ClusterHealth, ranked
+    from snapkit._internal.display.health_summary import cluster_headline
+    from snapkit.analysis.health.cluster_health import NOT_FINE, ClusterHealth, ranked
     from snapkit.analysis.records.packed import has_tokens
-    from snapkit.analysis.triage import triage as run_triage
-    from snapkit.analysis.triage.rule_files import load_rules
-    from snapkit.report.headline import cluster_headline
+    from snapkit.investigate.triage import triage as run_triage
+    from snapkit.investigate.triage.rule_files import load_rules
 
     added = load_rules(add_rules) if add_rules else []
     chosen = list({rule.id: rule for rule in (*load_rules(rules), *added)}.values())

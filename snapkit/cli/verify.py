@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 
 import typer
 
+from snapkit._internal.display.text import counted
+from snapkit._internal.progress import phase
 from snapkit.cli.app import app
 from snapkit.cli.inputs import NOTHING_TO_SALVAGE, moment_of, require_free, source_of
 from snapkit.cli.options import FILE, Identity, Json, Keystore, Now, Output, Overwrite, Target, argument, option
@@ -27,12 +29,10 @@ from snapkit.cli.output import (
     write_document,
 )
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.progress import phase
-from snapkit.report.text import counted
 
 if TYPE_CHECKING:
-    from snapkit.report.findings import Report, UnreadableSource
-    from snapkit.report.server_status import ServerStatus
+    from snapkit._internal.display.server_status import ServerStatus
+    from snapkit.findings import Report, UnreadableSource
     from snapkit.restore.rehearse import Rehearsal
 
 SeverityName = Literal["error", "warning", "note"]
@@ -183,10 +183,10 @@ class _Sources(NamedTuple):
 
 def _sources(files: list[str], identity: str | None) -> _Sources:
     from snapkit.archive import describe
+    from snapkit.archive.backup_search import why_not_decrypted
     from snapkit.archive.choosing import backups_below, is_pattern, paths_matching
-    from snapkit.archive.finding import why_not_decrypted
     from snapkit.archive.locations import has_backup_suffix
-    from snapkit.report.findings import UnreadableSource
+    from snapkit.findings import UnreadableSource
 
     sources: list[str] = []
     backups: set[str] = set()
@@ -242,7 +242,7 @@ def _verify_each(
     from snapkit.checks import find_damage
     from snapkit.checks import verify as verify_snapshot
     from snapkit.checks.as_backup import as_backup
-    from snapkit.report.findings import UnreadableSource
+    from snapkit.findings import UnreadableSource
 
     reports, unread, rehearsals = [], [], {}
     with phase("Verifying") as progress:
@@ -284,7 +284,7 @@ class Extra(NamedTuple):
 
 def _rehearsal(rehearsals: dict[str, Rehearsal], files: int, nomad: str, release: str) -> Extra:
     """Summarize the rehearsals. Damaged sources are not rehearsed."""
-    from snapkit.report.html import plain
+    from snapkit._internal.display.html import plain
 
     lines = [f"A temporary server ({release}, {nomad}) tried {len(rehearsals)} of {files} files"]
     results = []
@@ -298,15 +298,15 @@ def _rehearsal(rehearsals: dict[str, Rehearsal], files: int, nomad: str, release
 
 def _comparison(servers: dict[str, ServerStatus]) -> Extra:
     """Return which of several data directories is the most advanced."""
-    from snapkit.report.server_status import comparison, most_advanced
+    from snapkit._internal.display.server_status import comparison, most_advanced
 
     return Extra("servers", comparison(servers), {"most_advanced": most_advanced(servers)})
 
 
 def _peers(reports: list[Report], target: Path, addresses: list[str], overwrite: bool) -> Extra:
     """Write a peers.json for the servers of some data directories."""
-    from snapkit.restore.servers.peers import write_peers
-    from snapkit.restore.servers.remaining_peers import remaining_peers
+    from snapkit.restore.data_directory.peers import write_peers
+    from snapkit.restore.data_directory.remaining_peers import remaining_peers
 
     if not all("=" in each for each in addresses):
         raise SnapshotError(
@@ -324,7 +324,7 @@ def _peers(reports: list[Report], target: Path, addresses: list[str], overwrite:
 
 def _record(reports: list[Report], log: Path, arguments: dict[str, object]) -> Extra:
     """Append an entry for the reports to an evidence log."""
-    from snapkit.report.evidence import log_of, record
+    from snapkit.checks.evidence import log_of, record
 
     entry = record(reports, log, arguments=arguments, now=datetime.now(UTC))
     path = str(log_of(log))
@@ -367,7 +367,7 @@ def _show(
 ) -> None:
     """Print the full report for one source, or one line each for several. Files and other formats are always full."""
     from snapkit.checks import find_damage
-    from snapkit.report.findings import document, junit, page
+    from snapkit.findings import document, junit, page
 
     is_one = len(reports) + len(unread) == 1
     lines = "".join(f"{report.to_line()}\n" for report in reports)
@@ -409,7 +409,7 @@ def _total(reports: list[Report], unread: list[UnreadableSource]) -> str:
 
 
 def _exit_verified(reports: list[Report], unread: list[UnreadableSource], fail_on: SeverityName) -> None:
-    from snapkit.report.findings import at_or_above
+    from snapkit.findings import at_or_above
 
     for message in dict.fromkeys(u.message for u in unread):
         echo(f"snapkit: {message}", err=True)
@@ -420,7 +420,7 @@ def _exit_verified(reports: list[Report], unread: list[UnreadableSource], fail_o
 
 
 def _check_evidence(path: Path, anchor: str | None, fmt: str) -> None:
-    from snapkit.report.evidence import check
+    from snapkit.checks.evidence import check
 
     if fmt not in ("text", "json"):
         raise SnapshotError(f"--check-evidence can't print {fmt}.", advice="Use --format text or --format json.")

@@ -7,11 +7,11 @@ from typing import Annotated
 
 import typer
 
+from snapkit._internal.display.shell import shell_line
 from snapkit.cli.app import app
 from snapkit.cli.inputs import opened_all, opened_log
 from snapkit.cli.options import FILE, Identity, Json, RaftLog, Reveal, argument
 from snapkit.cli.output import echo, print_json, print_prose
-from snapkit.report.shell import shell_line
 
 FILES = f"Snapshots of one cluster, from before the outage on. {FILE} The address in NOMAD_ADDR adds the live state."
 
@@ -33,7 +33,7 @@ def why(
     Exits 1 if the job does not work in the last snapshot, or if a change can explain an outage.
     """
     from snapkit.analysis.records.packed import has_tokens
-    from snapkit.analysis.why import why as explain
+    from snapkit.investigate.why import why as explain
 
     with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
         explanation = explain(job, *snapshots, log=raft_log, reveal=reveal)

@@ -25,8 +25,8 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any, Self
 
+from snapkit._internal.files import folder_in_use
 from snapkit.errors import SnapshotError
-from snapkit.files import folder_in_use
 
 LOOPBACK = "127.0.0.1"
 GUARD = Path(__file__).with_name("guard.py")

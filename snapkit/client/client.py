@@ -20,6 +20,10 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, Self, cast
 
 from snapkit import archive
+from snapkit._compat import with_old_attributes
+from snapkit._internal.files import closed_on_error, publish, refuse_existing, temporary_name
+from snapkit._internal.parameters import as_text, normalize_arguments
+from snapkit._internal.progress import with_progress
 from snapkit.archive import Archive, Progress, Source, age
 from snapkit.archive.age import Identity, Recipient
 from snapkit.archive.model import Sink
@@ -40,7 +44,6 @@ from snapkit.client.cluster_errors import (  # noqa: F401 - programs import all 
 )
 from snapkit.client.connection import CHUNK, Connection, Credentials, Timeouts, body_of, parse_address, tls_context
 from snapkit.client.response_types import type_mismatch
-from snapkit.client.result import DEFAULT_WAIT, detect_state, is_rejection, raft_index
 from snapkit.client.transfer import (
     HEAD_SIZE,
     PROXY_ADVICE,
@@ -57,11 +60,8 @@ from snapkit.client.transfer import (
     receive,
     translate_write_errors,
 )
-from snapkit.compat import with_old_attributes
+from snapkit.client.upload_result import DEFAULT_WAIT, detect_state, is_rejection, raft_index
 from snapkit.errors import SnapshotError, SourceError, as_sentence
-from snapkit.files import closed_on_error, publish, refuse_existing, temporary_name
-from snapkit.parameters import as_text, normalize_arguments
-from snapkit.progress import with_progress
 
 if TYPE_CHECKING:
     import requests

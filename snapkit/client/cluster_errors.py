@@ -5,8 +5,8 @@ Source: Nomad's command/agent/http.go and nomad/structs/errors.go; hashicorp/raf
 
 from __future__ import annotations
 
+from snapkit._internal.remedies import with_remedies
 from snapkit.errors import SnapshotError
-from snapkit.remedies import with_remedies
 
 
 class ClusterError(SnapshotError):

@@ -28,6 +28,7 @@ from urllib3 import HTTPConnectionPool, HTTPSConnectionPool
 from urllib3 import exceptions as urllib3_errors
 from urllib3.connection import HTTPConnection, HTTPSConnection
 
+from snapkit._internal.remedies import remedy
 from snapkit.client.cluster_errors import (
     SNAPSHOT_NOT_YET,
     ClusterError,
@@ -41,7 +42,6 @@ from snapkit.client.cluster_errors import (
     TLSError,
     response_error,
 )
-from snapkit.remedies import remedy
 from snapkit.version import __version__
 
 log = logging.getLogger(__name__)

@@ -27,13 +27,13 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Self
 
+from snapkit._internal.files import temporary_folder
+from snapkit._internal.parameters import normalize_arguments
 from snapkit.client.agents import Agents, gossip_key, mutual_tls
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError
-from snapkit.files import temporary_folder
-from snapkit.parameters import normalize_arguments
 
 START_TIMEOUT = 60.0  # seconds until a server has a leader
 

@@ -13,6 +13,7 @@ from functools import partial
 from typing import IO, TYPE_CHECKING, Any, cast
 
 from snapkit import archive
+from snapkit._internal.files import HOW_TO_REPLACE
 from snapkit.archive import Archive, Progress, age
 from snapkit.archive.age import Identity, Recipient
 from snapkit.archive.model import Sink
@@ -22,7 +23,6 @@ from snapkit.archive.storage import HashingReader, NamedStream, upload
 from snapkit.client.cluster_errors import ClusterError, DigestError, InterruptedStreamError, NotAnArchiveError
 from snapkit.client.connection import CHUNK, body_of
 from snapkit.errors import ArchiveError, SnapshotError, SourceError, TargetExistsError
-from snapkit.files import HOW_TO_REPLACE
 
 if TYPE_CHECKING:
     import requests

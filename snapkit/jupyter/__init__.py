@@ -1,8 +1,8 @@
 """Widgets and charts for Jupyter. Jupyter's packages are imported only when they are needed."""
 
-from snapkit.bundled import shared
-from snapkit.charts.chart import Chart
-from snapkit.charts.frames import bar_chart, growth_chart, timeline_chart
+from snapkit._internal.bundled import shared
+from snapkit.investigate.charts.chart import Chart
+from snapkit.investigate.charts.frames import bar_chart, growth_chart, timeline_chart
 from snapkit.jupyter.lab import lab_command, lab_environment, prepare_lab
 
 __all__ = [

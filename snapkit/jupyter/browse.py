@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
-from snapkit.analysis.diff.result import Changes
+from snapkit._compat import with_old_arguments
+from snapkit._internal.parameters import normalize_arguments
 from snapkit.client.client import Client
-from snapkit.compat import with_old_arguments
+from snapkit.diff.result import Changes
 from snapkit.errors import SnapshotError
-from snapkit.fleet.catalog import Catalog
+from snapkit.findings import Report
+from snapkit.investigate.case import DEFAULT as CASE_FILE
+from snapkit.investigate.case import Case
+from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.jupyter.browser import Browser, TableBrowser, by_index, snapshot_of
-from snapkit.overview.case import DEFAULT as CASE_FILE
-from snapkit.overview.case import Case
-from snapkit.parameters import normalize_arguments
-from snapkit.report.findings import Report
 from snapkit.restore.restore import Plan
 from snapkit.snapshot import Snapshot, enter_snapshot
 from snapkit.snapshot.series_sources import is_collection, list_series
@@ -108,7 +108,7 @@ def _browser(
         x = files if len(files) > 1 else files[0]
     match x:
         case Catalog():
-            from snapkit.fleet.retention import parse_rule
+            from snapkit.investigate.fleet.retention import parse_rule
             from snapkit.jupyter.calendar import BackupCalendar
 
             return BackupCalendar(x, parse_rule(keep) if keep else None)

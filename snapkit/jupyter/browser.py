@@ -16,10 +16,13 @@ from urllib.parse import quote
 
 import pandas as pd
 
+from snapkit._internal.display.html import GREEN, brief, escaped
+from snapkit._internal.schema.types import table_type
 from snapkit.archive import open_decrypted, read_meta
-from snapkit.archive.finding import backups_in
+from snapkit.archive.backup_search import backups_in
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError, TargetExistsError
+from snapkit.investigate.case import Case, Mark
 from snapkit.jupyter.grid import Grid, first_rows
 from snapkit.jupyter.widgets import (
     Displayed,
@@ -34,14 +37,11 @@ from snapkit.jupyter.widgets import (
     status,
     strip,
 )
-from snapkit.overview.case import Case, Mark
-from snapkit.report.html import GREEN, brief, escaped
-from snapkit.schema.types import table_type
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.ids import RUN
 
 if TYPE_CHECKING:
-    from snapkit.server.server import ServedCluster  # it needs packages that may be missing
+    from snapkit.emulator.server import ServedCluster  # it needs packages that may be missing
 
 T = TypeVar("T")
 _SUFFIXES = re.compile(r"(\.snap)?(\.age)?$", re.IGNORECASE)
@@ -135,7 +135,7 @@ class Browser:
 
     def _serve(self, source: str | Sequence[str]) -> Any:
         """Return Nomad's web UI for a snapshot, or for several."""
-        from snapkit.server.server import serve
+        from snapkit.emulator.server import serve
 
         if self._served is None:
             self._served = serve(source)
@@ -302,7 +302,7 @@ def recovered_files(snapshot: Snapshot, table: str, key: tuple[Any, ...]) -> Any
 
     They are not written beside the snapshot, because its directory may be evidence.
     """
-    from snapkit.restore.object_files import write_files
+    from snapkit.restore.objects.object_files import write_files
 
     write = partial(write_files, snapshot, [(table, *map(str, key))])
     folder, written = write_new(str(Path("recovered").absolute()), "", write)

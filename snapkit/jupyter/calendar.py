@@ -13,16 +13,16 @@ from typing import NamedTuple
 
 import pandas as pd
 
-from snapkit.fleet.backup import Backup, created_at, day_of
-from snapkit.fleet.catalog import Catalog
-from snapkit.fleet.clusters import cluster_names
-from snapkit.fleet.retention import Keep
+from snapkit._internal.display.dataframe import STR
+from snapkit._internal.display.html import COLOURS, RED, brief, escaped, label, plain, table
+from snapkit.investigate.case import Examined, Mark
+from snapkit.investigate.fleet.backup import Backup, created_at, day_of
+from snapkit.investigate.fleet.catalog import Catalog
+from snapkit.investigate.fleet.clusters import cluster_names
+from snapkit.investigate.fleet.retention import Keep
 from snapkit.jupyter.browser import Browser
 from snapkit.jupyter.grid import Grid, omitted_rows_note
 from snapkit.jupyter.widgets import prose
-from snapkit.overview.case import Examined, Mark
-from snapkit.report.dataframe import STR
-from snapkit.report.html import COLOURS, RED, brief, escaped, label, plain, table
 
 DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 STATES = ("ok", "unread", "missing", "damaged")  # of backups, the worst last. `unread`: the file can't be read

@@ -12,20 +12,20 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
+from snapkit._internal.display.dataframe import STR
+from snapkit._internal.display.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, table
+from snapkit._internal.display.text import counted, key_text
 from snapkit.analysis.actions import ACL_TABLES
-from snapkit.analysis.diff.field_groups import field_groups
-from snapkit.analysis.diff.history import ActionTable
-from snapkit.analysis.diff.result import Changes
 from snapkit.analysis.records.changed_fields import noun
-from snapkit.analysis.triage.findings import Triage
+from snapkit.diff.field_groups import field_groups
+from snapkit.diff.history import ActionTable
+from snapkit.diff.result import Changes
+from snapkit.investigate.case import facts_of
+from snapkit.investigate.triage.findings import Triage
 from snapkit.jupyter.grid import first_rows, omitted_rows_note
 from snapkit.jupyter.grid_columns import truncate
 from snapkit.jupyter.tree import Node, TreeBuilder, record_kind
 from snapkit.jupyter.widgets import sentences
-from snapkit.overview.case import facts_of
-from snapkit.report.dataframe import STR
-from snapkit.report.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, table
-from snapkit.report.text import counted, key_text
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import split_key
 

@@ -11,15 +11,18 @@ from typing import Any
 
 import pandas as pd
 
+from snapkit._internal.display.html import COLOURS, brief, escaped, label, plain, time_element
+from snapkit._internal.display.text import counted
 from snapkit.analysis.access.who import who_could_write
 from snapkit.analysis.actions import ACL_TABLES
-from snapkit.analysis.diff.compare import compare
-from snapkit.analysis.diff.history import ActionTable, actions_between
-from snapkit.analysis.diff.result import Changes
 from snapkit.analysis.log import LogSource, enter_log
-from snapkit.analysis.triage import triage
-from snapkit.analysis.triage.findings import Triage
 from snapkit.client.client import Client
+from snapkit.diff.compare import compare
+from snapkit.diff.history import ActionTable, actions_between
+from snapkit.diff.result import Changes
+from snapkit.investigate.case import Examined, Mark
+from snapkit.investigate.triage import triage
+from snapkit.investigate.triage.findings import Triage
 from snapkit.jupyter.browser import (
     Browser,
     by_index,
@@ -34,9 +37,6 @@ from snapkit.jupyter.change_rows import SIGNS, ActionRows, ChangeRows, LeadRows,
 from snapkit.jupyter.events import TimelineBrowser
 from snapkit.jupyter.grid import Grid, omitted_rows_note
 from snapkit.jupyter.widgets import button, choice, errors_in, field, ipywidgets, prose, set_visible, stack, strip
-from snapkit.overview.case import Examined, Mark
-from snapkit.report.html import COLOURS, brief, escaped, label, plain, time_element
-from snapkit.report.text import counted
 from snapkit.restore.confirmation import confirms
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH
 from snapkit.restore.recover import recover

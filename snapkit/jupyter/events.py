@@ -17,20 +17,20 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
+from snapkit._internal.display.dataframe import STR
+from snapkit._internal.display.html import brief, escaped, plain, render, time_element
+from snapkit._internal.display.text import format_time
+from snapkit._internal.display.theme import LIGHT
 from snapkit.analysis.actions.clock import NAT, nanoseconds
-from snapkit.analysis.diff.history import ActionTable, actions_between
+from snapkit.diff.history import ActionTable, actions_between
 from snapkit.errors import SnapshotError
+from snapkit.investigate.case import Mark, examined, source_code
+from snapkit.investigate.report.timeline_svg import timeline_svg
 from snapkit.jupyter.browser import Browser, by_index, has_object
 from snapkit.jupyter.change_rows import changed_fields
 from snapkit.jupyter.grid import Grid, first_rows
 from snapkit.jupyter.grid_columns import Mask, text_of
 from snapkit.jupyter.widgets import choice, create_widget, strip
-from snapkit.overview.case import Mark, examined, source_code
-from snapkit.overview.timeline_svg import timeline_svg
-from snapkit.report.dataframe import STR
-from snapkit.report.html import brief, escaped, plain, render, time_element
-from snapkit.report.text import format_time
-from snapkit.report.theme import LIGHT
 from snapkit.snapshot import Snapshot
 
 COLUMNS = ("Time", "TimeEarliest", "TimeLatest", "Kind", "Table", "Key", "Namespace", "Job", "Node", "Message", "Index")

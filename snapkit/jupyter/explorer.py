@@ -18,13 +18,18 @@ from typing import Any
 
 import pandas as pd
 
-from snapkit.analysis.health.workload import ClusterHealth
-from snapkit.archive.finding import backups_in
-from snapkit.charts.capacity import capacity_chart
-from snapkit.charts.chart import Chart
+from snapkit._internal.display.html import AMBER, RED, brief, escaped, plain, time_element
+from snapkit._internal.display.text import counted, listed, size_text
+from snapkit._internal.schema.types import TYPES, format_version_range, table_type
+from snapkit.analysis.health.cluster_health import ClusterHealth
+from snapkit.archive.backup_search import backups_in
 from snapkit.checks import verify
 from snapkit.client.client import Client
 from snapkit.errors import NotInSnapshotError, SnapshotError, suggest
+from snapkit.investigate.case import Mark, examined, mark_object
+from snapkit.investigate.charts.capacity import capacity_chart
+from snapkit.investigate.charts.chart import Chart
+from snapkit.investigate.overview.overview import Overview, overview
 from snapkit.jupyter import widgets
 from snapkit.jupyter.browser import Browser, by_index, neighbours, open_neighbour, recovered_files
 from snapkit.jupyter.changes import browser_of_changes
@@ -33,11 +38,6 @@ from snapkit.jupyter.grid import Grid, first_rows, position_of
 from snapkit.jupyter.grid_columns import filter_for, terms, text_of
 from snapkit.jupyter.links import with_links
 from snapkit.jupyter.tree import Record, RecordReader, key_parts
-from snapkit.overview.case import Mark, examined, mark_object
-from snapkit.overview.overview import Overview, overview
-from snapkit.report.html import AMBER, RED, brief, escaped, plain, time_element
-from snapkit.report.text import counted, listed, size_text
-from snapkit.schema.types import TYPES, format_version_range, table_type
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.flat_tables import FLAT_TABLES, KEY_COLUMNS
 

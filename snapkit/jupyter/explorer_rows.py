@@ -14,20 +14,20 @@ from typing import NamedTuple
 
 import pandas as pd
 
+from snapkit._internal.display.frames import KEY_TEXT
+from snapkit._internal.display.text import counted
+from snapkit._internal.schema.types import fields, table_type
 from snapkit.analysis.access.who import subjects
-from snapkit.analysis.health.workload import ClusterHealth
-from snapkit.analysis.why import why
+from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.errors import RecordError, SnapshotError
+from snapkit.investigate.case import source_code
+from snapkit.investigate.overview.health_tables import add_health, placements, worst_first
+from snapkit.investigate.why import why
 from snapkit.jupyter.browser import neighbours, open_neighbour
 from snapkit.jupyter.grid_code import selection_code
 from snapkit.jupyter.grid_columns import Positions
 from snapkit.jupyter.links import with_links
 from snapkit.jupyter.tree import Record
-from snapkit.overview.case import source_code
-from snapkit.overview.health import add_health, placements, worst_first
-from snapkit.report.frames import KEY_TEXT
-from snapkit.report.text import counted
-from snapkit.schema.types import fields, table_type
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 from snapkit.snapshot.keyring import note_on_unread
@@ -168,7 +168,7 @@ class RowReader:
             names = [name for name in columns if place.table not in WITH_HEALTH or name not in ("Health", "Why")]
             rows = f"snap.table({place.table!r}, {names!r}{reveal})"
         if place.table in WITH_HEALTH:
-            imports.append("from snapkit.overview.health import Workload, add_health")
+            imports.append("from snapkit.investigate.overview.health_tables import Workload, add_health")
             down = ", down=True" if place.table == "jobs" else ""
             rows = f"add_health({rows}, Workload(snap).{place.table}{down})"
         lines = [rows]

@@ -9,14 +9,14 @@ from typing import Any
 
 import pandas as pd
 
+from snapkit._internal.display.dataframe import STR
+from snapkit._internal.display.html import COLOURS, brief, escaped, label, plain, render
+from snapkit._internal.display.text import counted
+from snapkit.findings import SEVERITIES, Finding, Report, Severity, by_kind
+from snapkit.investigate.case import Examined, Mark
 from snapkit.jupyter.browser import Browser, snapshot_stem, write_new
 from snapkit.jupyter.grid import Grid, omitted_rows_note
 from snapkit.jupyter.widgets import button, choice, hide_static, prose, set_visible, strip
-from snapkit.overview.case import Examined, Mark
-from snapkit.report.dataframe import STR
-from snapkit.report.findings import SEVERITIES, Finding, Report, Severity, by_kind
-from snapkit.report.html import COLOURS, brief, escaped, label, plain, render
-from snapkit.report.text import counted
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.salvage import write_salvaged
 

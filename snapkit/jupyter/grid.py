@@ -14,6 +14,8 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
+from snapkit._internal.display.html import brief, escaped, plain, table
+from snapkit._internal.display.spreadsheets import sanitize_cell
 from snapkit.errors import SnapshotError
 from snapkit.jupyter.grid_columns import (
     HEALTH,
@@ -28,8 +30,6 @@ from snapkit.jupyter.grid_columns import (
     text_of,
 )
 from snapkit.jupyter.widgets import create_widget
-from snapkit.report.html import brief, escaped, plain, table
-from snapkit.report.spreadsheets import sanitize_cell
 
 FIRST = 100  # rows that are sent with a new view. PAGE in grid.js has to be the same
 STATIC_ROWS, STATIC_COLUMNS = 10, 8  # rows and columns in the static HTML

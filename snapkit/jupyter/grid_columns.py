@@ -18,12 +18,12 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
+from snapkit._internal.display.dataframe import STR
+from snapkit._internal.display.html import plain
+from snapkit._internal.display.text import size_text
+from snapkit._internal.schema.codec import go_duration
 from snapkit.errors import SnapshotError, suggest
-from snapkit.overview.health import TONES, Tone
-from snapkit.report.dataframe import STR
-from snapkit.report.html import plain
-from snapkit.report.text import size_text
-from snapkit.schema.codec import go_duration
+from snapkit.investigate.overview.health_tables import TONES, Tone
 from snapkit.snapshot.conditions import parse_condition
 
 HEALTH = "Health"  # the column that comes first

@@ -12,8 +12,8 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
-from snapkit.bundled import IN_LAB, copy_shared, shared
-from snapkit.compat import with_moved_names
+from snapkit._compat import with_moved_names
+from snapkit._internal.bundled import IN_LAB, copy_shared, shared
 from snapkit.errors import SnapshotError, how_to_install
 
 START = "00-start-here.ipynb"
@@ -108,5 +108,5 @@ def _option(argument: str) -> str:
 def lab_environment() -> dict[str, str]:
     """Return this environment, with the directory of snapkit's settings for Jupyter added."""
     path = os.environ.get("JUPYTER_CONFIG_PATH", "")
-    settings = str(Path(__file__).parents[1] / "config")
+    settings = str(Path(__file__).parent / "config")
     return os.environ | {"JUPYTER_CONFIG_PATH": f"{settings}{os.pathsep}{path}" if path else settings}

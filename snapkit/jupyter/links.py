@@ -8,7 +8,7 @@ import re
 from collections import Counter
 from contextlib import suppress
 
-from snapkit.analysis.health.workload import ClusterHealth
+from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.errors import SnapshotError
 
 #: A tag, an entity or a word. The punctuation of a sentence is no part of a word.

@@ -12,7 +12,7 @@ import time
 from html import escape
 from typing import Any
 
-from snapkit.progress import Indicator, Status
+from snapkit._internal.progress import Indicator, Status
 
 PROMPTS = ("raw_input", "getpass")  # the methods of ipykernel that wait for the user
 

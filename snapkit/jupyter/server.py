@@ -118,7 +118,7 @@ def in_thread(work: Callable[[], T]) -> asyncio.Future[T]:
 
 def _policy() -> str:
     """Return the Content-Security-Policy of everything that comes from a served snapshot."""
-    from snapkit.server.web_ui import POLICY
+    from snapkit.emulator.web_ui import POLICY
 
     return f"{POLICY}; {SANDBOX}"
 
@@ -149,7 +149,7 @@ class ProxyConnection:
         self, method: str, path: str, headers: Mapping[str, str], body: bytes = b""
     ) -> tuple[HTTPResponse, bytes]:
         """Send a request if the served snapshot still has its port. Return the response and its body."""
-        from snapkit.server.web_ui import NAME
+        from snapkit.emulator.web_ui import NAME
 
         try:
             with closing(self._http):

@@ -9,9 +9,9 @@ from typing import Any, TypeAlias
 
 import pandas as pd
 
+from snapkit._internal.display.html import brief, plain
 from snapkit.errors import NotInSnapshotError
-from snapkit.overview.health import TONES
-from snapkit.report.html import brief, plain
+from snapkit.investigate.overview.health_tables import TONES
 from snapkit.snapshot import Snapshot
 
 MAX_ROWS = 30  # of one section

@@ -16,18 +16,18 @@ from typing import Any, NamedTuple
 import numpy as np
 import pandas as pd
 
-from snapkit.analysis.health.workload import ClusterHealth
+from snapkit._internal.display.dataframe import STR
+from snapkit._internal.display.html import brief, plain
+from snapkit._internal.display.text import size_text
+from snapkit._internal.display.theme import tone_of
+from snapkit._internal.schema.codec import go_duration
+from snapkit._internal.schema.types import ANY, BY_TABLE, TYPES, Type, fields, table_type
+from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.errors import SnapshotError
+from snapkit.investigate.overview.health_tables import TONES, Tone, failure_reason
 from snapkit.jupyter.browser import is_recoverable
 from snapkit.jupyter.grid_columns import Column, columns, truncate
 from snapkit.jupyter.summary import Section, Summaries
-from snapkit.overview.health import TONES, Tone, failure_reason
-from snapkit.report.dataframe import STR
-from snapkit.report.html import brief, plain
-from snapkit.report.text import size_text
-from snapkit.report.theme import tone_of
-from snapkit.schema.codec import go_duration
-from snapkit.schema.types import ANY, BY_TABLE, TYPES, Type, fields, table_type
 from snapkit.snapshot import Snapshot
 
 MAX_LENGTH = 4_000  # characters of one value

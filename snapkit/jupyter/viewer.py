@@ -14,20 +14,20 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from snapkit._internal.bundled import notebook_metadata
+from snapkit._internal.display.html import escaped, plain
+from snapkit._internal.files import atomic
 from snapkit.archive import age
-from snapkit.bundled import notebook_metadata
 from snapkit.checks import verify
 from snapkit.errors import SnapshotError
-from snapkit.files import atomic
+from snapkit.investigate.case import DEFAULT as CASE_FILE
+from snapkit.investigate.case import Case
 from snapkit.jupyter.browse import browse, browse_changes
 from snapkit.jupyter.browser import Browser, raft_index, snapshot_stem, write_new
 from snapkit.jupyter.changes import ChangesBrowser
 from snapkit.jupyter.explorer import SnapshotBrowser
 from snapkit.jupyter.findings import ReportBrowser
 from snapkit.jupyter.widgets import button, field, hide_static, ipywidgets, prose, strip
-from snapkit.overview.case import DEFAULT as CASE_FILE
-from snapkit.overview.case import Case
-from snapkit.report.html import escaped, plain
 from snapkit.snapshot import open_snapshot
 
 

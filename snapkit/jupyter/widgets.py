@@ -14,9 +14,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from snapkit._internal.display.html import RED, brief, escaped, without_math
+from snapkit._internal.display.theme import notebook_css
 from snapkit.errors import SnapshotError, requires
-from snapkit.report.html import RED, brief, escaped, without_math
-from snapkit.report.theme import notebook_css
 
 _ROOTS = ".snapkit-browser,.snapkit-grid,.snapkit-tree,.snapkit-events,.snapkit-clock"  # have the theme's variables
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from snapkit.parameters import is_number_of
+from snapkit._internal.parameters import is_number_of
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, Plan
 
 

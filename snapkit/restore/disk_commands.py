@@ -13,12 +13,12 @@ from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
+from snapkit._internal.display.shell import shell_line
+from snapkit._internal.files import atomic, open_regular
+from snapkit._internal.manual import manual_page
 from snapkit.errors import SnapshotError
-from snapkit.files import atomic, open_regular
-from snapkit.manual import manual_page
-from snapkit.report.shell import shell_line
+from snapkit.restore.messages import put_disk_command, save_disk_command
 from snapkit.restore.planning.job_effect import JobEffect, StickyDisk
-from snapkit.restore.wording import put_disk_command, save_disk_command
 
 #: The first line of each file. snapkit replaces no file that lacks it.
 HEADER = "# Commands for sticky data, written by snapkit. Paste one block at a time."

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 
+from snapkit._internal.progress import phase
+from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.checks import CHECKS
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, NoLeaderError, ServerError
-from snapkit.progress import phase
-from snapkit.report.findings import JOB_REJECTED, Finding
+from snapkit.findings import JOB_REJECTED, Finding
 from snapkit.restore.objects.api_objects import Object, job_body
-from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot
 
 #: Errors that only show that the temporary server lacks the cluster's configuration: `vault` and `job_max_priority`.

@@ -11,19 +11,16 @@ import math
 import shlex
 from collections.abc import Iterable, Iterator
 
+from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.remedies import remedy
 from snapkit.analysis.health.records import Alloc, read
-from snapkit.remedies import remedy
-from snapkit.report.text import key_text, listed
-from snapkit.restore.clients import waking
+from snapkit.restore.clients import client_status
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.newer_tasks import combined
 from snapkit.restore.clients.operator_steps import restart_step
-from snapkit.restore.clients.workloads import OperatorStep, Workloads
-from snapkit.restore.saved_data import disks_to_unpack, jobs_to_put_back
-from snapkit.restore.state.after_restore import Checked
-from snapkit.restore.state.replacement import Replacement
-from snapkit.restore.wording import (
+from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
+from snapkit.restore.messages import (
     CLIENT_DOES_NOT_CONNECT,
     PUT_THE_DATA_BACK,
     SAVE_THE_DATA,
@@ -31,6 +28,9 @@ from snapkit.restore.wording import (
     nomad_command,
     put_disk_command,
 )
+from snapkit.restore.saved_data import disks_to_unpack, jobs_to_put_back
+from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.replacement import Replacement
 
 MAX_LISTED = 20  # names in one sentence
 
@@ -41,7 +41,7 @@ def next_steps(replacement: Replacement, checked: Checked) -> list[OperatorStep]
     if workloads is None:
         return []
     sticky = jobs_to_put_back(replacement, workloads.to_restart())
-    if waking.need_restart(checked):
+    if client_status.need_restart(checked):
         return list(_with_first_restart(replacement, checked, workloads, sticky))
 
     # After an offer, the other jobs come first. Their repair has its own steps, and one round of restarts serves all.
@@ -87,7 +87,7 @@ def _with_first_restart(
             f"copy. If that is harmful, stop the job now with `{stop}`, and run it again after the last step."
         )
         yield OperatorStep(text, job=job)
-    if names := waking.to_restart(checked):
+    if names := client_status.to_restart(checked):
         yield restart_step(names, is_first=True)
     yield from _silent_clients(replacement, checked)
     yield from _put_back(sticky)
@@ -155,7 +155,7 @@ def _pending_in_backup(replacement: Replacement, workloads: Workloads) -> list[J
 
 def _silent_clients(replacement: Replacement, checked: Checked) -> Iterator[OperatorStep]:
     """Yield the step for the clients that new servers may have locked out."""
-    names = waking.silent_clients(checked)
+    names = client_status.silent_clients(checked)
     if names and replacement.has_new_servers:
         yield OperatorStep(
             f"There is no response from {listed(names, MAX_LISTED)}. If such a node is lost, wait 5 minutes until "

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from snapkit.analysis.health.records import Job, read
-from snapkit.report.findings import CLIENT_ASLEEP
-from snapkit.restore.clients import waking
+from snapkit.findings import CLIENT_ASLEEP
+from snapkit.restore.clients import client_status
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.repair import jobs_with
-from snapkit.restore.clients.workloads import Allocation, Workloads
+from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.dialog import RestartOffer
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
@@ -22,7 +22,7 @@ def may_offer(replacement: Replacement, checked: Checked) -> bool:
         return False
     if any(finding.check == CLIENT_ASLEEP for finding in checked.report.finding_list):
         return False
-    return not (waking.need_restart(checked) or waking.silent_clients(checked) or checked.orphans)
+    return not (client_status.need_restart(checked) or client_status.silent_clients(checked) or checked.orphans)
 
 
 def safe_to_restart(replacement: Replacement, workloads: Workloads) -> list[Allocation]:

@@ -7,11 +7,11 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from snapkit._internal.files import refuse_existing
+from snapkit._internal.remedies import remedy
 from snapkit.archive import RereadableSource, Source
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError
-from snapkit.files import refuse_existing
-from snapkit.remedies import remedy
 from snapkit.restore.clients.raised_index import require_raisable
 from snapkit.restore.confirmation import confirms_restore
 from snapkit.restore.journal import CHANGED_NOTHING, Journal, changed_nothing

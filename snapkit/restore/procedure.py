@@ -11,12 +11,12 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 
+from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.remedies import remedy
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.errors import SnapshotError, as_sentence
-from snapkit.remedies import remedy
-from snapkit.report.findings import Finding
-from snapkit.report.text import counted, key_text, listed
-from snapkit.restore.clients import client_probe, raised_index, waking
+from snapkit.findings import Finding
+from snapkit.restore.clients import client_probe, client_status, raised_index
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.dead_addresses import address_findings
 from snapkit.restore.clients.eligibility import restore_eligibility
@@ -25,8 +25,9 @@ from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.newer_tasks import NewerTasks
 from snapkit.restore.clients.operator_steps import operator_steps, restart_step
 from snapkit.restore.clients.repair import ConfirmRepair, Repair, Repairer, jobs_with, wait_for_jobs
-from snapkit.restore.clients.workloads import OperatorStep, Workloads
+from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
 from snapkit.restore.journal import Status
+from snapkit.restore.messages import CHECKS
 from snapkit.restore.next_steps import next_steps
 from snapkit.restore.offer import may_offer, offer_of, safe_to_restart
 from snapkit.restore.outcome.outcome_screen import outcome_screen
@@ -38,7 +39,6 @@ from snapkit.restore.state.after_restore import BLOCKED, Checked, blocked_findin
 from snapkit.restore.state.removed_allocations import RemovedAllocations
 from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.state_check import compare_named_servers, compare_state, journal_details
-from snapkit.restore.wording import CHECKS
 from snapkit.snapshot import Snapshot
 
 
@@ -141,16 +141,18 @@ def wake_clients(
     findings: list[Finding] = []
     try:
         probes = client_probe.probe_clients(run.find_client(), run.journal, run.timeout, connect_timeout)
-        ignoring = waking.ignoring(probes)
+        ignoring = client_status.ignoring(probes)
         if ignoring and (confirm_raise(ignoring) if confirm_raise else run.options.get("raise_index")):
             findings = _raise_index(replacement)
             if not findings:
                 checked = compare_state(replacement)
                 probes = client_probe.probe_clients(run.find_client(), run.journal, run.timeout, run.timeout)
     except ClusterError as error:
-        return checked.with_findings([CHECKS[waking.NOT_PROBED].finding("the clients", f"The probe failed. {error}")])
-    findings += waking.client_findings(replacement, probes)
-    return replace(checked, probes=probes).with_findings(findings, instead_of=waking.CLIENT_CHECKS)
+        return checked.with_findings(
+            [CHECKS[client_status.NOT_PROBED].finding("the clients", f"The probe failed. {error}")]
+        )
+    findings += client_status.client_findings(replacement, probes)
+    return replace(checked, probes=probes).with_findings(findings, instead_of=client_status.CLIENT_CHECKS)
 
 
 def _raise_index(replacement: Replacement) -> list[Finding]:
@@ -160,11 +162,11 @@ def _raise_index(replacement: Replacement) -> list[Finding]:
     if replacement.is_rollback:
         reason = "The index is never raised after a rollback."
     if reason:
-        return [CHECKS[waking.NOT_RAISED].finding("Raft", reason)]
+        return [CHECKS[client_status.NOT_RAISED].finding("Raft", reason)]
     try:
         raised_index.raise_index(replacement)
     except SnapshotError as error:
-        return [CHECKS[waking.NOT_RAISED].finding("Raft", error.message, error.advice)]
+        return [CHECKS[client_status.NOT_RAISED].finding("Raft", error.message, error.advice)]
     has_leader(run.find_client(), time.monotonic() + run.timeout)
     return []
 
@@ -220,7 +222,7 @@ def repair_jobs(
     repairer = Repairer(
         client, run.journal, checked.watch, newer_tasks, confirm or (lambda *_: None), tell or (lambda _: None)
     )
-    ignoring = {probe.node for probe in waking.ignoring(checked.probes or ())}
+    ignoring = {probe.node for probe in client_status.ignoring(checked.probes or ())}
     repair, workloads = repairer.run(named, run.timeout, ignoring, awaits_data=awaits_data, only=only)
     return replace(checked, repair=repair, workloads=workloads, outlasting=repair.outlasting)
 
@@ -231,7 +233,7 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
         return checked
     workloads = _last_look(replacement, checked)
     newer = {}
-    if waking.need_restart(checked):
+    if client_status.need_restart(checked):
         workloads = workloads.with_unknown_versions()
     elif dead := workloads.to_restart():
         newer = _newer_tasks(replacement, workloads).running(dead)
@@ -246,8 +248,8 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
         findings += data_warnings(replacement, repair)
     findings += job_findings(
         workloads,
-        is_final=not _has_finding(checked, waking.RESTART_CLIENTS),
-        may_have_newer=waking.need_restart(checked),
+        is_final=not _has_finding(checked, client_status.RESTART_CLIENTS),
+        may_have_newer=client_status.need_restart(checked),
         repair=repair,
         waiting_for_data=checked.waiting_for_data,
         newer=newer,
@@ -265,7 +267,7 @@ def _last_look(replacement: Replacement, checked: Checked) -> Workloads:
     timeout = replacement.run.timeout
     has_woken = any(probe.result == "accepts" for probe in checked.probes or ())
     is_starting = not jobs_with(earlier, "starting").isdisjoint(earlier.down)  # as right after an agent's restart
-    is_too_early = is_starting and not _has_finding(checked, waking.RESTART_CLIENTS)
+    is_too_early = is_starting and not _has_finding(checked, client_status.RESTART_CLIENTS)
     if has_woken or is_too_early:
         checked.watch.start_over()
     elif checked.repair is not None:
@@ -284,8 +286,8 @@ def _last_look(replacement: Replacement, checked: Checked) -> Workloads:
 def _steps_after_repair(
     replacement: Replacement, checked: Checked, workloads: Workloads, repair: Repair
 ) -> list[OperatorStep]:
-    if waking.ignoring(checked.probes or ()):  # No other step works before that.
-        return [restart_step(waking.to_restart(checked), is_first=True)]
+    if client_status.ignoring(checked.probes or ()):  # No other step works before that.
+        return [restart_step(client_status.to_restart(checked), is_first=True)]
     # The turn of the other jobs comes with the next repair.
     repaired = replace(workloads, down=tuple(job for job in workloads.down if job not in repair.held))
     unproven = checked.clients.keys() - replacement.following
@@ -311,7 +313,7 @@ def finish(replacement: Replacement, checked: Checked) -> Outcome:
         run.journal.write(step, "done", **details)
     status: Status = "rolled back" if replacement.is_rollback else "restored"
     sentences = [(rollback if replacement.is_rollback else planned_restore).describe_result(replacement, checked)]
-    if _has_finding(checked, waking.RESTART_CLIENTS):
+    if _has_finding(checked, client_status.RESTART_CLIENTS):
         sentences.append("The servers are new, so the agents need a restart: follow the numbered steps.")
     if not replacement.is_rollback:
         sentences.append(raised_index.about_raise(run.journal))
@@ -334,7 +336,7 @@ def _routine_findings(replacement: Replacement, checked: Checked) -> Iterator[Fi
     if replacement.has_new_servers and replacement.run.plan.live.get("empty"):
         routine.update(("check.drift", "check.unsaved-entries"))  # The clients report to them anew.
     for finding in checked.report.finding_list:
-        is_in_message = finding.check == waking.RESTART_CLIENTS
+        is_in_message = finding.check == client_status.RESTART_CLIENTS
         if is_in_message or (finding.severity == "note" and finding.check in routine):
             yield finding
 

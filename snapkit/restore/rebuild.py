@@ -21,6 +21,14 @@ from typing import Any
 import pandas as pd
 
 from snapkit import archive
+from snapkit._internal.display.text import format_time
+from snapkit._internal.files import refuse_existing, temporary_folder
+from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.progress import with_progress
+from snapkit._internal.raftlog.boltdb import BusyFileError
+from snapkit._internal.raftlog.continuity import Continuity, continuity, is_jump, runs_of
+from snapkit._internal.raftlog.entries import RAFT_DB, Entries, Entry, OutsideLogError, read_entries, write_entries
+from snapkit._internal.remedies import remedy
 from snapkit.analysis.log import open_log
 from snapkit.archive import Source, copies
 from snapkit.archive.copy_marks import marked
@@ -28,16 +36,13 @@ from snapkit.archive.data_directory import find_data_directory
 from snapkit.checks.directory_log import malformed
 from snapkit.client.isolated_server import IsolatedServer, find_nomad
 from snapkit.errors import ArchiveError, RecordError, SnapshotError, SourceError, as_sentence
-from snapkit.files import refuse_existing, temporary_folder
-from snapkit.parameters import normalize_arguments
-from snapkit.progress import with_progress
-from snapkit.raftlog.boltdb import BusyFileError
-from snapkit.raftlog.continuity import Continuity, continuity, is_jump, runs_of
-from snapkit.raftlog.entries import RAFT_DB, Entries, Entry, OutsideLogError, read_entries, write_entries
-from snapkit.remedies import remedy
-from snapkit.report.text import format_time
-from snapkit.restore.servers.log_release import check_release, newest_client, possible_releases, require_applicable
-from snapkit.restore.servers.server_files import save_state
+from snapkit.restore.data_directory.log_release import (
+    check_release,
+    newest_client,
+    possible_releases,
+    require_applicable,
+)
+from snapkit.restore.data_directory.server_files import save_state
 from snapkit.snapshot import Snapshot, open_snapshot
 
 MAX_NOTES = 3  # damaged locations listed in the result

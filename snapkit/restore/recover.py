@@ -15,7 +15,10 @@ from functools import cache, partial
 from typing import Unpack
 from urllib.parse import quote
 
-from snapkit.analysis.diff.compare import compare
+from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.parameters import check_arguments
+from snapkit._internal.progress import phase
+from snapkit._internal.remedies import remedy
 from snapkit.archive import Source
 from snapkit.archive.age import Identity
 from snapkit.client.client import Client
@@ -26,11 +29,8 @@ from snapkit.client.cluster_errors import (
     PermissionDeniedError,
     ServerError,
 )
+from snapkit.diff.compare import compare
 from snapkit.errors import RecordError, SnapshotError
-from snapkit.parameters import check_arguments
-from snapkit.progress import phase
-from snapkit.remedies import remedy
-from snapkit.report.text import key_text, listed
 from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_to_send, parse_source
 from snapkit.restore.objects.comparison import differences, hidden_secrets
 from snapkit.restore.objects.job_notes import note_lost_tags, note_variables, note_versions, note_volumes

@@ -17,19 +17,19 @@ from urllib.parse import quote
 import pandas as pd
 
 from snapkit import archive
+from snapkit._internal.display.text import counted, size_text
+from snapkit._internal.files import memory_folder
+from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.archive import Source
 from snapkit.archive.age import Identity
 from snapkit.checks import CHECKS
 from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
 from snapkit.client.isolated_server import IsolatedServer
 from snapkit.errors import SourceError
-from snapkit.files import memory_folder
-from snapkit.parameters import normalize_arguments
-from snapkit.report.findings import Finding, findings_frame
-from snapkit.report.text import counted, size_text
+from snapkit.findings import Finding, findings_frame
 from snapkit.restore.job_validation import validate_jobs
 from snapkit.restore.planning.preflight import limit_findings
-from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot, enter_snapshot, open_snapshot
 from snapkit.snapshot.keyring import Keyring, keyring_of
 from snapkit.snapshot.root_keys import IN_STATE

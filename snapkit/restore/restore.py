@@ -11,10 +11,11 @@ import os
 from collections.abc import Collection
 from typing import Unpack
 
+from snapkit._internal.parameters import check_arguments
 from snapkit.archive import Source
 from snapkit.client.client import Client
-from snapkit.parameters import check_arguments
 from snapkit.restore.journal import journal_html
+from snapkit.restore.messages import CHECKS
 from snapkit.restore.opening import begin, reopen, replacement_of
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import Effect
@@ -24,7 +25,6 @@ from snapkit.restore.procedure import carry_out
 from snapkit.restore.run import Outcome
 from snapkit.restore.state.planned_restore import PreflightError
 from snapkit.restore.state.safety_save import SafetySaveError
-from snapkit.restore.wording import CHECKS
 
 __all__ = [
     "CHECKS",

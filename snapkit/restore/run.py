@@ -13,13 +13,13 @@ from typing import Any, cast
 import msgspec
 import pandas as pd
 
-from snapkit.analysis.diff.result import Changes
+from snapkit._internal.display.html import plain, render
+from snapkit._internal.hash_chain import ChainError
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
-from snapkit.report.findings import Finding, Report, findings_frame
-from snapkit.report.hash_chain import ChainError
-from snapkit.report.html import plain, render
-from snapkit.restore.clients.workloads import OperatorStep, Workloads
+from snapkit.diff.result import Changes
+from snapkit.findings import Finding, Report, findings_frame
+from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
 from snapkit.restore.journal import Journal, Status, moved_with
 from snapkit.restore.options import TIMEOUT, RestoreOptions, with_environment
 from snapkit.restore.outcome.screen import OutcomeScreen

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 
-from snapkit.report.findings import Finding
-from snapkit.report.text import key_text
+from snapkit._internal.display.text import key_text
+from snapkit.findings import Finding
 from snapkit.restore.clients.job_findings import DATA_NOT_BACK
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.repair import Repair
-from snapkit.restore.clients.workloads import Allocation, Workloads
+from snapkit.restore.clients.running_jobs import Allocation, Workloads
+from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.node_effects import LateDisk, late_disks
 from snapkit.restore.state.replacement import Replacement
-from snapkit.restore.wording import CHECKS
 
 
 def disks_to_unpack(replacement: Replacement, dead: Collection[Allocation]) -> list[LateDisk]:

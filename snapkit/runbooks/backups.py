@@ -10,12 +10,12 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import NamedTuple
 
+from snapkit._internal.parameters import expand_home
 from snapkit.archive import STATE, describe
 from snapkit.archive.age import Identity, IdentityError, IdentityMissingError
-from snapkit.archive.finding import Found, choose_backups
+from snapkit.archive.backup_search import Found, choose_backups
 from snapkit.archive.locations import BackupAccess, Location
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.parameters import expand_home
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids

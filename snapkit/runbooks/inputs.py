@@ -5,7 +5,7 @@ from __future__ import annotations
 import getpass
 import sys
 
-from snapkit.progress import paused
+from snapkit._internal.progress import paused
 
 _ENTERED_SECRETS: dict[str, str] = {}
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from snapkit.report.text import key_text, listed
+from snapkit._internal.display.text import key_text, listed
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.repair import Repair
-from snapkit.restore.clients.workloads import OperatorStep, Workloads
-from snapkit.restore.wording import nomad_command
+from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
+from snapkit.restore.messages import nomad_command
 from snapkit.runbooks.verdict import Code, Detail, Table
 
 

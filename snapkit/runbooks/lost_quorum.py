@@ -9,18 +9,18 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from snapkit._internal.display.server_status import current_peers
+from snapkit._internal.display.text import counted
+from snapkit._internal.manual import manual_page
+from snapkit._internal.parameters import as_list, as_path
 from snapkit.checks import verify
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError, TLSError
-from snapkit.client.result import grew_from
+from snapkit.client.upload_result import grew_from
 from snapkit.errors import SnapshotError
-from snapkit.manual import manual_page
-from snapkit.parameters import as_list, as_path
-from snapkit.report.server_status import current_peers
-from snapkit.report.text import counted
+from snapkit.restore.data_directory.peers import write_peers
+from snapkit.restore.data_directory.remaining_peers import remaining_peers
 from snapkit.restore.planning.preflight_inputs import region_servers
-from snapkit.restore.servers.peers import write_peers
-from snapkit.restore.servers.remaining_peers import remaining_peers
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.timeline import CONFIRMED
@@ -84,7 +84,7 @@ class LostQuorum(Runbook):
         self.cluster_id = ""
         self._empty = []
         if self.practice:
-            from snapkit.server.cluster import Faults  # needs the extra `serve`
+            from snapkit.emulator.cluster import Faults  # needs the extra `serve`
 
             self.served.faults = Faults(no_leader=True)
         self.client = self.client_with("")

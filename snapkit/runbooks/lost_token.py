@@ -11,18 +11,19 @@ from operator import attrgetter
 from pathlib import Path
 from string import ascii_lowercase
 
+from snapkit._internal.display.incident_picture import capitalized
+from snapkit._internal.display.text import counted, format_time, listed
+from snapkit._internal.files import atomic, read_errors
+from snapkit._internal.parameters import as_text, is_number_of
+from snapkit._internal.text_files import decode
 from snapkit.analysis.access.rotation import delete_command
-from snapkit.analysis.triage.lock_out import RotationRow
-from snapkit.analysis.triage.rotation_list import Rotation, plan_rotation
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.errors import NotInSnapshotError, SnapshotError
-from snapkit.files import atomic, read_errors
-from snapkit.parameters import as_text, is_number_of
-from snapkit.report.picture import capitalized
-from snapkit.report.text import counted, format_time, listed
+from snapkit.investigate.triage.lock_out import RotationRow
+from snapkit.investigate.triage.rotation_list import Rotation, plan_rotation
+from snapkit.restore.messages import nomad_command
 from snapkit.restore.planning.preflight_inputs import oldest_release, region_servers, release
-from snapkit.restore.wording import nomad_command
 from snapkit.runbooks.inputs import ask_secret
 from snapkit.runbooks.next_runbook import NO_LEADER
 from snapkit.runbooks.runbook import Runbook, step
@@ -30,7 +31,6 @@ from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.tokens import Token, has_management_rights, management_tokens
 from snapkit.runbooks.verdict import UNKNOWN_SERVER_DIRECTORY, Code, Detail, Table, Verdict
 from snapkit.snapshot import Snapshot
-from snapkit.text_files import decode
 
 ANY_MANAGEMENT = "management"  # the value of `leaked` for an unknown management token, or for a stolen backup
 MAX_BACKUPS = 5  # tokens are tried from this many of the newest backups

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
-from snapkit.bundled import shared
+from snapkit._internal.bundled import shared
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
 
 if TYPE_CHECKING:
-    from snapkit.server.server import ServedCluster
+    from snapkit.emulator.server import ServedCluster
 
 _PATHS = {"jobs": "/v1/job/", "variables": "/v1/var/"}
 

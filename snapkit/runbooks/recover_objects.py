@@ -9,15 +9,15 @@ from typing import Any, NoReturn
 
 import pandas as pd
 
+from snapkit._internal.display.html import brief
+from snapkit._internal.display.text import counted, format_time, key_text, listed
+from snapkit._internal.parameters import as_flag, as_list
 from snapkit.errors import NotInSnapshotError, SnapshotError
-from snapkit.parameters import as_flag, as_list
-from snapkit.report.findings import Finding
-from snapkit.report.html import brief
-from snapkit.report.text import counted, format_time, key_text, listed
+from snapkit.findings import Finding
 from snapkit.restore.clients.job_goals import Goals, JobKey
 from snapkit.restore.clients.last_reports import LastReports
+from snapkit.restore.clients.running_jobs import JobWatch, Workloads
 from snapkit.restore.clients.stubs import list_allocations
-from snapkit.restore.clients.workloads import JobWatch, Workloads
 from snapkit.restore.objects.selection import TABLES, TableAndKey, finished_jobs, is_pattern, matching, parse
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.recover import RecoverError, Recovery, recover

@@ -10,17 +10,18 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
 
+from snapkit._internal.display.text import counted, format_time, key_text, listed
+from snapkit._internal.parameters import as_flag, as_list, as_text, expand_home, normalize_arguments
+from snapkit._internal.remedies import remedy
 from snapkit.archive import RereadableSource, age
-from snapkit.client.result import is_unwritten_since
+from snapkit.client.upload_result import is_unwritten_since
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.parameters import as_flag, as_list, as_text, expand_home, normalize_arguments
-from snapkit.remedies import remedy
-from snapkit.report.findings import Finding
-from snapkit.report.text import counted, format_time, key_text, listed
+from snapkit.findings import Finding
 from snapkit.restore.clients import raised_index
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.disk_commands import write_beside
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
+from snapkit.restore.messages import STOPS_NEWER_TASKS
 from snapkit.restore.opening import begin
 from snapkit.restore.options import RestoreOptions
 from snapkit.restore.planning.impact import effects
@@ -32,7 +33,6 @@ from snapkit.restore.planning.screen import Screen
 from snapkit.restore.planning.screen_warnings import WATCHERS
 from snapkit.restore.restore import Plan
 from snapkit.restore.state.replacement import Replacement
-from snapkit.restore.wording import STOPS_NEWER_TASKS
 from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.practice import delete, objects_to_delete

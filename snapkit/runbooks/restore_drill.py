@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any
 
-from snapkit.archive.finding import why_not_checked
+from snapkit._internal.display.text import counted, duration_text, listed
+from snapkit._internal.parameters import as_flag, as_number, as_text, expand_home
+from snapkit.archive.backup_search import why_not_checked
 from snapkit.checks import verify
 from snapkit.checks.as_backup import as_backup
 from snapkit.client.isolated_server import find_nomad, read_version
-from snapkit.parameters import as_flag, as_number, as_text, expand_home
-from snapkit.report.text import counted, duration_text, listed
 from snapkit.restore.planning.preflight_inputs import RegionServer, live_server_ids, oldest_release
 from snapkit.restore.rehearse import Rehearsal, run_rehearsal
 from snapkit.runbooks.backups import filter_by_cluster, why_uncertain

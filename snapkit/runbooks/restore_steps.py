@@ -13,23 +13,24 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, NoReturn, cast
 
+from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.parameters import as_list, expand_home
 from snapkit.archive import Source, age
 from snapkit.checks import verify
 from snapkit.client.cluster_errors import ClusterError, ServerError
 from snapkit.client.polling import poll
-from snapkit.client.result import origin_of, raft_index, table_indexes
+from snapkit.client.upload_result import origin_of, raft_index, table_indexes
 from snapkit.errors import SnapshotError, as_sentence
-from snapkit.parameters import as_list, expand_home
-from snapkit.report.findings import CLIENT_ASLEEP, Finding, Report
-from snapkit.report.text import counted, key_text, listed
+from snapkit.findings import CLIENT_ASLEEP, Finding, Report
 from snapkit.restore import procedure
-from snapkit.restore.clients import raised_index, waking
+from snapkit.restore.clients import client_status, raised_index
 from snapkit.restore.clients.client_probe import Probed
+from snapkit.restore.clients.client_status import probe_findings
 from snapkit.restore.clients.job_findings import JOB_CHECKS
+from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.unreachable import CLIENT_UNREACHABLE
-from snapkit.restore.clients.waking import probe_findings
-from snapkit.restore.clients.workloads import Allocation
 from snapkit.restore.journal import JournalEntry, moved_with, newest_restore, read
+from snapkit.restore.messages import CHECKS, STOPS_NEWER_TASKS
 from snapkit.restore.opening import reopen, replacement_of
 from snapkit.restore.options import TIMEOUT, RestoreOptions
 from snapkit.restore.planning.impact import Effect
@@ -38,7 +39,6 @@ from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.run import Outcome
 from snapkit.restore.state.after_restore import Checked, ready_nodes
 from snapkit.restore.state.replacement import Replacement
-from snapkit.restore.wording import CHECKS, STOPS_NEWER_TASKS
 from snapkit.runbooks.job_report import JobReport, numbered
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.tokens import Token, management_tokens
@@ -352,7 +352,7 @@ class RestoreSteps(Runbook):
         findings = self.findings("Findings", [*probe_findings(probes), *asleep, *others])
         details = clients_table(probes), findings
 
-        if ignoring := waking.ignoring(probes):
+        if ignoring := client_status.ignoring(probes):
             self._fail_for_ignoring(ignoring)
         if any(not probe.responds and probe.status in ("ready", "initializing") for probe in probes):
             advice = (
@@ -391,7 +391,7 @@ class RestoreSteps(Runbook):
 
     def _fail_for_ignoring(self, ignoring: Sequence[Probed]) -> NoReturn:
         problem = self._about_ignoring(ignoring)
-        for finding in self._findings_of(waking.NOT_RAISED):
+        for finding in self._findings_of(client_status.NOT_RAISED):
             problem += f" The index was not raised. {as_sentence(finding.message)} {as_sentence(finding.advice)}"
         self._pause(problem, FOLLOW_THE_LIST, *numbered(self.outcome.next_steps))
 
@@ -414,7 +414,7 @@ class RestoreSteps(Runbook):
         named = as_list(restart)
         self._require_known_jobs(named)
         with self._continuing() as replacement:
-            if not self.practice and waking.need_restart(self._checked):
+            if not self.practice and client_status.need_restart(self._checked):
                 # What may be restarted depends on the clients, whose agents may have been restarted since.
                 self._checked = procedure.wake_clients(replacement, self._checked, lambda _: False)
             awaits_data = self._awaits_data and not self.practice

@@ -22,20 +22,20 @@ from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
+from snapkit._internal.display.text import counted, duration_text, format_time
+from snapkit._internal.files import temporary_folder
+from snapkit._internal.hash_chain import whoami
+from snapkit._internal.parameters import as_flag, as_number, as_path, as_text, expand_home, normalize_arguments
 from snapkit.archive import describe
 from snapkit.archive.age import IdentityError, IdentityMissingError
-from snapkit.archive.finding import why_not_checked
+from snapkit.archive.backup_search import why_not_checked
 from snapkit.checks import verify
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import SNAPSHOT_NOT_YET, ClusterError, ServerError, TLSError
 from snapkit.client.connection import parse_address
 from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError, SourceError, as_sentence, suggest
-from snapkit.files import temporary_folder
-from snapkit.parameters import as_flag, as_number, as_path, as_text, expand_home, normalize_arguments
-from snapkit.report.findings import Finding, Report
-from snapkit.report.hash_chain import whoami
-from snapkit.report.text import counted, duration_text, format_time
+from snapkit.findings import Finding, Report
 from snapkit.restore.confirmation import confirms
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError
 from snapkit.restore.planning.preflight_inputs import live_server_ids, oldest_release, region_servers
@@ -53,7 +53,7 @@ from snapkit.runbooks.verdict import Code, Table, Verdict, findings_table
 from snapkit.snapshot import Snapshot, open_snapshot
 
 if TYPE_CHECKING:
-    from snapkit.server.server import ServedCluster
+    from snapkit.emulator.server import ServedCluster
 
 BARRIER_TIMEOUT = 75.0  # seconds. The leader adds a Raft entry each minute: ReconcileInterval in Nomad
 INCIDENTS = Path("~/snapkit-incidents")  # the parent of the default work directories
@@ -387,7 +387,7 @@ class Runbook(StepRunner):
     def served(self) -> ServedCluster:
         """The cluster of a practice run."""
         assert self.practice, "a real run never uses a served snapshot"
-        from snapkit.server.server import serve  # needs the extra `serve`, which a real run does not
+        from snapkit.emulator.server import serve  # needs the extra `serve`, which a real run does not
 
         source = self.served_backup.source
         cluster = self._stack.enter_context(serve(source, identity=self.identity, keystore=self.keystore))

@@ -13,22 +13,22 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from snapkit._internal.bundled import shared
+from snapkit._internal.display.server_status import RaftPeer, ServerStatus
+from snapkit._internal.display.text import counted
+from snapkit._internal.files import read_errors
+from snapkit._internal.parameters import as_list, as_path, as_text
+from snapkit._internal.raftlog.boltdb import BoltFile
 from snapkit.archive.data_directory import DataDirectory, find_data_directory
-from snapkit.bundled import shared
 from snapkit.checks import verify
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.isolated_server import find_nomad, read_version
 from snapkit.client.polling import poll
-from snapkit.client.result import grew_from
+from snapkit.client.upload_result import grew_from
 from snapkit.errors import SnapshotError
-from snapkit.files import read_errors
-from snapkit.parameters import as_list, as_path, as_text
-from snapkit.raftlog.boltdb import BoltFile
-from snapkit.report.server_status import RaftPeer, ServerStatus
-from snapkit.report.text import counted
+from snapkit.restore.data_directory.server_files import write_server_directory
 from snapkit.restore.planning.preflight_inputs import live_server_ids
 from snapkit.restore.rebuild import rebuild
-from snapkit.restore.servers.server_files import write_server_directory
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.screen import clear_cell, show
 from snapkit.runbooks.summary import Goal

@@ -11,11 +11,11 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
+from snapkit._internal.display.text import format_time
+from snapkit._internal.parameters import as_text
+from snapkit._internal.progress import phase
+from snapkit._internal.remedies import advice_for
 from snapkit.errors import SnapshotError
-from snapkit.parameters import as_text
-from snapkit.progress import phase
-from snapkit.remedies import advice_for
-from snapkit.report.text import format_time
 from snapkit.restore.planning.plan import ConfirmationError
 from snapkit.runbooks.inputs import is_attended
 from snapkit.runbooks.next_runbook import with_next_runbook

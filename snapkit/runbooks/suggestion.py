@@ -6,7 +6,7 @@ import json
 from collections import Counter
 from collections.abc import Sequence
 
-from snapkit.report.text import key_text
+from snapkit._internal.display.text import key_text
 
 MAX_NAMES = 10  # of one namespace. A pattern replaces more
 _IN_NAMESPACE = ("namespaces", "variables", "jobs")  # the tables whose keys begin with a namespace

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from snapkit.report.text import counted
+from snapkit._internal.display.text import counted
 from snapkit.runbooks.verdict import FOLLOW_UP, STILL_TO_DO, Detail, Status, Table, Verdict
 
 

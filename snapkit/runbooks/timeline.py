@@ -9,9 +9,9 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
+from snapkit._internal.files import open_regular
+from snapkit._internal.formats import TIMELINE
 from snapkit.errors import SourceError
-from snapkit.files import open_regular
-from snapkit.formats import TIMELINE
 from snapkit.runbooks.verdict import Table
 
 FILE_NAME = "timeline.jsonl"

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, TypeAlias
 
+from snapkit._internal.display.html import AMBER, BLUE, GREEN, RED, plain, render
 from snapkit.errors import SnapshotError, as_sentence
-from snapkit.report.findings import SEVERITIES, Finding, by_kind
-from snapkit.report.html import AMBER, BLUE, GREEN, RED, plain, render
+from snapkit.findings import SEVERITIES, Finding, by_kind
 
 Status: TypeAlias = Literal["ok", "warning", "not tried", "failed"]
 _COLORS = {"ok": GREEN, "warning": AMBER, "not tried": BLUE, "failed": RED}

@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, Literal, NamedTuple
 
+from snapkit._internal.schema.codec import entries, maps, moment_field, number_field, pick, text_field
 from snapkit.errors import RecordError
-from snapkit.schema.codec import entries, maps, moment_field, number_field, pick, text_field
 from snapkit.snapshot.snapshot import Snapshot
 
 #: The fields that `_read_version()` reads.

@@ -9,7 +9,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
-from snapkit.report.dataframe import STR, DataFrame
+from snapkit._internal.display.dataframe import STR, DataFrame
 
 _DTYPES = {
     pa.large_string(): STR,

@@ -13,11 +13,11 @@ from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
+from snapkit._internal.schema.codec import parse_time, text_field
+from snapkit._internal.schema.credentials import MASKED, Mask
+from snapkit._internal.schema.masking import shown_text
+from snapkit._internal.schema.types import ANY, INTEGER_TIMES, LIST_NAMES, Type
 from snapkit.errors import SnapshotError, suggest
-from snapkit.schema.codec import parse_time, text_field
-from snapkit.schema.credentials import MASKED, Mask
-from snapkit.schema.masking import shown_text
-from snapkit.schema.types import ANY, INTEGER_TIMES, LIST_NAMES, Type
 
 if TYPE_CHECKING:
     import numpy as np

@@ -11,9 +11,9 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, TypeVar
 
+from snapkit._internal.schema.credentials import MASKED
+from snapkit._internal.schema.types import ANY, Type, fields
 from snapkit.errors import suggest
-from snapkit.schema.credentials import MASKED
-from snapkit.schema.types import ANY, Type, fields
 from snapkit.snapshot.comparisons import (
     STEP,
     ConditionError,

@@ -21,8 +21,7 @@ import msgspec
 import numpy as np
 import pyarrow as pa
 
-from snapkit.errors import RecordError
-from snapkit.schema.codec import (
+from snapkit._internal.schema.codec import (
     MAX_DEPTH,
     MSGSPEC_ERRORS,
     NIL,
@@ -34,7 +33,8 @@ from snapkit.schema.codec import (
     to_json,
     unpack,
 )
-from snapkit.schema.types import ANY, Field, RecordType, Type
+from snapkit._internal.schema.types import ANY, Field, RecordType, Type
+from snapkit.errors import RecordError
 from snapkit.snapshot.comparisons import select
 from snapkit.snapshot.paths import Path, resolve
 from snapkit.snapshot.tables import BATCH, INTEGERS, SCALARS, TEXT, decode_column, decode_objects, distinct_values

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from snapkit.schema.codec import from_json, pack, unpack
-from snapkit.schema.types import BY_TABLE, TYPES, RecordType
+from snapkit._internal.schema.codec import from_json, pack, unpack
+from snapkit._internal.schema.types import BY_TABLE, TYPES, RecordType
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keys import keys, part_of_key
 

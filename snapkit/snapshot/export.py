@@ -17,14 +17,14 @@ import pyarrow.compute as pc
 import pyarrow.csv
 import pyarrow.parquet
 
+from snapkit._internal.display.frames import KEY_TEXT
+from snapkit._internal.display.spreadsheets import sanitize_table
+from snapkit._internal.display.text import printable_json
+from snapkit._internal.files import publish, refuse_existing, temporary_folder, temporary_name
+from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.progress import phase
+from snapkit._internal.remedies import remedy
 from snapkit.errors import SnapshotError, requires
-from snapkit.files import publish, refuse_existing, temporary_folder, temporary_name
-from snapkit.parameters import normalize_arguments
-from snapkit.progress import phase
-from snapkit.remedies import remedy
-from snapkit.report.frames import KEY_TEXT
-from snapkit.report.spreadsheets import sanitize_table
-from snapkit.report.text import printable_json
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.arguments import opens_snapshots
 from snapkit.snapshot.arrow_frames import json_values, to_frame

@@ -13,10 +13,10 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
+from snapkit._internal.schema.codec import Mask
+from snapkit._internal.schema.task_events import with_masked_events
+from snapkit._internal.schema.types import BY_BYTE, TYPES, RecordType, fields
 from snapkit.errors import SnapshotError
-from snapkit.schema.codec import Mask
-from snapkit.schema.task_events import with_masked_events
-from snapkit.schema.types import BY_BYTE, TYPES, RecordType, fields
 from snapkit.snapshot.secrets import masker
 from snapkit.snapshot.tables import SCALARS, TEXT, Rows
 

@@ -16,12 +16,12 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from snapkit._internal.display.dataframe import STR
+from snapkit._internal.schema.codec import Buffer, Mask
+from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.schema.task_events import with_masked_events
+from snapkit._internal.schema.types import BY_TABLE, RecordType, fields
 from snapkit.errors import RecordError
-from snapkit.report.dataframe import STR
-from snapkit.schema.codec import Buffer, Mask
-from snapkit.schema.credentials import mask_credentials
-from snapkit.schema.task_events import with_masked_events
-from snapkit.schema.types import BY_TABLE, RecordType, fields
 from snapkit.snapshot.arrow_frames import to_frame
 from snapkit.snapshot.decoder import Own, Reader, Selection, dotted_columns, type_of_item
 from snapkit.snapshot.reservations import BEFORE_POSTSTART, ENDED, HOOKS, PHASES, phases_of

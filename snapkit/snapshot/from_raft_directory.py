@@ -12,9 +12,9 @@ from typing import Any
 import pandas as pd
 
 from snapkit import archive
+from snapkit._internal.display.text import duration_text
+from snapkit._internal.parameters import normalize_arguments
 from snapkit.errors import SnapshotError
-from snapkit.parameters import normalize_arguments
-from snapkit.report.text import duration_text
 from snapkit.snapshot import Snapshot
 
 RAFT_DIRECTORY = "raft directory"

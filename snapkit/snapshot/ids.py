@@ -9,9 +9,9 @@ import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
+from snapkit._internal.display.text import listed
+from snapkit._internal.schema.types import BY_TABLE, fields, table_name
 from snapkit.errors import AmbiguousError
-from snapkit.report.text import listed
-from snapkit.schema.types import BY_TABLE, fields, table_name
 
 Key: TypeAlias = tuple[str, ...]
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")

@@ -14,12 +14,12 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.display.text import counted
+from snapkit._internal.formats import BEFORE_KMS
+from snapkit._internal.remedies import remedy
+from snapkit._internal.schema.codec import Buffer, text_field, unpack
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.formats import BEFORE_KMS
-from snapkit.remedies import remedy
-from snapkit.report.frames import typed_frame
-from snapkit.report.text import counted
-from snapkit.schema.codec import Buffer, text_field, unpack
 from snapkit.snapshot.root_keys import (
     AEAD,
     SUFFIX,

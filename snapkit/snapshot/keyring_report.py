@@ -8,7 +8,7 @@ from datetime import datetime
 from itertools import chain
 from typing import TYPE_CHECKING, Any
 
-from snapkit.report.frames import TIME, typed_frame
+from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit.snapshot.keyring import Keyring, keyring_of
 from snapkit.snapshot.root_keys import IN_STATE, Material
 

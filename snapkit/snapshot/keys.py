@@ -8,9 +8,9 @@ from typing import Any
 
 import msgspec
 
+from snapkit._internal.schema.codec import MSGSPEC_ERRORS, Buffer, text, unpack
+from snapkit._internal.schema.types import RecordType
 from snapkit.errors import RecordError
-from snapkit.schema.codec import MSGSPEC_ERRORS, Buffer, text, unpack
-from snapkit.schema.types import RecordType
 
 
 def keys(kind: RecordType, values: Iterable[Buffer]) -> list[tuple[Any, ...]]:

@@ -9,6 +9,10 @@ from pathlib import Path
 from typing import Any, Literal
 
 from snapkit import archive
+from snapkit._internal.files import closed_on_error
+from snapkit._internal.parameters import check_arguments, normalize_arguments
+from snapkit._internal.progress import with_progress
+from snapkit._internal.schema.codec import Mask
 from snapkit.archive import DEFAULT_LIMITS, STATE, Archive, Limits, Progress, Source
 from snapkit.archive.age import Identity
 from snapkit.archive.records import Framer, TypeCount
@@ -16,10 +20,6 @@ from snapkit.archive.salvage import Salvage
 from snapkit.archive.salvage import salvage as salvage_from
 from snapkit.archive.spool import Spool
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError
-from snapkit.files import closed_on_error
-from snapkit.parameters import check_arguments, normalize_arguments
-from snapkit.progress import with_progress
-from snapkit.schema.codec import Mask
 from snapkit.snapshot.secrets import masker
 from snapkit.snapshot.snapshot import Snapshot
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
+from snapkit._internal.schema.types import ANY, Field, Type, fields
 from snapkit.errors import NotInSnapshotError, suggest
-from snapkit.schema.types import ANY, Field, Type, fields
 from snapkit.snapshot.comparisons import STEP
 
 _PATH = re.compile(r'[^.\[\]"]+(?:\.[^.\[\]"]+|\[(?:"[^"]+"|\d{1,9})\])*')

@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from re import _compiler, _parser  # type: ignore[attr-defined]
 from typing import Any, NamedTuple
 
+from snapkit._internal.schema.codec import text, text_field
 from snapkit.errors import SnapshotError
-from snapkit.schema.codec import text, text_field
 
 MAX_REPEAT = 1_000  # the highest `{n}` that RE2 accepts
 

@@ -7,8 +7,8 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
-from snapkit.schema.codec import items_of
-from snapkit.schema.types import BY_BYTE, OMIT_EMPTY, TIME_TABLE, TIME_TABLE_UNTIL, Type, fields, releases
+from snapkit._internal.schema.codec import items_of
+from snapkit._internal.schema.types import BY_BYTE, OMIT_EMPTY, TIME_TABLE, TIME_TABLE_UNTIL, Type, fields, releases
 
 #: The minor releases of Nomad whose record types are in the schema: up to 0.12, 1.0 to 1.11, and 2.0.
 KNOWN = {*((0, minor) for minor in range(1, 13)), *((1, minor) for minor in range(12)), (2, 0)}

@@ -17,10 +17,10 @@ from typing import Annotated, Any, Literal, TypeAlias
 
 import msgspec
 
-from snapkit import text_files
+from snapkit._internal import text_files
+from snapkit._internal.files import read_errors
+from snapkit._internal.schema.codec import MSGSPEC_ERRORS
 from snapkit.errors import SnapshotError
-from snapkit.files import read_errors
-from snapkit.schema.codec import MSGSPEC_ERRORS
 
 AEAD = "aead"  # the provider that stores the key encryption key together with the root key
 SUFFIX = ".nks.json"  # of the files in a keystore directory

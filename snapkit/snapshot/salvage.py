@@ -6,10 +6,10 @@ import os
 from typing import Any
 
 from snapkit import archive
+from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.schema.codec import pick
+from snapkit._internal.schema.types import TIME_TABLE
 from snapkit.archive.copy_marks import marked
-from snapkit.parameters import normalize_arguments
-from snapkit.schema.codec import pick
-from snapkit.schema.types import TIME_TABLE
 from snapkit.snapshot import Snapshot
 
 

@@ -12,10 +12,7 @@ from functools import cached_property
 from typing import Any, NamedTuple
 from urllib.parse import unquote_to_bytes
 
-from snapkit.archive.records import RecordOffsets
-from snapkit.archive.spool import Spool
-from snapkit.errors import RecordError
-from snapkit.schema.codec import (
+from snapkit._internal.schema.codec import (
     FIELDS,
     ITEMS,
     MAX_DEPTH,
@@ -31,9 +28,12 @@ from snapkit.schema.codec import (
     unpack,
     walk,
 )
-from snapkit.schema.masking import shown_text
-from snapkit.schema.task_events import with_masked_events
-from snapkit.schema.types import ANY, BY_TABLE, record_type, type_name
+from snapkit._internal.schema.masking import shown_text
+from snapkit._internal.schema.task_events import with_masked_events
+from snapkit._internal.schema.types import ANY, BY_TABLE, record_type, type_name
+from snapkit.archive.records import RecordOffsets
+from snapkit.archive.spool import Spool
+from snapkit.errors import RecordError
 from snapkit.snapshot.keys import part_of_key
 from snapkit.snapshot.patterns import PAYLOAD, Query
 

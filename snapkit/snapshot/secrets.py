@@ -5,8 +5,8 @@ from __future__ import annotations
 import hmac
 import secrets
 
+from snapkit._internal.schema.codec import Mask
 from snapkit.errors import SnapshotError
-from snapkit.schema.codec import Mask
 
 _PROCESS_KEY = secrets.token_bytes(32)
 

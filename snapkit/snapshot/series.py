@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from typing import Any
 
+from snapkit._internal.parameters import check_arguments
 from snapkit.archive.copy_marks import describe_copy
-from snapkit.parameters import check_arguments
 from snapkit.snapshot.compressed import RecentTables
 from snapkit.snapshot.opening import open_snapshot
 from snapkit.snapshot.series_sources import Snapshots, is_collection, list_series, warn

@@ -9,13 +9,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeAlias, TypeGuard, overload
 
+from snapkit._internal.display.html import plain
+from snapkit._internal.parameters import expand_home
 from snapkit.archive import Source
 from snapkit.archive.age import Identity
 from snapkit.archive.choosing import files_of
-from snapkit.archive.raft import find_raft_snapshot
+from snapkit.archive.raft_snapshots import find_raft_snapshot
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.parameters import expand_home
-from snapkit.report.html import plain
 from snapkit.snapshot.snapshot import Snapshot
 
 #: One snapshot or several. A string or a path can also be a directory, a pattern or a remote prefix.

@@ -16,9 +16,8 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from snapkit.errors import LimitError, RecordError
-from snapkit.memory import gc_paused
-from snapkit.schema.codec import (
+from snapkit._internal.memory import gc_paused
+from snapkit._internal.schema.codec import (
     NIL,
     Buffer,
     Mask,
@@ -31,9 +30,10 @@ from snapkit.schema.codec import (
     unpack,
     unpack_texts,
 )
-from snapkit.schema.credentials import HINT, mask_credentials
-from snapkit.schema.json_text import JsonEncoder
-from snapkit.schema.types import ANY, Field, RecordType, Type, fields
+from snapkit._internal.schema.credentials import HINT, mask_credentials
+from snapkit._internal.schema.json_text import JsonEncoder
+from snapkit._internal.schema.types import ANY, Field, RecordType, Type, fields
+from snapkit.errors import LimitError, RecordError
 
 BATCH = 512  # records that are split at once, while they are in the CPU cache
 BATCH_BYTES = 4 << 20  # bytes of records in one batch of an export

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from snapkit.schema.masking import paths_read
+from snapkit._internal.schema.masking import paths_read
 
 _KINDS = {
     **dict.fromkeys(("nomadVar", "nomadVarExists", "nomadVarList", "nomadVarListSafe"), "variable"),

@@ -12,11 +12,8 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from snapkit.archive import Source
-from snapkit.client.client import Client
-from snapkit.errors import SnapshotError
-from snapkit.files import temporary_folder
-from snapkit.parameters import (
+from snapkit._internal.files import temporary_folder
+from snapkit._internal.parameters import (
     as_flag,
     as_list,
     as_number,
@@ -26,6 +23,9 @@ from snapkit.parameters import (
     expand_home,
     normalize_arguments,
 )
+from snapkit.archive import Source
+from snapkit.client.client import Client
+from snapkit.errors import SnapshotError
 from snapkit.runbooks.screen import scroll_here
 from snapkit.runbooks.verdict import StepFailedError, Verdict
 from snapkit.snapshot import open_snapshot
@@ -44,7 +44,7 @@ JOURNAL = "restore.journal"
 @normalize_arguments
 def demo_client(snapshot: Source) -> Client:
     """Return a client of a demo cluster, which serves a snapshot on loopback until the client is deleted."""
-    from snapkit.server.server import serve  # needs the extra `serve`, which a real cluster does not
+    from snapkit.emulator.server import serve  # needs the extra `serve`, which a real cluster does not
 
     stack = ExitStack()
     cluster = stack.enter_context(serve(snapshot))

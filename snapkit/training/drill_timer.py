@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any
 
+from snapkit._internal.display.html import escaped
 from snapkit.jupyter.widgets import Displayed, create_widget, ipywidgets
-from snapkit.report.html import escaped
 from snapkit.training.learner import now
 
 LIMIT = 30  # minutes; exceeding the limit is allowed

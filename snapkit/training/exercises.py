@@ -16,10 +16,10 @@ from types import MappingProxyType
 from typing import Any, NamedTuple
 
 import snapkit
+from snapkit._internal.schema.codec import unpack
+from snapkit._internal.schema.types import BY_BYTE
 from snapkit.errors import SnapshotError
 from snapkit.restore.planning.impact import Effect
-from snapkit.schema.codec import unpack
-from snapkit.schema.types import BY_BYTE
 from snapkit.training.answers import Expected, Feedback, Name, judge_answer, name
 from snapkit.training.learner import ExerciseContent, Question
 from snapkit.training.story import shelf

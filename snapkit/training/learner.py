@@ -17,11 +17,11 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from snapkit import formats
-from snapkit.bundled import shared
+from snapkit._internal import formats
+from snapkit._internal.bundled import shared
+from snapkit._internal.display.html import AMBER, GREEN, escaped, label
+from snapkit._internal.files import atomic, lock, temporary_folder
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.files import atomic, lock, temporary_folder
-from snapkit.report.html import AMBER, GREEN, escaped, label
 from snapkit.training.story import material
 
 PROGRESS = "progress.json"

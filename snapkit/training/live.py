@@ -13,16 +13,16 @@ from typing import IO, Any
 from urllib.parse import quote
 
 import snapkit
-from snapkit.analysis.diff.compare import compare
+from snapkit._internal.bundled import shared
+from snapkit._internal.files import closed_on_error
 from snapkit.archive import Source
-from snapkit.bundled import shared
 from snapkit.client.client import Client
+from snapkit.diff.compare import compare
+from snapkit.emulator.api import ApiError
+from snapkit.emulator.api.jobspec import same_spec
+from snapkit.emulator.server import NO_FAULTS, Faults, ServedCluster
 from snapkit.errors import SnapshotError
-from snapkit.files import closed_on_error
 from snapkit.restore.planning.impact import Effect, effects
-from snapkit.server.api import ApiError
-from snapkit.server.api.jobspec import same_spec
-from snapkit.server.server import NO_FAULTS, Faults, ServedCluster
 from snapkit.snapshot import Snapshot
 from snapkit.training.answers import Feedback
 from snapkit.training.drill_timer import DrillTimer, parse_time

@@ -9,10 +9,10 @@ from datetime import UTC, datetime, timedelta
 from functools import cache
 from pathlib import Path
 
+from snapkit._internal.bundled import shared
+from snapkit._internal.files import atomic
+from snapkit._internal.parameters import normalize_arguments
 from snapkit.archive.writing import write_to
-from snapkit.bundled import shared
-from snapkit.files import atomic
-from snapkit.parameters import normalize_arguments
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.edit import Edits, Record, edited
 

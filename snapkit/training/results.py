@@ -9,10 +9,10 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from snapkit._internal.display.html import escaped, page, table
+from snapkit._internal.display.text import counted
+from snapkit._internal.files import atomic
 from snapkit.errors import SnapshotError
-from snapkit.files import atomic
-from snapkit.report.html import escaped, page, table
-from snapkit.report.text import counted
 from snapkit.training.exercises import PLANS
 from snapkit.training.learner import (
     NOT_KEPT,

@@ -8,9 +8,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from snapkit.bundled import IN_LAB, copy_shared, notebook_for_this_python, shared
+from snapkit._internal.bundled import IN_LAB, copy_shared, notebook_for_this_python, shared
+from snapkit._internal.files import atomic
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.files import atomic
 from snapkit.training.exercises import PLANS
 from snapkit.training.learner import FILES, NOT_KEPT, PROGRESS, CourseFolder, is_copy, write_files
 

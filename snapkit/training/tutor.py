@@ -6,7 +6,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Any
 
-from snapkit.report.html import BLUE, escaped, table
+from snapkit._internal.display.html import BLUE, escaped, table
 from snapkit.training.answers import NO_ANSWER, is_unanswered, written
 from snapkit.training.exercises import judge
 from snapkit.training.learner import CourseFolder, ExerciseContent, coloured, files_of, links_html, now, write_files

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from snapkit.archive import DEFAULT_LIMITS, Limits
 from snapkit.archive.records import Framer
 from snapkit.errors import LimitError, RecordError, SnapshotError
-from tests.schema.test_codec import TREES
+from tests._internal.schema.test_codec import TREES
 from tests.support import forge
 
 

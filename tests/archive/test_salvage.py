@@ -17,12 +17,12 @@ import fastcrc
 import pytest
 
 from snapkit import archive as container
+from snapkit._internal.schema.types import BY_BYTE, STREAM_ORDER
 from snapkit.archive import Archive, Limits
 from snapkit.archive.records import Framer
 from snapkit.archive.salvage import LostRange, Salvage, salvage
 from snapkit.archive.salvage.scanner import Scanner
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError
-from snapkit.schema.types import BY_BYTE, STREAM_ORDER
 from snapkit.snapshot import open_snapshot
 from tests.archive.test_archive import StateSink
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of

@@ -13,9 +13,9 @@ import pytest
 import snapkit
 from snapkit import archive
 from snapkit.errors import SourceError
+from tests._internal.raftlog.servers import data_directory
 from tests.cli import failed, output_of, run
 from tests.conftest import DATA, RAFT_DIRECTORIES
-from tests.raftlog.servers import data_directory
 
 
 @pytest.fixture

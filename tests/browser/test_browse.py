@@ -261,7 +261,7 @@ def show_the_case(lab: Lab, page) -> None:
 MATH = """
 import snapkit
 from IPython.display import HTML
-from snapkit.report import html
+from snapkit._internal.display import html
 
 text = "${NOMAD_JOB_NAME}-${NOMAD_ALLOC_INDEX}"
 display(snapkit.open("data/v2.0.5/monday.snap").tables.head(1).assign(Type=text), HTML(html.table([[text]])))

@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import expect
 
 import snapkit
-from snapkit.overview.page import handout
+from snapkit.investigate.report.handout import handout
 from snapkit.restore.journal import journal_html
 from snapkit.restore.restore import apply, plan
 from tests.browser.contrast import faint

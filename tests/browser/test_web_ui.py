@@ -16,10 +16,10 @@ from typing import Any
 import pytest
 
 import snapkit
-from snapkit.server.server import ServedCluster
+from snapkit.emulator.server import ServedCluster
 from tests.browser.driving import Lab, picture, run_all, wait_until_idle
 from tests.conftest import DATA
-from tests.server.test_web_ui import RECORDED, TOKEN
+from tests.emulator.test_web_ui import RECORDED, TOKEN
 
 PAGES = json.loads((RECORDED / "pages.json").read_text())
 TIMEOUT = 40.0  # until a page must show its text

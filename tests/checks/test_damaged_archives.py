@@ -10,7 +10,7 @@ import pytest
 
 from snapkit.checks import verify
 from snapkit.checks.registry import CHECKS
-from snapkit.report.findings import Finding
+from snapkit.findings import Finding
 from tests.conftest import ORACLES, path_of
 from tests.support.damage import BY_NAME, DAMAGES, VERDICTS, damaged, verdict_of
 

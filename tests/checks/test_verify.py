@@ -24,11 +24,11 @@ from hypothesis import strategies as st
 
 import snapkit
 from snapkit import archive as container
+from snapkit._internal.schema.types import BY_TABLE, fields
 from snapkit.checks import CHECKS, LEVELS, Check, verify
 from snapkit.checks.decoding import Decoding
 from snapkit.checks.registry import REHEARSAL
-from snapkit.report.findings import Report
-from snapkit.schema.types import BY_TABLE, fields
+from snapkit.findings import Report
 from snapkit.snapshot.edit import edited
 from snapkit.snapshot.salvage import write_salvaged
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, ROOT, path_of

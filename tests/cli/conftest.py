@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import pytest
 
 import snapkit
-from snapkit.server.server import ServedCluster
+from snapkit.emulator.server import ServedCluster
 
 from ..conftest import path_of
 

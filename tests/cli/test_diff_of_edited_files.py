@@ -4,8 +4,8 @@ import pytest
 
 import snapkit
 from snapkit import archive
-from snapkit.schema.codec import pack
-from snapkit.schema.types import BY_TABLE
+from snapkit._internal.schema.codec import pack
+from snapkit._internal.schema.types import BY_TABLE
 from tests.cli import run
 from tests.conftest import path_of
 

@@ -9,8 +9,8 @@ from contextlib import redirect_stdout
 
 import pytest
 
+from snapkit._internal.display.shell import shell_line
 from snapkit.cli.output import print_prose, write_document
-from snapkit.report.shell import shell_line
 
 NAMES = ["订单-服务", "café's a\\b", "'é'", "é\n1", "é$(id)"]
 

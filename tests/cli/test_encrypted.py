@@ -12,7 +12,7 @@ import pytest
 
 import snapkit
 from snapkit.client import connection
-from snapkit.server.server import ServedCluster
+from snapkit.emulator.server import ServedCluster
 
 from ..conftest import path_of
 from . import failed, output_of, run, spawn

@@ -16,8 +16,9 @@ from typing import Any
 
 import pytest
 
+from tests.investigate.fleet.series import START, damaged, hourly, made, written
+
 from ..conftest import DATA
-from ..fleet.series import START, damaged, hourly, made, written
 from . import command, environment, failed, output_of, run, spawn
 
 NOW = f"{START + timedelta(hours=12):%Y-%m-%dT%H:%M:%SZ}"

@@ -8,8 +8,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from snapkit.raftlog.entries import read_entries, write_entries
-from tests.raftlog.servers import data_directory, snapshot_path, tokens
+from snapkit._internal.raftlog.entries import read_entries, write_entries
+from tests._internal.raftlog.servers import data_directory, snapshot_path, tokens
 
 from . import command, environment, failed, output_of, run
 

@@ -1,8 +1,8 @@
 """Commands find an object by the names that people type, and show names as they were written."""
 
+from snapkit._internal.display.html import plain
+from snapkit._internal.display.spreadsheets import sanitize_cell
 from snapkit.archive.other_files import quoted
-from snapkit.report.html import plain
-from snapkit.report.spreadsheets import sanitize_cell
 from tests.cli import output_of, run
 from tests.conftest import path_of
 

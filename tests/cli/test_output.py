@@ -8,8 +8,8 @@ from collections.abc import Callable
 import pandas as pd
 import pytest
 
+from snapkit._internal.display.text import counted
 from snapkit.cli.tables import show_frame
-from snapkit.report.text import counted
 
 IDS = [str(uuid.UUID(int=n * 2**100)) for n in range(1, 4)]
 Show = Callable[..., list[str]]

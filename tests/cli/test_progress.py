@@ -13,9 +13,9 @@ from contextlib import contextmanager, redirect_stdout
 
 import pytest
 
+from snapkit._internal.progress import Indicator, Status
 from snapkit.cli.output import echo
 from snapkit.cli.progress import ERASE_LINE, _line
-from snapkit.progress import Indicator, Status
 
 from ..conftest import ROOT, path_of
 from . import command

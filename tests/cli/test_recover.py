@@ -18,9 +18,9 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.client import connection
+from snapkit.emulator.server import ServedCluster
 from snapkit.restore import recover as library
 from snapkit.restore.recover import RecoverError
-from snapkit.server.server import ServedCluster
 
 from ..conftest import path_of
 from . import command, environment, failed, output_of, run

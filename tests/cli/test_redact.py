@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.redact.redactor import redact
+from snapkit.investigate.redact.redactor import redact
 from tests.support import forge
 
 from ..conftest import ROOT, path_of

@@ -20,10 +20,10 @@ import snapkit
 from snapkit import Client
 from snapkit.client import connection
 from snapkit.client.cluster_errors import PermissionDeniedError, RestoreUnclearError
-from snapkit.report.findings import Finding
+from snapkit.emulator.server import Faults, ServedCluster
+from snapkit.findings import Finding
 from snapkit.restore.journal import read
 from snapkit.restore.outcome.outcome_screen import without_repeats
-from snapkit.server.server import Faults, ServedCluster
 from tests.support import damage, forge
 
 from ..conftest import DATA, RAFT_DIRECTORIES, path_of

@@ -16,7 +16,7 @@ from . import command, environment, run
 HANGS = """
 import signal, sys, time
 from snapkit.cli.app import app, main
-from snapkit.files import atomic
+from snapkit._internal.files import atomic
 
 @app.command()
 def hang() -> None:

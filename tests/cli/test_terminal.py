@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from snapkit.analysis.triage import load_rules
 from snapkit.errors import SourceError
+from snapkit.investigate.triage import load_rules
 from tests.support import forge, samples
 
 from . import run

@@ -10,7 +10,7 @@ import pytest
 
 from snapkit.cli.inputs import moment_of
 from snapkit.errors import SnapshotError
-from snapkit.fleet.retention import parse_rule
+from snapkit.investigate.fleet.retention import parse_rule
 from tests.cli import run
 from tests.conftest import path_of
 from tests.support import samples

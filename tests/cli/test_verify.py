@@ -17,7 +17,7 @@ import snapkit
 import snapkit.checks
 from snapkit.cli import verify as verify_command
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.report.findings import Finding, Report, UnreadableSource
+from snapkit.findings import Finding, Report, UnreadableSource
 from snapkit.restore.rehearse import Rehearsal
 from tests.support import forge
 

@@ -44,9 +44,9 @@ from snapkit.client.client import (
     ServerError,
 )
 from snapkit.client.connection import Connection
-from snapkit.client.result import raft_index
+from snapkit.client.upload_result import raft_index
+from snapkit.emulator.server import Faults, ServedCluster
 from snapkit.errors import ArchiveError, RecordError, SnapshotError, SourceError, TargetExistsError
-from snapkit.server.server import Faults, ServedCluster
 from tests.client.raw import Raw, contents, digest, http, large, listening, reset, silent
 from tests.conftest import DATA, RAFT_DIRECTORIES, ROOT, error_of, path_of
 from tests.support import forge

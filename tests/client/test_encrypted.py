@@ -25,8 +25,8 @@ from snapkit.archive import spool
 from snapkit.archive.age import IdentityMissingError, RecipientError, WrongIdentityError
 from snapkit.client import connection
 from snapkit.client.client import DigestError, InterruptedStreamError, NotAnArchiveError
+from snapkit.emulator.server import Faults
 from snapkit.errors import ArchiveError, SnapshotError, SourceError, TargetExistsError
-from snapkit.server.server import Faults
 from tests.client.raw import Raw, contents, digest, http, large
 from tests.conftest import ROOT, error_of, path_of
 from tests.support import forge

@@ -20,8 +20,8 @@ from snapkit.client.client import (
     PermissionDeniedError,
     RestoreUnclearError,
 )
+from snapkit.emulator.server import Faults, ServedCluster
 from snapkit.errors import ArchiveError, SnapshotError
-from snapkit.server.server import Faults, ServedCluster
 from tests.client.raw import contents
 from tests.conftest import path_of
 

@@ -18,9 +18,9 @@ import pytest
 import requests
 
 import snapkit
+from snapkit._internal.files import temporary_folder
 from snapkit.client.agents import GUARD, INHERITED, MARK
 from snapkit.client.isolated_server import IsolatedServer, find_nomad
-from snapkit.files import temporary_folder
 from tests.client.raw import Raw, http
 from tests.conftest import path_of
 from tests.support.agents import binary, until

@@ -19,7 +19,7 @@ import requests
 
 import snapkit
 from snapkit import archive as container
-from snapkit.server.server import Faults
+from snapkit.emulator.server import Faults
 from snapkit.snapshot.edit import edited
 from tests.conftest import ORACLES, path_of
 from tests.support import forge

@@ -28,8 +28,8 @@ from snapkit.client.client import (
     TLSError,
 )
 from snapkit.client.connection import parse_address
+from snapkit.emulator.server import ServedCluster, require_consent
 from snapkit.errors import ArchiveError, SnapshotError
-from snapkit.server.server import ServedCluster, require_consent
 from tests.client.raw import http, listening
 from tests.conftest import error_of, path_of
 from tests.support import forge

@@ -3,8 +3,8 @@
 import re
 
 import snapkit
-from snapkit.redact.redactor import redact
-from snapkit.schema.codec import unpack
+from snapkit._internal.schema.codec import unpack
+from snapkit.investigate.redact.redactor import redact
 from tests.histories.claims import Claims
 from tests.histories.operations import ENDPOINTS
 from tests.histories.truth import ROOT_TOKEN, content, differing_paths

@@ -14,10 +14,10 @@ from functools import cache, cached_property
 from pathlib import Path
 
 import snapkit
-from snapkit.analysis.health.workload import NOT_FINE
+from snapkit.analysis.health.cluster_health import NOT_FINE
+from tests._internal.raftlog.servers import data_directory
 from tests.cli import run
 from tests.conftest import DATA, ORACLES
-from tests.raftlog.servers import data_directory
 
 _FOLDER = tempfile.TemporaryDirectory(prefix="snapkit-series-")
 _HERE = Path(__file__).parent

@@ -16,9 +16,9 @@ import pandas as pd
 import pytest
 
 import snapkit
-from snapkit.analysis.health.workload import NOT_FINE, state_word
+from snapkit._internal.raftlog.entries import read_entries
+from snapkit.analysis.health.cluster_health import NOT_FINE, state_word
 from snapkit.analysis.log import Log
-from snapkit.raftlog.entries import read_entries
 from tests.cli import command, environment
 from tests.histories.series import NAMES, series_named
 

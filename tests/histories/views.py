@@ -8,7 +8,7 @@ import pandas as pd
 import snapkit
 from snapkit.analysis.actions import find_actions
 from snapkit.analysis.timeline import dated_events, select, write
-from snapkit.fleet.catalog import Catalog
+from snapkit.investigate.fleet.catalog import Catalog
 from tests.histories.steps import NODE_CHANGES
 from tests.histories.truth import node_settings
 

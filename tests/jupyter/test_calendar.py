@@ -9,12 +9,12 @@ import pytest
 
 import snapkit
 from snapkit import archive
-from snapkit.fleet.check import check
-from snapkit.fleet.retention import parse_rule
+from snapkit.investigate.fleet.check import check
+from snapkit.investigate.fleet.retention import parse_rule
 from snapkit.snapshot.edit import edited
+from tests.investigate.fleet.series import HERE, damaged, made, written
 
 from ..conftest import path_of
-from ..fleet.series import HERE, damaged, made, written
 
 pytest.importorskip("anywidget")
 

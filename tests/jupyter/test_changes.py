@@ -11,18 +11,18 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.analysis.diff.result import Changes
+from snapkit._internal.schema.types import BY_TABLE
+from snapkit.diff.result import Changes
 from snapkit.jupyter import change_rows
 from snapkit.jupyter.browser import is_recoverable
 from snapkit.jupyter.change_rows import object_html
 from snapkit.jupyter.changes import ChangesBrowser, Comparison
-from snapkit.restore.object_files import write_files
+from snapkit.restore.objects.object_files import write_files
 from snapkit.restore.objects.selection import TABLES
-from snapkit.schema.types import BY_TABLE
+from tests._internal.raftlog.servers import data_directory, snapshot_path
 from tests.support import forge
 
 from ..conftest import ORACLES, path_of
-from ..raftlog.servers import data_directory, snapshot_path
 from .test_findings import texts
 
 pytest.importorskip("ipywidgets")

@@ -14,8 +14,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import snapkit
+from snapkit._internal.display.dataframe import STR
 from snapkit.jupyter.events import COLUMNS, MAX_SYMBOLS, STEPS, TimelineBrowser, is_timeline
-from snapkit.report.dataframe import STR
 
 from ..conftest import path_of
 

@@ -16,9 +16,9 @@ import pandas as pd
 import pytest
 
 import snapkit
-from snapkit.analysis.health.workload import ClusterHealth
+from snapkit._internal.schema.types import ANY, BY_TABLE, Type
+from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.errors import NotInSnapshotError
-from snapkit.schema.types import ANY, BY_TABLE, Type
 from tests.support import forge, samples
 
 from ..conftest import path_of

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 import snapkit
+from snapkit.findings import Finding, Report
 from snapkit.jupyter.findings import ReportBrowser
-from snapkit.report.findings import Finding, Report
 
 from ..conftest import path_of
 

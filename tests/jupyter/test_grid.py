@@ -16,9 +16,9 @@ from ..conftest import path_of
 
 pytest.importorskip("anywidget")
 
+from snapkit._internal.display.dataframe import STR
 from snapkit.jupyter.grid import FIRST, MAX_ROWS, Grid
 from snapkit.jupyter.grid_columns import MAX_CELL, MAX_TOOLTIP, filter_for, terms, text_of
-from snapkit.report.dataframe import STR
 
 HOSTILE = "<img src=x onerror=alert(1)>"
 

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
+from snapkit._internal.progress import Status
 from snapkit.jupyter import progress
-from snapkit.progress import Status
 
 from ..conftest import ROOT, path_of
 

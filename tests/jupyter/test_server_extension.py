@@ -15,8 +15,8 @@ import pytest
 import requests
 
 import snapkit
+from snapkit.emulator.server import ServedCluster
 from snapkit.jupyter import lab_environment
-from snapkit.server.server import ServedCluster
 
 from ..conftest import path_of
 

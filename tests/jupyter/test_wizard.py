@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 
 import snapkit
+from snapkit._internal.display.html import AMBER, GREEN, RED
 from snapkit.client.connection import PermissionDeniedError, ServerError
+from snapkit.emulator.server import ServedCluster
 from snapkit.jupyter.wizard import RestoreWizard
-from snapkit.report.html import AMBER, GREEN, RED
-from snapkit.restore.clients.workloads import State, Workloads
+from snapkit.restore.clients.running_jobs import State, Workloads
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Outcome
-from snapkit.server.server import ServedCluster
 
 from ..conftest import ORACLES, path_of
 

@@ -10,8 +10,8 @@ import pytest
 
 import snapkit
 from snapkit import archive
-from snapkit.analysis.triage import ranking
-from snapkit.overview.incident import Backups
+from snapkit.investigate.backups import Backups
+from snapkit.investigate.triage import ranking
 from snapkit.training.story import material
 
 from ..conftest import DATA, ROOT

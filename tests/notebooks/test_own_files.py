@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from snapkit.analysis.diff import compare
-from snapkit.fleet import backup_reader
+from snapkit.diff import compare
+from snapkit.investigate.fleet import backup_reader
 
 from ..conftest import DATA, ROOT
 from .conftest import run

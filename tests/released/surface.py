@@ -30,7 +30,7 @@ import typer
 
 import snapkit
 from snapkit import cli
-from snapkit.compat.old_names import NAMES
+from snapkit._compat.old_names import NAMES
 
 from ..cli import run
 from ..conftest import DATA, ROOT

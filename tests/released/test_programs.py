@@ -13,16 +13,16 @@ from typing import Any
 
 import pytest
 import typer
-
-import snapkit
-from snapkit import cli
-from snapkit.compat.library import is_adapter
-from snapkit.compat.old_names import NAMES, WRAPPERS
-from snapkit.compat.options import old_command
-from snapkit.errors import SnapshotError
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.check import check
 from snapkit.report.findings import Report
+
+import snapkit
+from snapkit import cli
+from snapkit._compat.library import is_adapter
+from snapkit._compat.old_names import NAMES, WRAPPERS
+from snapkit._compat.options import old_command
+from snapkit.errors import SnapshotError
 from tests.support import samples
 
 from ..cli import failed, output_of, run

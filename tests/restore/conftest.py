@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from snapkit.remedies import advice_for
+from snapkit._internal.remedies import advice_for
+from snapkit.emulator.server import ServedCluster
 from snapkit.restore.clients import newer_tasks
 from snapkit.restore.journal import Journal
-from snapkit.server.server import ServedCluster
 from tests.restore.mock_cluster import MockCluster, SimulatedDatetime, simulate_clock
 from tests.restore.recovery import Recovery
 from tests.restore.restoring import FRIDAY, Runs, close_shared, serving

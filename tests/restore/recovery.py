@@ -4,12 +4,12 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import snapkit
-from snapkit.report.findings import Report
+from snapkit.findings import Report
 from snapkit.restore import procedure
-from snapkit.restore.clients import waking
+from snapkit.restore.clients import client_status
 from snapkit.restore.clients.client_probe import Probed
+from snapkit.restore.clients.running_jobs import JobWatch
 from snapkit.restore.clients.unreachable import running_elsewhere
-from snapkit.restore.clients.workloads import JobWatch
 from snapkit.restore.next_steps import next_steps
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
@@ -88,7 +88,7 @@ class Recovery:
             others = [probe.node for probe in results if probe.result == "not probed"]
             self.journal.write("probe", "done", obeying=obeying, ignoring=ignoring, not_probed=others)
             checked = replace(checked, probes=results)
-        checked = checked.with_findings(waking.advice_to_restart(replacement))
+        checked = checked.with_findings(client_status.advice_to_restart(replacement))
         if replacement.dialog.offers_restart:
             checked = procedure.offer_repair(replacement, checked)
         elif probes is not None:

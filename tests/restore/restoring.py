@@ -14,11 +14,11 @@ from typing import Any
 
 import snapkit
 from snapkit import Client
-from snapkit.report.findings import Report
+from snapkit.emulator.server import Faults, ServedCluster
+from snapkit.findings import Report
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Outcome, Plan, apply, plan, resume
 from snapkit.restore.state.after_restore import check_cluster
-from snapkit.server.server import Faults, ServedCluster
 from snapkit.snapshot import open_snapshot
 from tests.conftest import path_of
 from tests.support import damage

@@ -9,23 +9,23 @@ from unittest import mock
 import pytest
 
 import snapkit
-from snapkit.analysis.diff.compare import compare
 from snapkit.archive import RereadableSource
 from snapkit.client.cluster_errors import ClusterError, NoLeaderError, ServerError
-from snapkit.report.findings import Finding, Report
+from snapkit.diff.compare import compare
+from snapkit.findings import Finding, Report
 from snapkit.restore import procedure
-from snapkit.restore.clients import job_findings, unreachable, waking
+from snapkit.restore.clients import client_status, job_findings, unreachable
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.dead_addresses import address_findings, delete_addresses
 from snapkit.restore.clients.job_goals import JobCount
 from snapkit.restore.clients.repair import Repair
-from snapkit.restore.clients.workloads import Allocation, Workloads
+from snapkit.restore.clients.running_jobs import Allocation, Workloads
+from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning import node_effects, preflight, preflight_inputs
 from snapkit.restore.planning.impact import MANAGED, Effect
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, RegionServer
 from snapkit.restore.saved_data import data_warnings
 from snapkit.restore.state import after_restore, state_check
-from snapkit.restore.wording import CHECKS
 from tests.conftest import path_of
 from tests.restore.test_node_effects import BACKUP, DB, alloc, deploying, effects, job, recorded, state
 from tests.support import samples
@@ -189,8 +189,8 @@ def _clients_afterwards(opened):
     replacement.run.journal.last.return_value = None
     replacement.run.plan.has_new_servers = False
     replacement.saved.latest.return_value = {"b": ["removed"]}
-    yield from waking.advice_to_restart(replacement)
-    yield from waking.client_findings(
+    yield from client_status.advice_to_restart(replacement)
+    yield from client_status.client_findings(
         replacement, [Probed("a", "a", "ignores"), Probed("b", "b", "not probed", "full")]
     )
     yield from unreachable.orphan_findings([unreachable.Orphan(WEB, False, "c", "c")])

@@ -11,12 +11,12 @@ import pytest
 
 import snapkit
 from snapkit import Client
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.client.client import ApiResponse
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
-from snapkit.report.findings import Finding, Report
+from snapkit.findings import Finding, Report
 from snapkit.restore.restore import apply, plan, preflight, rollback
 from snapkit.restore.state.after_restore import check_cluster
-from snapkit.schema.types import BY_TABLE
 from tests.client.raw import Raw, http
 from tests.conftest import path_of
 from tests.restore.restoring import FRIDAY, THURSDAY, build_archive, check

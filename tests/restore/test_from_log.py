@@ -10,9 +10,9 @@ import pytest
 
 import snapkit
 from snapkit.restore.objects.older_states import open_from_log
+from tests._internal.raftlog.servers import data_directory
 from tests.cli import failed, output_of, run
 from tests.conftest import ORACLES
-from tests.raftlog.servers import data_directory
 
 VARIABLE = ("variables", "payments", "psp/credentials")
 

@@ -14,9 +14,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from snapkit._internal.formats import JOURNAL
+from snapkit._internal.hash_chain import GENESIS, ChainError, ChainWriter, digest, whoami
 from snapkit.errors import SnapshotError, SourceError, TargetExistsError
-from snapkit.formats import JOURNAL
-from snapkit.report.hash_chain import GENESIS, ChainError, ChainWriter, digest, whoami
 from snapkit.restore.journal import Event, Journal, changed_nothing, journal_html, not_seen_running, read
 from tests.conftest import ROOT
 

@@ -10,8 +10,8 @@ from snapkit.client.cluster_errors import ClusterTimeoutError, ServerError
 from snapkit.restore.clients.dead_addresses import address_findings, dead_addresses, delete_addresses
 from snapkit.restore.clients.job_goals import Goals
 from snapkit.restore.clients.last_reports import LastReports, client_work, last_reports
+from snapkit.restore.clients.running_jobs import JobWatch
 from snapkit.restore.clients.stubs import was_received_again
-from snapkit.restore.clients.workloads import JobWatch
 from snapkit.restore.journal import Journal
 from tests.restore.mock_cluster import ADDRESS, MockCluster, simulate_clock
 from tests.support import samples

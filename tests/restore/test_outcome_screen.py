@@ -7,9 +7,9 @@ import pytest
 from snapkit.cli.restore_dialog import TerminalDialog
 from snapkit.restore import procedure
 from snapkit.restore.dialog import RestartOffer
+from snapkit.restore.messages import CHECKS
 from snapkit.restore.outcome.outcome_screen import finding_lines, outcome_screen
 from snapkit.restore.run import Outcome
-from snapkit.restore.wording import CHECKS
 from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
 from tests.restore.test_newer_tasks import offered
 

@@ -16,8 +16,8 @@ import pytest
 import snapkit
 from snapkit.checks.registry import CHECKS as FILE_CHECKS
 from snapkit.cli import restore_plan
-from snapkit.report.findings import Finding, Report
-from snapkit.restore import wording
+from snapkit.findings import Finding, Report
+from snapkit.restore import messages
 from snapkit.restore.disk_commands import HEADER, sticky_recipe, write_beside
 from snapkit.restore.planning import preflight
 from snapkit.restore.planning.impact import MANAGED, Effect, effects
@@ -112,7 +112,7 @@ def test_a_database_that_goes_down_has_a_row_although_its_job_is_unchanged():
     assert table["orders-db"][5] == "CSI volume orders: stale claim"
     assert table["uploads"][5] == "host volume uploads (c), definition"
     assert {name for name, row in table.items() if "STARTS AGAIN" in row[4]} == {"legacy-db", "scratch", "mail"}
-    assert all(wording.FREE_CSI_VOLUME[:30] in display for display in displays(plan))
+    assert all(messages.FREE_CSI_VOLUME[:30] in display for display in displays(plan))
 
 
 def test_a_job_on_a_disconnected_client_may_run_twice():
@@ -162,7 +162,7 @@ REWORDED = {"archive.mode": "chmod 600 /b/night.snap", "preflight.new-servers": 
 
 @pytest.mark.parametrize("severity", ["warning", "error"])
 def test_every_warning_of_every_check_reaches_the_screen(busy, severity):
-    checks = [*FILE_CHECKS, *wording.CHECKS, "preflight.of-a-later-version"]
+    checks = [*FILE_CHECKS, *messages.CHECKS, "preflight.of-a-later-version"]
     checks.remove("preflight.watchers")
     findings = [Finding(check, severity, "a place", f"Found {check} here.", f"Fix {check} now.") for check in checks]
     for display in displays(plan_with(busy.jobs, busy.effects, findings)):
@@ -196,7 +196,7 @@ def test_recover_is_printed_only_if_it_reverts_all_that_the_restore_would(busy):
 
     plan = released(job("a; b"))
     assert commands(plan) == [["snapkit", "recover", "/b/night.snap", "jobs/default/a; b", "--overwrite"]]
-    no_leader = wording.CHECKS["preflight.leader"].finding("", "No leader.")
+    no_leader = messages.CHECKS["preflight.leader"].finding("", "No leader.")
     assert not commands(plan_with(plan.jobs, plan.effects, [no_leader]))
     assert not commands(plan_with(plan.jobs, plan.effects, are_new_servers=True))
     assert not commands(replace(plan, archive=ARCHIVE | {"source": "standard input"}))
@@ -283,10 +283,10 @@ def test_a_file_of_commands_replaces_only_its_own_kind(tmp_path):
 
 
 def test_references_to_the_manual_resolve_from_any_directory(tmp_path):
-    advice = " ".join(check.finding("", "").advice for check in wording.CHECKS.values())
-    references = [wording.SAVE_THE_DATA, wording.PUT_THE_DATA_BACK, wording.CLIENT_DOES_NOT_CONNECT]
+    advice = " ".join(check.finding("", "").advice for check in messages.CHECKS.values())
+    references = [messages.SAVE_THE_DATA, messages.PUT_THE_DATA_BACK, messages.CLIENT_DOES_NOT_CONNECT]
     assert " docs/" not in advice
-    assert wording.CLIENT_DOES_NOT_CONNECT in advice
+    assert messages.CLIENT_DOES_NOT_CONNECT in advice
     for reference in references:
         page, _, anchor = reference.rpartition("#")
         assert manual.section(anchor)[:40] in (tmp_path / page).read_text(encoding="utf-8")

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 import snapkit
-from snapkit import archive, progress
+from snapkit import archive
+from snapkit._internal import progress
 from snapkit.restore.recover import recover
 from snapkit.restore.restore import plan
 from tests.restore.restoring import THURSDAY, client_of

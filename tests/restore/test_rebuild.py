@@ -16,15 +16,15 @@ from pathlib import Path
 import pytest
 
 import snapkit
+from snapkit._internal.raftlog.entries import read_entries
+from snapkit._internal.schema.codec import unpack
 from snapkit.errors import SnapshotError
-from snapkit.raftlog.entries import read_entries
+from snapkit.restore.data_directory.log_release import possible_releases
 from snapkit.restore.rehearse import rehearse
-from snapkit.restore.servers.log_release import possible_releases
-from snapkit.schema.codec import unpack
+from tests._internal.raftlog.disks import DAMAGES, damaged_disk, states, unpacked
+from tests._internal.raftlog.servers import data_directory, snapshot_path
 from tests.cli import failed, output_of, run
 from tests.conftest import DATA, ORACLES, path_of
-from tests.raftlog.disks import DAMAGES, damaged_disk, states, unpacked
-from tests.raftlog.servers import data_directory, snapshot_path
 from tests.support.agents import installed, recorded_release
 
 RECORDED = ORACLES / "rebuilt"

@@ -23,22 +23,22 @@ import requests
 import snapkit
 from snapkit import Client, SnapshotError
 from snapkit import archive as container
+from snapkit._internal.schema.codec import pack, unpack
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.client.cluster_errors import (
     ClusterTimeoutError,
     InterruptedStreamError,
     PermissionDeniedError,
     ServerError,
 )
+from snapkit.emulator.server import ServedCluster
 from snapkit.errors import NotInSnapshotError, SourceError, TargetExistsError
-from snapkit.restore import object_files
 from snapkit.restore import recover as module
-from snapkit.restore.object_files import LeftOutError, write_files
+from snapkit.restore.objects import object_files
 from snapkit.restore.objects.api_objects import api_objects
+from snapkit.restore.objects.object_files import LeftOutError, write_files
 from snapkit.restore.objects.selection import TABLES
 from snapkit.restore.recover import RecoverError, recover
-from snapkit.schema.codec import pack, unpack
-from snapkit.schema.types import BY_TABLE
-from snapkit.server.server import ServedCluster
 from snapkit.snapshot.edit import Edits, edited
 from tests.client.test_verdicts import token_of
 from tests.conftest import DATA, ORACLES, path_of

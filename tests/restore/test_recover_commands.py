@@ -11,9 +11,9 @@ import pytest
 
 import snapkit
 from snapkit import archive as container
-from snapkit.restore.object_files import write_files
-from snapkit.restore.wording import nomad_command
-from snapkit.schema.types import BY_TABLE
+from snapkit._internal.schema.types import BY_TABLE
+from snapkit.restore.messages import nomad_command
+from snapkit.restore.objects.object_files import write_files
 from snapkit.snapshot.edit import edited
 from tests.conftest import path_of
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.restore.object_files import write_files
 from snapkit.restore.objects.api_objects import api_objects
 from snapkit.restore.objects.hcl_text import files_read
 from snapkit.restore.objects.job_variables import job_variables
+from snapkit.restore.objects.object_files import write_files
 from tests.cli import output_of
 from tests.reported_jobs import BAKERY
 from tests.support import samples

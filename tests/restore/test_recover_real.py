@@ -14,8 +14,8 @@ import requests
 
 import snapkit
 from snapkit import Client
-from snapkit.client.result import raft_index
-from snapkit.restore.object_files import write_files
+from snapkit.client.upload_result import raft_index
+from snapkit.restore.objects.object_files import write_files
 from snapkit.restore.recover import RecoverError, recover
 from snapkit.restore.restore import apply, plan
 from snapkit.snapshot.release import parse

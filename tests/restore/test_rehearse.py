@@ -10,7 +10,7 @@ import pytest
 
 import snapkit
 from snapkit import archive as container
-from snapkit.files import memory_folder
+from snapkit._internal.files import memory_folder
 from snapkit.restore.rehearse import rehearse, run_rehearsal
 from snapkit.snapshot.edit import edited
 from tests.conftest import DATA, path_of

@@ -6,16 +6,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from snapkit import progress
-from snapkit.report.findings import Report
+from snapkit._internal import progress
+from snapkit.findings import Report
 from snapkit.restore.clients.client_probe import probe_clients
 from snapkit.restore.clients.job_findings import crowded_jobs, job_findings
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.newer_tasks import NewerTasks
 from snapkit.restore.clients.operator_steps import operator_steps
 from snapkit.restore.clients.repair import Repair, Repairer
+from snapkit.restore.clients.running_jobs import JobWatch
 from snapkit.restore.clients.stubs import claimed
-from snapkit.restore.clients.workloads import JobWatch
 from snapkit.restore.journal import Journal
 from snapkit.restore.procedure import check_goal
 from snapkit.restore.state.after_restore import Checked

@@ -21,6 +21,7 @@ import pytest
 
 import snapkit
 from snapkit import Client
+from snapkit._internal.hash_chain import ChainError
 from snapkit.client import connection
 from snapkit.client.client import ApiResponse
 from snapkit.client.cluster_errors import (
@@ -30,9 +31,9 @@ from snapkit.client.cluster_errors import (
     RestoreUnclearError,
     ServerError,
 )
+from snapkit.emulator.server import Faults, ServedCluster
 from snapkit.errors import NotInSnapshotError, SourceError, TargetExistsError
-from snapkit.report.findings import Report
-from snapkit.report.hash_chain import ChainError
+from snapkit.findings import Report
 from snapkit.restore.journal import Journal, read
 from snapkit.restore.planning import preflight as preflight_module
 from snapkit.restore.planning.impact import MANAGED
@@ -52,7 +53,6 @@ from snapkit.restore.restore import (
     resume,
     rollback,
 )
-from snapkit.server.server import Faults, ServedCluster
 from snapkit.snapshot.from_raft_directory import write_raft_snapshot
 from tests.conftest import DATA, ORACLES, ROOT, path_of
 from tests.restore.restoring import (
@@ -914,7 +914,7 @@ import os, signal, sys
 from snapkit import Client
 from snapkit.restore import journal
 from snapkit.restore import restore
-import snapkit.checks, snapkit.snapshot, snapkit.analysis.diff.compare
+import snapkit.checks, snapkit.snapshot, snapkit.diff.compare
 
 def run(address, token, archive, path, plan, number, when, mode):
     write = journal.Journal.write

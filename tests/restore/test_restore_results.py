@@ -13,11 +13,11 @@ import snapkit
 from snapkit import Client
 from snapkit.client.client import ApiResponse
 from snapkit.client.cluster_errors import RestoreUnclearError
+from snapkit.emulator.server import Faults
 from snapkit.errors import SnapshotError
 from snapkit.restore.clients import liveness
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Outcome, PlanChangedError, RestoreError, SafetySaveError, plan
-from snapkit.server.server import Faults
 from tests.conftest import path_of
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, Runs, client_of, failing, found, late
 from tests.support import forge

@@ -14,11 +14,11 @@ import pytest
 
 import snapkit
 from snapkit import Client, SnapshotError
+from snapkit.emulator.server import ServedCluster
 from snapkit.restore.confirmation import confirms
 from snapkit.restore.journal import read
 from snapkit.runbooks.backups import filter_by_cluster, newest_first
 from snapkit.runbooks.verdict import Code, StepFailedError, Table, Verdict
-from snapkit.server.server import ServedCluster
 from tests.conftest import path_of
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
 from tests.runbooks.running import RUNBOOKS, run_cells

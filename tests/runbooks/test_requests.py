@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from snapkit.server.cluster import SimulatedCluster
+from snapkit.emulator.cluster import SimulatedCluster
 from tests.runbooks.running import run_cells
 
 

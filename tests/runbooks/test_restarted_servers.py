@@ -11,7 +11,7 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.runbooks.verdict import Code, StepFailedError
-from tests.raftlog.disks import DAMAGES
+from tests._internal.raftlog.disks import DAMAGES
 from tests.runbooks.running import run_cells, shell
 from tests.support.agents import bootstrap, installed, servers, until, wait_for_key
 

@@ -14,17 +14,17 @@ import pytest
 
 import snapkit
 from snapkit import Client, SnapshotError
-from snapkit.raftlog.continuity import RAISED_INDEX
+from snapkit._internal.raftlog.continuity import RAISED_INDEX
+from snapkit.emulator.server import ServedCluster
 from snapkit.restore import procedure
 from snapkit.restore.clients import raised_index
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.job_goals import JobCount
-from snapkit.restore.clients.workloads import OperatorStep
+from snapkit.restore.clients.running_jobs import OperatorStep
 from snapkit.restore.journal import read
 from snapkit.runbooks.verdict import StepFailedError
-from snapkit.server.server import ServedCluster
 from tests.conftest import path_of
-from tests.fleet.series import HERE, THERE, made
+from tests.investigate.fleet.series import HERE, THERE, made
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, client_of, late, state, state_of
 from tests.support import samples
 

@@ -11,7 +11,7 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.runbooks.verdict import StepFailedError
-from tests.raftlog.disks import DAMAGES, damaged_disk, states, unpacked
+from tests._internal.raftlog.disks import DAMAGES, damaged_disk, states, unpacked
 from tests.runbooks.running import papermill, run_cells
 from tests.support.agents import agent, installed, until
 from tests.support.ports import closed_address

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 import snapkit
+from snapkit.emulator.cluster import Faults
+from snapkit.emulator.server import ServedCluster
 from snapkit.runbooks.step_runner import step_failure
 from snapkit.runbooks.summary import Goal, summarize
 from snapkit.runbooks.verdict import StepFailedError, Verdict
-from snapkit.server.cluster import Faults
-from snapkit.server.server import ServedCluster
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
 from tests.runbooks.running import RUNBOOKS, run_cells
 from tests.support.ports import closed_address

@@ -13,8 +13,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import snapkit
-from snapkit.report.dataframe import STR
-from snapkit.schema.types import BY_TABLE
+from snapkit._internal.display.dataframe import STR
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.snapshot.comparisons import ConditionError, select
 from snapkit.snapshot.conditions import parse_condition
 

@@ -12,9 +12,9 @@ from hypothesis import strategies
 
 import snapkit
 from snapkit import archive as container
+from snapkit._internal.schema.codec import from_json, go_duration, go_time, pack, parse_duration, to_json, unpack
+from snapkit._internal.schema.types import BY_TABLE, STREAM_ORDER, TYPES, Type
 from snapkit.errors import RecordError
-from snapkit.schema.codec import from_json, go_duration, go_time, pack, parse_duration, to_json, unpack
-from snapkit.schema.types import BY_TABLE, STREAM_ORDER, TYPES, Type
 from snapkit.snapshot.edit import Change, Edits, edited
 from tests.conftest import ARCHIVES, path_of
 from tests.support import forge, samples

@@ -7,8 +7,8 @@ import pandas as pd
 import pytest
 
 import snapkit
+from snapkit._internal.schema.types import TYPES, fields
 from snapkit.errors import NotInSnapshotError, RecordError
-from snapkit.schema.types import TYPES, fields
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 from snapkit.snapshot.template_references import references
 from tests.cli import output_of, run

@@ -13,9 +13,9 @@ import pytest
 from hypothesis import example, given, settings
 
 import snapkit
+from snapkit._internal.schema.codec import Leaf, decompress_payload, text, unpack, walk
+from snapkit._internal.schema.types import ANY, Type, record_type
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
-from snapkit.schema.codec import Leaf, decompress_payload, text, unpack, walk
-from snapkit.schema.types import ANY, Type, record_type
 from snapkit.snapshot import patterns
 from snapkit.snapshot import search as module
 from snapkit.snapshot.keys import part_of_key

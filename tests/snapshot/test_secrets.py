@@ -20,8 +20,8 @@ import pandas as pd
 import pytest
 
 import snapkit
+from snapkit._internal.schema.types import BY_TABLE, SECRETS, TYPES, Type, fields
 from snapkit.errors import RecordError, SnapshotError
-from snapkit.schema.types import BY_TABLE, SECRETS, TYPES, Type, fields
 from snapkit.snapshot.export import export
 from snapkit.snapshot.secrets import masker
 from tests.conftest import ARCHIVES, ROOT, path_of

@@ -12,7 +12,7 @@ import snapkit
 from snapkit import archive
 from snapkit.archive.spool import Spool
 from snapkit.errors import SnapshotError
-from snapkit.overview.page import handout
+from snapkit.investigate.report.handout import handout
 from snapkit.snapshot import compressed, enter_series, series
 from tests.cli import run
 from tests.conftest import path_of

@@ -15,8 +15,8 @@ import pandas as pd
 import pytest
 
 import snapkit
+from snapkit._internal.schema.types import TYPES, record_type
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
-from snapkit.schema.types import TYPES, record_type
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
 from tests.support import forge, samples

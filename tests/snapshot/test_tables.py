@@ -14,9 +14,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import snapkit
+from snapkit._internal.schema import types as schema
+from snapkit._internal.schema.types import BY_TABLE, INTEGER_TIMES, TYPES, RecordType
 from snapkit.errors import LimitError, RecordError, SnapshotError
-from snapkit.schema import types as schema
-from snapkit.schema.types import BY_TABLE, INTEGER_TIMES, TYPES, RecordType
 from snapkit.snapshot.csi_health import FROM_PLUGIN
 from tests.conftest import path_of
 from tests.support import forge, samples

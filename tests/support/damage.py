@@ -22,8 +22,8 @@ import msgpack
 import pytest
 
 import snapkit
-from snapkit.schema.codec import pack, unpack
-from snapkit.schema.types import BY_TABLE
+from snapkit._internal.schema.codec import pack, unpack
+from snapkit._internal.schema.types import BY_TABLE
 from tests.conftest import ORACLES
 from tests.support import forge
 

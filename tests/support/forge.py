@@ -12,7 +12,7 @@ from typing import Any
 
 import msgpack
 
-from snapkit.schema.types import Type, fields
+from snapkit._internal.schema.types import Type, fields
 
 BLOCK = 512
 META = {

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from snapkit.schema.types import BY_TABLE, TYPES
+from snapkit._internal.schema.types import BY_TABLE, TYPES
 from tests.support import forge
 
 SECONDS = 1_795_471_701

@@ -54,7 +54,7 @@ def main() -> None:
 
 def seeds(folder: Path) -> None:
     """Write the first inputs: real archives, and records of every type."""
-    from snapkit.schema.types import TYPES
+    from snapkit._internal.schema.types import TYPES
 
     folder.mkdir(parents=True, exist_ok=True)
     for kind in TYPES:

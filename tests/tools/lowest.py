@@ -21,7 +21,7 @@ from pathlib import Path
 
 import snapkit
 from snapkit import cli
-from snapkit.bundled import shared
+from snapkit._internal.bundled import shared
 
 
 def run(line: str, status: int = 0) -> str:

@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import Any
 
 import snapkit
+from snapkit._internal.bundled import shared
+from snapkit._internal.schema.codec import GoTime, from_json, go_time, items_of, moment_field, unpack
+from snapkit._internal.schema.types import TYPES, RecordType, Type
 from snapkit.archive.model import created_milliseconds
 from snapkit.archive.writing import write
-from snapkit.bundled import shared
-from snapkit.schema.codec import GoTime, from_json, go_time, items_of, moment_field, unpack
-from snapkit.schema.types import TYPES, RecordType, Type
 from snapkit.snapshot.edit import Record, edited
 
 MILLISECOND = 10**6

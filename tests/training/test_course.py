@@ -16,7 +16,7 @@ import pytest
 
 import snapkit
 from snapkit import training
-from snapkit.bundled import shared
+from snapkit._internal.bundled import shared
 from snapkit.training import live, story
 from snapkit.training.exercises import PLANS
 from snapkit.training.learner import is_copy

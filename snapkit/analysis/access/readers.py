@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from snapkit._internal.display.html import plain
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.who import who_could
 from snapkit.analysis.records.packed import Key
-from snapkit.report.html import plain
 from snapkit.snapshot import Snapshot
 
 #: The type of a reader -> its description. Those that need no token come first.

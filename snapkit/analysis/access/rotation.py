@@ -11,6 +11,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
+from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.display.text import key_text
+from snapkit._internal.schema.codec import MSGSPEC_ERRORS, Buffer, split_map
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.holders import Holder
 from snapkit.analysis.access.permissions import Access
@@ -18,9 +21,6 @@ from snapkit.analysis.records.packed import Key, json_of
 from snapkit.archive import Source
 from snapkit.archive.age import Identity
 from snapkit.errors import SnapshotError
-from snapkit.report.frames import typed_frame
-from snapkit.report.text import key_text
-from snapkit.schema.codec import MSGSPEC_ERRORS, Buffer, split_map
 from snapkit.snapshot import Snapshot, enter_snapshot, opens_snapshots
 
 if TYPE_CHECKING:

@@ -9,10 +9,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 
+from snapkit._internal.display import text
 from snapkit.analysis.access.acl import Acl, split_name
 from snapkit.analysis.access.rules import CAPABILITIES, DENY, LEVELS, UNLABELLED
 from snapkit.errors import SnapshotError, suggest
-from snapkit.report import text
 
 #: The value in the column Capability for rules that can't be parsed, and in Could for subjects that have such rules.
 UNKNOWN = "unknown"

@@ -18,6 +18,10 @@ from typing import Any
 
 import pandas as pd
 
+from snapkit._compat import with_old_arguments
+from snapkit._internal.display.frames import TIME, typed_frame
+from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.holders import Holder, Subject
 from snapkit.analysis.access.permissions import Access
@@ -25,11 +29,7 @@ from snapkit.analysis.access.possible_actors import PossibleActor, possible_acto
 from snapkit.analysis.access.scopes import RequiredPermission, listed, required_right, short
 from snapkit.analysis.access.submitters import with_submitters
 from snapkit.archive import Source
-from snapkit.compat import with_old_arguments
 from snapkit.errors import NotInSnapshotError, SnapshotError
-from snapkit.parameters import normalize_arguments
-from snapkit.report.frames import TIME, typed_frame
-from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot, enter_snapshot, opens_snapshots
 
 # -- permissions

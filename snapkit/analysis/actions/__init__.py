@@ -5,13 +5,13 @@ is one action, with the number of evaluations and allocations that followed. A R
 of each action. Without one, snapshots still bound the time. `snapkit.analysis.actions.ledger` finds the actions.
 """
 
+from snapkit._internal.raftlog.verbs import BY_NOMAD
 from snapkit.analysis.actions.details import SAME_CONTENT, Describer, mask_of, resembles
 from snapkit.analysis.actions.listing import actions, find_actions, find_actions_between, frame_of
 from snapkit.analysis.actions.objects import ACL_TABLES, Action
 from snapkit.analysis.actions.summaries import author_of, describe_actions, name_of, names_of_tokens, summary
 from snapkit.analysis.actions.times import ActionTimes, time_text
 from snapkit.analysis.records.changed_fields import content_of
-from snapkit.raftlog.verbs import BY_NOMAD
 
 __all__ = [
     "ACL_TABLES",

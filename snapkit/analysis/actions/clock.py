@@ -24,12 +24,12 @@ from weakref import WeakKeyDictionary, ref
 import msgspec
 import numpy as np
 
+from snapkit._internal.display.frames import TIME, typed_frame
+from snapkit._internal.raftlog.requests import plain
+from snapkit._internal.schema.codec import MSGSPEC_ERRORS, Buffer, pick, split_list
+from snapkit._internal.schema.types import BY_TABLE, fields
 from snapkit.analysis.records.packed import MAX_SECONDS, REPLICATED, number, replicates_acls, time_of
 from snapkit.errors import RecordError
-from snapkit.raftlog.requests import plain
-from snapkit.report.frames import TIME, typed_frame
-from snapkit.schema.codec import MSGSPEC_ERRORS, Buffer, pick, split_list
-from snapkit.schema.types import BY_TABLE, fields
 from snapkit.snapshot.keys import part_of_key
 
 if TYPE_CHECKING:

@@ -6,13 +6,13 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from snapkit._internal.display.text import counted
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import Mask, as_list, pick, text_field, unpack
+from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.scopes import MANAGEMENT, explain, explain_acl
 from snapkit.analysis.actions.objects import Action, capabilities_of
 from snapkit.analysis.records.changed_fields import content_of, describe_changes, describe_programs
-from snapkit.raftlog.verbs import Verb
-from snapkit.report.text import counted
-from snapkit.schema.codec import Mask, as_list, pick, text_field, unpack
-from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keyring import VariableReader
 from snapkit.snapshot.secrets import masker

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions.jobs import ENDED, run_as_job
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import indexes_around
 from snapkit.analysis.log import Log, LogWrite
 from snapkit.analysis.log.authors import sender_of
 from snapkit.analysis.records.packed import Key
-from snapkit.raftlog.verbs import Verb
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import RUN, job_of_run
 

@@ -16,13 +16,15 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any, NamedTuple
 
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import EMPTY_MAP, NIL, Buffer, is_map, pack, pick, split_map, text_field, unpack
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Deletion, Period
 from snapkit.analysis.actions.probes import LOOKALIKE, PROBE_ACTIONS, has_probe_name, is_probe, resembles_probe
 from snapkit.analysis.actions.releases import is_from_garbage_collection, kept_submit_time
 from snapkit.analysis.actions.selection import ALL
+from snapkit.analysis.health.periodic_jobs import next_run
 from snapkit.analysis.health.records import Periodic, decoded
-from snapkit.analysis.health.schedule import next_run
 from snapkit.analysis.records.changed_fields import changes_of, content_of
 from snapkit.analysis.records.excerpts import Excerpt, message_of
 from snapkit.analysis.records.packed import (
@@ -39,8 +41,6 @@ from snapkit.analysis.records.packed import (
     time_of,
     version_tag,
 )
-from snapkit.raftlog.verbs import Verb
-from snapkit.schema.codec import EMPTY_MAP, NIL, Buffer, is_map, pack, pick, split_map, text_field, unpack
 from snapkit.snapshot.actors import accessor_in, job_registrations
 from snapkit.snapshot.ids import RUN, job_of_run
 

@@ -12,6 +12,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, ref
 
+from snapkit._internal.display.text import counted
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import pack
 from snapkit.analysis.actions.from_log import collections_only_in_log
 from snapkit.analysis.actions.jobs import JobActions
 from snapkit.analysis.actions.merge import with_log
@@ -23,9 +26,6 @@ from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.actions.tasks import task_actions
 from snapkit.analysis.records.changed_fields import content_of
 from snapkit.analysis.records.packed import Key, index_of
-from snapkit.raftlog.verbs import Verb
-from snapkit.report.text import counted
-from snapkit.schema.codec import pack
 from snapkit.snapshot import Snapshot
 
 if TYPE_CHECKING:

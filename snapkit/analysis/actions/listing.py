@@ -7,6 +7,8 @@ from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING
 
+from snapkit._internal.display.frames import TIME, typed_frame
+from snapkit._internal.parameters import normalize_arguments
 from snapkit.analysis.actions.details import Describer
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.objects import Action
@@ -15,8 +17,6 @@ from snapkit.analysis.actions.summaries import author_of, names_of_tokens, summa
 from snapkit.analysis.actions.times import ActionTimes
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
-from snapkit.parameters import normalize_arguments
-from snapkit.report.frames import TIME, typed_frame
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
 
 if TYPE_CHECKING:

@@ -12,13 +12,13 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 
+from snapkit._internal.raftlog.verbs import BY_NOMAD, Verb
 from snapkit.analysis.actions.from_log import actions_of_log, with_author
 from snapkit.analysis.actions.jobs import ENDED, ENDED_OR_PURGED
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import log_covers
 from snapkit.analysis.log import Log, LogWrite
 from snapkit.analysis.records.packed import Key, index_of
-from snapkit.raftlog.verbs import BY_NOMAD, Verb
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import job_of_run
 

@@ -12,6 +12,10 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from snapkit._internal.raftlog.requests import field_of
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import entries, maps, pack, pick, text_field, unpack
+from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Period, indexes_around, log_covers
 from snapkit.analysis.log.authors import Author, sender_of
@@ -20,10 +24,6 @@ from snapkit.analysis.records.excerpts import QUOTED, Excerpt, message_of
 from snapkit.analysis.records.field_diff import certainly_equal
 from snapkit.analysis.records.node_fields import AVAILABILITY, is_configured
 from snapkit.analysis.records.packed import Key, index_of, number, time_of
-from snapkit.raftlog.requests import field_of
-from snapkit.raftlog.verbs import Verb
-from snapkit.schema.codec import entries, maps, pack, pick, text_field, unpack
-from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.actors import ActorReference, node_drains
 

@@ -10,6 +10,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 
+from snapkit._internal.raftlog.verbs import ROUTINE, Verb
+from snapkit._internal.schema.codec import EMPTY_MAP, pick, text, unpack
+from snapkit._internal.schema.types import TYPES
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.rules import parse_rules
 from snapkit.analysis.access.scopes import summarize_acl
@@ -20,9 +23,6 @@ from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.packed import REPLICATED, Key, index_of, number, replicates_acls, time_of
 from snapkit.errors import SnapshotError
-from snapkit.raftlog.verbs import ROUTINE, Verb
-from snapkit.schema.codec import EMPTY_MAP, pick, text, unpack
-from snapkit.schema.types import TYPES
 from snapkit.snapshot.keyring import VariableReader
 
 #: The tables whose records users create, change and delete.

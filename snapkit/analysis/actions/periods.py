@@ -14,10 +14,10 @@ from functools import cache, cached_property
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 from weakref import WeakKeyDictionary
 
+from snapkit._internal.schema.types import BY_TABLE, index_row
 from snapkit.analysis.actions.releases import is_from_upgrade
 from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.records.packed import Key, Records, differing, index_of, was_restored
-from snapkit.schema.types import BY_TABLE, index_row
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keyring import VariableReader
 

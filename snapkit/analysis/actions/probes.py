@@ -10,9 +10,9 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import maps, text_field, unpack
 from snapkit.analysis.records.packed import Key, number
-from snapkit.raftlog.verbs import Verb
-from snapkit.schema.codec import maps, text_field, unpack
 
 PREFIX = "snapkit-probe-"
 PROBE_ACTIONS = (Verb.REGISTERED, Verb.PURGED, Verb.COLLECTED)  # all that happens to a probe

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Period, periods
 from snapkit.analysis.actions.releases import is_from_upgrade
 from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.packed import Key, index_of, was_restored
-from snapkit.raftlog.verbs import Verb
 from snapkit.snapshot import Snapshot
 
 

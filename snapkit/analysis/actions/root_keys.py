@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping
 from functools import cached_property
 from typing import Any, NamedTuple
 
+from snapkit._internal.schema.codec import pick, text_field
 from snapkit.analysis.actions.periods import Period
 from snapkit.analysis.actions.releases import EARLIEST_AUTOMATIC_ROTATION, is_automatic_rotation
 from snapkit.analysis.records.packed import number, time_of
-from snapkit.schema.codec import pick, text_field
 
 TABLES = ("root_key_meta", "root_keys")  # before 1.9, and since
 _FIELDS = dict.fromkeys(("KeyID", "State", "CreateIndex", "ModifyIndex", "CreateTime", "PublishTime"))

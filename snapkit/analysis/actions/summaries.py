@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from snapkit._internal.display.text import key_text, told_apart
+from snapkit._internal.raftlog.verbs import BY_NOMAD, Verb, with_object
+from snapkit._internal.schema.codec import NIL, is_map, pick, text_field
+from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.times import ActionTimes
 from snapkit.analysis.log.authors import NOMAD
 from snapkit.analysis.records.changed_fields import noun
 from snapkit.analysis.records.excerpts import Excerpt
-from snapkit.raftlog.verbs import BY_NOMAD, Verb, with_object
-from snapkit.report.text import key_text, told_apart
-from snapkit.schema.codec import NIL, is_map, pick, text_field
-from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot
 
 if TYPE_CHECKING:

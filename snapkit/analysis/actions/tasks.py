@@ -11,12 +11,12 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import entries, maps, pack, pick, text_field
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Period
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.packed import index_of, time_of
-from snapkit.raftlog.verbs import Verb
-from snapkit.schema.codec import entries, maps, pack, pick, text_field
 
 _RESTART = b"User requested"  # how the reason of a restart begins
 _SIGNAL = b"Task being sent a signal"  # Templates and Vault also send signals, but with messages of their own.

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+from snapkit._internal.display.text import format_time
 from snapkit.analysis.actions.objects import Action
-from snapkit.report.text import format_time
 from snapkit.snapshot import Snapshot
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ from __future__ import annotations
 import re
 
 from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.analysis.health.job_health import first_words
 from snapkit.analysis.health.records import TaskEvent, TaskRun
-from snapkit.analysis.health.words import first_words
 
 MAX_EVENTS = 10  # that Nomad keeps of a task
 MAX_WORDS = 8  # of an error message in a summary

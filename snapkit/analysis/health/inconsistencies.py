@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from snapkit._internal.display.text import counted
+from snapkit._internal.schema.codec import pack
 from snapkit.analysis.health.constraints import is_in_pool
-from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.job_health import JobHealth, name_or_count, reason, waiting_time
+from snapkit.analysis.health.record_index import Evidence
 from snapkit.analysis.health.records import Alloc, Job, JobGroup
-from snapkit.analysis.health.words import JobHealth, name_or_count, reason, waiting_time
-from snapkit.report.text import counted
-from snapkit.schema.codec import pack
 
 _NOMAD_SERVICE = pack("Provider") + pack("nomad")  # in a packed service
 SETTLED = 10 * 10**9  # nanoseconds after its last update in which an allocation may still register its services

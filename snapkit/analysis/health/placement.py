@@ -12,10 +12,12 @@ from collections.abc import Iterable, Sequence
 from functools import cached_property
 from typing import Any
 
+from snapkit._internal.display.text import counted, listed
 from snapkit.analysis.health.constraints import Constraint, constraints_of, is_in_datacenter, is_in_pool, resolve, unmet
-from snapkit.analysis.health.equipment import lacking
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.implicit import requirement
+from snapkit.analysis.health.implicit_constraints import requirement
+from snapkit.analysis.health.job_health import name_or_count, reason
+from snapkit.analysis.health.node_requirements import lacking
 from snapkit.analysis.health.records import (
     NIL,
     Alloc,
@@ -30,8 +32,6 @@ from snapkit.analysis.health.records import (
     read,
 )
 from snapkit.analysis.health.resources import CORES, CPU, DISK, MEMORY, UNITS, UNLIMITED, Resources, capacity
-from snapkit.analysis.health.words import name_or_count, reason
-from snapkit.report.text import counted, listed
 from snapkit.snapshot import Snapshot
 
 _PORT = re.compile(r"reserved port collision \S*?=(\d+)")

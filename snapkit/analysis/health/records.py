@@ -12,10 +12,10 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from snapkit._internal.schema.codec import MSGSPEC_ERRORS, Buffer, moment_field, pack, unpack
+from snapkit._internal.schema.task_events import with_masked_events
 from snapkit.analysis.health.specs import Lifecycle, Network, Port, Service, Task, VolumeRequest
 from snapkit.errors import RecordError
-from snapkit.schema.codec import MSGSPEC_ERRORS, Buffer, moment_field, pack, unpack
-from snapkit.schema.task_events import with_masked_events
 from snapkit.snapshot import Snapshot
 
 NIL = msgspec.Raw(b"\xc0")  # msgpack's null: the field is missing or empty

@@ -13,9 +13,9 @@ from typing import Any
 
 import msgspec
 
+from snapkit._internal.schema.codec import Buffer
 from snapkit.analysis.health.records import Alloc, Job, JobGroup, Node, decoded
 from snapkit.analysis.health.specs import Lifecycle
-from snapkit.schema.codec import Buffer
 from snapkit.snapshot.reservations import ENDED, PHASES, phases_of
 
 #: The resources, as messages name them. The others are `port 80`, `device nvidia/gpu` and `volume data`.

@@ -14,10 +14,10 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
-from snapkit.analysis.health.evidence import JobKey
+from snapkit._internal.display.text import listed
+from snapkit.analysis.health.record_index import JobKey
 from snapkit.analysis.records.changed_fields import is_set_by_users
 from snapkit.analysis.records.packed import json_of
-from snapkit.report.text import listed
 from snapkit.snapshot import Snapshot
 
 Record = Mapping[str, Any]  # a version of a job with Nomad's field names, from a snapshot or from the API

@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 from snapkit.analysis.health.exit_reasons import last_failure, quoted, restarts, root_cause, unplanned_events
 from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.analysis.health.job_health import clock_time, reason
 from snapkit.analysis.health.records import Alloc, TaskEvent, TaskRun
-from snapkit.analysis.health.words import clock_time, reason
 
 SLOW = 300 * 10**9  # nanoseconds that a task's setup step may take
 LOOP = 3  # restarts after which a task is in a crash loop. Fewer can have a transient cause

@@ -15,12 +15,12 @@ from typing import Any, NamedTuple
 
 import pandas as pd
 
+from snapkit._internal.display.frames import TIME, typed_frame
+from snapkit._internal.formats import AUDIT
+from snapkit._internal.hash_chain import ChainWriter, read_chain, require_end
+from snapkit._internal.parameters import normalize_arguments
 from snapkit.analysis.log import Log
 from snapkit.errors import SnapshotError
-from snapkit.formats import AUDIT
-from snapkit.parameters import normalize_arguments
-from snapkit.report.frames import TIME, typed_frame
-from snapkit.report.hash_chain import ChainWriter, read_chain, require_end
 
 WRITE, COVERED = "write", "covered"  # the kinds of lines: a write, and at the end of each run the entries that it read
 STRING_COLUMNS = (

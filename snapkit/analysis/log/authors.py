@@ -15,12 +15,12 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Any, Literal, NamedTuple, TypeAlias
 
+from snapkit._internal.raftlog.entries import Entry
+from snapkit._internal.raftlog.requests import RequestType, field_of, fields_of, request_type_of
+from snapkit._internal.schema.codec import EMPTY_LIST, EMPTY_MAP, NIL, Buffer, pick, split_list, split_map, text_field
+from snapkit._internal.schema.credentials import Mask, mask_credentials
 from snapkit.analysis.records.packed import REPLICATED, number
 from snapkit.errors import SnapshotError
-from snapkit.raftlog.entries import Entry
-from snapkit.raftlog.requests import RequestType, field_of, fields_of, request_type_of
-from snapkit.schema.codec import EMPTY_LIST, EMPTY_MAP, NIL, Buffer, pick, split_list, split_map, text_field
-from snapkit.schema.credentials import Mask, mask_credentials
 from snapkit.snapshot import Snapshot
 
 #: The sender: an ACL token, a task by its workload identity, a node or a server by themselves, or `unknown` if the log

@@ -10,16 +10,16 @@ from typing import NamedTuple
 
 import pandas as pd
 
+from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.display.text import key_text
+from snapkit._internal.files import open_regular, read_errors
+from snapkit._internal.raftlog.boltdb import BoltFile
+from snapkit._internal.raftlog.entries import Entry, LogScan
+from snapkit._internal.raftlog.requests import RequestType, fields_of, request_type_of
 from snapkit.analysis.log.versions import DELETIONS, ObjectWrite, objects_of
 from snapkit.archive import copies
 from snapkit.archive.data_directory import DataDirectory
 from snapkit.errors import SnapshotError
-from snapkit.files import open_regular, read_errors
-from snapkit.raftlog.boltdb import BoltFile
-from snapkit.raftlog.entries import Entry, LogScan
-from snapkit.raftlog.requests import RequestType, fields_of, request_type_of
-from snapkit.report.frames import typed_frame
-from snapkit.report.text import key_text
 
 _COMPACT = "BoltDB reuses this space but never releases it. Stop the server and run `bbolt compact`."
 #: How to shrink each part.

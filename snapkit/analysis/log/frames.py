@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from snapkit._internal.display.frames import TIME, typed_frame
+from snapkit._internal.parameters import as_text, is_number_of
+from snapkit._internal.schema.types import TYPES
 from snapkit.analysis.log.authors import UNKNOWN, name_of_author
-from snapkit.parameters import as_text, is_number_of
-from snapkit.report.frames import TIME, typed_frame
-from snapkit.schema.types import TYPES
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -80,7 +80,7 @@ def as_timeline(frame: pd.DataFrame) -> pd.DataFrame:
     """Return rows of `Log.writes` with the columns of a timeline, so that `timeline.write()` can export them."""
     import pandas as pd  # slow to import, and a list of actions needs none of it
 
-    from snapkit.report.dataframe import STR
+    from snapkit._internal.display.dataframe import STR
 
     rows = frame.reset_index()
     names = rows["Author"] if "Author" in rows else rows["Token"]  # a stored frame may lack it

@@ -13,12 +13,12 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, TypeAlias
 
+from snapkit._internal.raftlog.entries import Entry
+from snapkit._internal.raftlog.requests import field_of, fields_of, request_type_of
+from snapkit._internal.raftlog.verbs import Phrase, Verb
+from snapkit._internal.schema.codec import EMPTY_LIST, EMPTY_MAP, NIL, Buffer, pick, split_list, text_field
 from snapkit.analysis.records.packed import Key, index_of
 from snapkit.errors import SnapshotError
-from snapkit.raftlog.entries import Entry
-from snapkit.raftlog.requests import field_of, fields_of, request_type_of
-from snapkit.raftlog.verbs import Phrase, Verb
-from snapkit.schema.codec import EMPTY_LIST, EMPTY_MAP, NIL, Buffer, pick, split_list, text_field
 from snapkit.snapshot import Snapshot
 
 Outcome: TypeAlias = Literal["accepted", "rejected", "undecidable"]

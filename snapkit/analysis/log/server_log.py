@@ -9,6 +9,16 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, Self, TypeAlias, overload
 
+from snapkit._internal.display.html import plain
+from snapkit._internal.display.text import counted
+from snapkit._internal.parameters import as_text, normalize_arguments
+from snapkit._internal.progress import with_progress
+from snapkit._internal.raftlog.continuity import continuity
+from snapkit._internal.raftlog.entries import CONFIGURATION, Entries, Entry, read_entries
+from snapkit._internal.raftlog.requests import RequestType, command_type, field_of, fields_of, request_type_of
+from snapkit._internal.remedies import remedy
+from snapkit._internal.schema.codec import to_json, unpack
+from snapkit._internal.schema.types import ANY, BY_TABLE, Type
 from snapkit.analysis.log.authors import SERVER, UNKNOWN, Author, Authors, is_user_write
 from snapkit.analysis.log.frames import frame_of, is_token
 from snapkit.analysis.log.outcomes import Evidence
@@ -18,16 +28,6 @@ from snapkit.analysis.records.names import names_in
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import copies
 from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError, SourceError, suggest
-from snapkit.parameters import as_text, normalize_arguments
-from snapkit.progress import with_progress
-from snapkit.raftlog.continuity import continuity
-from snapkit.raftlog.entries import CONFIGURATION, Entries, Entry, read_entries
-from snapkit.raftlog.requests import RequestType, command_type, field_of, fields_of, request_type_of
-from snapkit.remedies import remedy
-from snapkit.report.html import plain
-from snapkit.report.text import counted
-from snapkit.schema.codec import to_json, unpack
-from snapkit.schema.types import ANY, BY_TABLE, Type
 from snapkit.snapshot import Snapshot, Snapshots, open_snapshot
 from snapkit.snapshot.ids import key_named
 from snapkit.snapshot.secrets import masker

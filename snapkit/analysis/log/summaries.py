@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from snapkit._internal.display.text import key_text
+from snapkit._internal.raftlog.verbs import Phrase, Verb, with_object
+from snapkit._internal.schema.codec import EMPTY_MAP, Mask, pick, text_field
+from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.log.authors import Authors
 from snapkit.analysis.log.versions import ObjectWrite
 from snapkit.analysis.records.changed_fields import describe_changes, noun
-from snapkit.raftlog.verbs import Phrase, Verb, with_object
-from snapkit.report.text import key_text
-from snapkit.schema.codec import EMPTY_MAP, Mask, pick, text_field
-from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot.ids import UUID
 
 MAX_MESSAGE_LENGTH = 61  # characters of the message of a scaling event

@@ -15,6 +15,25 @@ from typing import Any, NamedTuple
 
 import msgpack
 
+from snapkit._internal.display.text import key_text
+from snapkit._internal.raftlog.requests import REQUEST, RequestType, field_of, plain
+from snapkit._internal.raftlog.verbs import Phrase, Verb
+from snapkit._internal.schema.codec import (
+    EMPTY_MAP,
+    NIL,
+    Buffer,
+    Mask,
+    is_list,
+    is_map,
+    pack,
+    split_list,
+    split_map,
+    text_field,
+    to_json,
+    unpack,
+)
+from snapkit._internal.schema.task_events import with_masked_events
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.log.outcomes import (
     ACCEPTED,
     MISSING,
@@ -33,25 +52,6 @@ from snapkit.analysis.log.outcomes import (
 from snapkit.analysis.records.excerpts import QUOTED, Excerpt, message_of
 from snapkit.analysis.records.packed import Key, index_of, version_tag
 from snapkit.errors import RecordError
-from snapkit.raftlog.requests import REQUEST, RequestType, field_of, plain
-from snapkit.raftlog.verbs import Phrase, Verb
-from snapkit.report.text import key_text
-from snapkit.schema.codec import (
-    EMPTY_MAP,
-    NIL,
-    Buffer,
-    Mask,
-    is_list,
-    is_map,
-    pack,
-    split_list,
-    split_map,
-    text_field,
-    to_json,
-    unpack,
-)
-from snapkit.schema.task_events import with_masked_events
-from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keys import keys
 

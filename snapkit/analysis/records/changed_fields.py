@@ -12,13 +12,22 @@ from functools import lru_cache
 from os.path import commonprefix
 from typing import Any
 
+from snapkit._internal.display.text import listed, shortened
+from snapkit._internal.schema.codec import (
+    Mask,
+    decompress_payload,
+    entries,
+    go_duration,
+    maps,
+    pack,
+    text_field,
+    unpack,
+)
+from snapkit._internal.schema.masking import entry_type, is_shown, shown_text
+from snapkit._internal.schema.types import ANY, BY_TABLE, Type, fields, names_set_by_server
 from snapkit.analysis.records.field_diff import FieldChange, differences
 from snapkit.analysis.records.node_fields import affects_scheduling, is_configured
 from snapkit.analysis.records.packed import json_of
-from snapkit.report.text import listed, shortened
-from snapkit.schema.codec import Mask, decompress_payload, entries, go_duration, maps, pack, text_field, unpack
-from snapkit.schema.masking import entry_type, is_shown, shown_text
-from snapkit.schema.types import ANY, BY_TABLE, Type, fields, names_set_by_server
 
 #: A missing value, and nil, "", 0, {}, [], False and b"" as they are packed.
 _EMPTY = (None, b"\xc0", b"\xa0", b"\x00", b"\x80", b"\x90", b"\xc2", b"\xc4\x00")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from snapkit.report.html import brief
-from snapkit.schema.credentials import Mask, mask_credentials
+from snapkit._internal.display.html import brief
+from snapkit._internal.schema.credentials import Mask, mask_credentials
 from snapkit.snapshot.secrets import masker
 
 _MASK = masker()

@@ -12,8 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from difflib import SequenceMatcher
 from typing import Any, Literal, NamedTuple, TypeAlias
 
-from snapkit.errors import RecordError
-from snapkit.schema.codec import (
+from snapkit._internal.schema.codec import (
     FIELDS,
     ITEMS,
     MAX_DEPTH,
@@ -30,8 +29,9 @@ from snapkit.schema.codec import (
     to_json,
     unpack,
 )
-from snapkit.schema.masking import entry_type, is_shown
-from snapkit.schema.types import ANY, LIST_NAMES, Type, fields
+from snapkit._internal.schema.masking import entry_type, is_shown
+from snapkit._internal.schema.types import ANY, LIST_NAMES, Type, fields
+from snapkit.errors import RecordError
 
 NIL = b"\xc0"  # msgpack's nil
 MAX_PAIRS = 1_000_000  # pairs of items of two lists; above this, only the common prefix and suffix are matched

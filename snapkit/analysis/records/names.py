@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Any, Protocol
 
+from snapkit._internal.schema.codec import Buffer, pick, text_field
 from snapkit.analysis.records.packed import Key
-from snapkit.schema.codec import Buffer, pick, text_field
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import has_names
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from snapkit._internal.schema.codec import NIL, text_field, unpack
 from snapkit.analysis.records.field_diff import FieldChange
-from snapkit.schema.codec import NIL, text_field, unpack
 
 #: The fields that servers set when a user drains a node, or changes its eligibility.
 AVAILABILITY = ("SchedulingEligibility", "DrainStrategy")

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Protocol
 
 from snapkit.archive import describe
-from snapkit.archive.finding import choose_backups
+from snapkit.archive.backup_search import choose_backups
 from snapkit.archive.locations import BackupAccess, Location
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.snapshot import Snapshot, open_snapshot

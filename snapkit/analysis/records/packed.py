@@ -11,8 +11,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 
-from snapkit.errors import SnapshotError
-from snapkit.schema.codec import (
+from snapkit._internal.schema.codec import (
     EMPTY_MAP,
     MSGSPEC_ERRORS,
     NIL,
@@ -27,7 +26,8 @@ from snapkit.schema.codec import (
     to_json,
     unpack,
 )
-from snapkit.schema.types import BY_TABLE
+from snapkit._internal.schema.types import BY_TABLE
+from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
 
 Key: TypeAlias = tuple[Any, ...]

@@ -15,9 +15,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
-from snapkit.errors import RecordError
-from snapkit.report.frames import typed_frame
-from snapkit.schema.codec import (
+from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.schema.codec import (
     EMPTY_MAP,
     FIELDS,
     MAX_DEPTH,
@@ -31,7 +30,8 @@ from snapkit.schema.codec import (
     split_maps,
     unpack_column,
 )
-from snapkit.schema.types import ANY, RecordType, Type, fields, record_type
+from snapkit._internal.schema.types import ANY, RecordType, Type, fields, record_type
+from snapkit.errors import RecordError
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pandas as pd
 
+from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit.analysis.sizes.garbage_rules import Thresholds, find_garbage
 from snapkit.errors import SnapshotError
-from snapkit.report.frames import TIME, typed_frame
 
 if TYPE_CHECKING:
     from snapkit.snapshot import Snapshot

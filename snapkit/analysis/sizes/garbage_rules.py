@@ -16,10 +16,10 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
+from snapkit._internal.schema.codec import Buffer, as_list, number_field, text, text_field
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.sizes.fields import records_by_type, table_in_errors, unpacked
 from snapkit.analysis.sizes.parts import labels_of
-from snapkit.schema.codec import Buffer, as_list, number_field, text, text_field
-from snapkit.schema.types import BY_TABLE
 
 if TYPE_CHECKING:
     from snapkit.snapshot import Snapshot

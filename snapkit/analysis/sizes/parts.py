@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias, get_args
 
 import pandas as pd
 
+from snapkit._internal.display.dataframe import STR
+from snapkit._internal.display.frames import own_frame, typed_frame
+from snapkit._internal.schema.codec import Buffer, number_field, text
+from snapkit._internal.schema.types import BY_TABLE, RecordType, fields, record_type
 from snapkit.analysis.sizes.fields import by_field, items_of_lists, packed, records_by_type, table_in_errors, unpacked
 from snapkit.errors import SnapshotError
-from snapkit.report.dataframe import STR
-from snapkit.report.frames import own_frame, typed_frame
-from snapkit.schema.codec import Buffer, number_field, text
-from snapkit.schema.types import BY_TABLE, RecordType, fields, record_type
 from snapkit.snapshot import opens_snapshots
 from snapkit.snapshot.ids import job_of_run
 

@@ -12,12 +12,12 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import pick, text_field
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.actions import Describer, summary
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.timeline.events import Event
-from snapkit.raftlog.verbs import Verb
-from snapkit.schema.codec import pick, text_field
-from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.ids import job_of_run
 
 _DELETIONS = (Verb.DELETED, Verb.PURGED, Verb.REMOVED, Verb.COLLECTED)

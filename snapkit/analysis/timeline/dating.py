@@ -9,6 +9,11 @@ from typing import TYPE_CHECKING
 import numpy as np
 import pandas as pd
 
+from snapkit._internal.display.dataframe import STR
+from snapkit._internal.display.frames import own_frame
+from snapkit._internal.display.text import told_apart
+from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.progress import with_progress
 from snapkit.analysis.actions import Action, Describer, author_of, names_of_tokens, summary
 from snapkit.analysis.actions.clock import NAT, Clock, times
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
@@ -18,11 +23,6 @@ from snapkit.analysis.timeline.action_events import described, with_actions
 from snapkit.analysis.timeline.events import Event, events_of
 from snapkit.archive import Progress
 from snapkit.errors import SnapshotError
-from snapkit.parameters import normalize_arguments
-from snapkit.progress import with_progress
-from snapkit.report.dataframe import STR
-from snapkit.report.frames import own_frame
-from snapkit.report.text import told_apart
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
 
 if TYPE_CHECKING:

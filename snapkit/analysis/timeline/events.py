@@ -15,6 +15,11 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from snapkit._internal.display.text import counted
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import go_duration, moment_field, number_field, text_field
+from snapkit._internal.schema.credentials import Mask, mask_credentials
+from snapkit._internal.schema.types import BY_TABLE, TYPES, RecordType
 from snapkit.analysis.actions.ledger import actions_in
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Deletion, Period, periods
@@ -23,11 +28,6 @@ from snapkit.analysis.timeline.record_reader import Record, RecordReader
 from snapkit.archive import Progress
 from snapkit.archive.locations import shown
 from snapkit.errors import RecordError
-from snapkit.raftlog.verbs import Verb
-from snapkit.report.text import counted
-from snapkit.schema.codec import go_duration, moment_field, number_field, text_field
-from snapkit.schema.credentials import Mask, mask_credentials
-from snapkit.schema.types import BY_TABLE, TYPES, RecordType
 from snapkit.snapshot import Snapshot
 
 

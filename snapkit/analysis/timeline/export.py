@@ -12,12 +12,12 @@ import pyarrow.compute as pc
 import pyarrow.csv
 import pyarrow.parquet
 
+from snapkit._internal.display.frames import KEY_TEXT
+from snapkit._internal.display.spreadsheets import sanitize_table
+from snapkit._internal.display.text import printable_json
+from snapkit._internal.files import publish, refuse_existing, temporary_name
+from snapkit._internal.parameters import normalize_arguments
 from snapkit.errors import SnapshotError
-from snapkit.files import publish, refuse_existing, temporary_name
-from snapkit.parameters import normalize_arguments
-from snapkit.report.frames import KEY_TEXT
-from snapkit.report.spreadsheets import sanitize_table
-from snapkit.report.text import printable_json
 
 if TYPE_CHECKING:
     pass

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
-from snapkit.report.dataframe import STR
+from snapkit._internal.display.dataframe import STR
 from snapkit.snapshot.ids import job_of_run
 
 if TYPE_CHECKING:

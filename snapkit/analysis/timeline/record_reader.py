@@ -9,12 +9,12 @@ from typing import Any, TypeAlias
 
 import msgspec
 
+from snapkit._internal.schema.codec import MSGSPEC_ERRORS, NIL, Buffer, go_time, pick
+from snapkit._internal.schema.task_events import with_masked_events
+from snapkit._internal.schema.types import BY_TABLE, fields
 from snapkit.analysis.actions.periods import Period
 from snapkit.analysis.records.packed import Key, Records
 from snapkit.errors import RecordError
-from snapkit.schema.codec import MSGSPEC_ERRORS, NIL, Buffer, go_time, pick
-from snapkit.schema.task_events import with_masked_events
-from snapkit.schema.types import BY_TABLE, fields
 
 #: Some unpacked fields of a record by name.
 Record: TypeAlias = Mapping[bytes, Any]

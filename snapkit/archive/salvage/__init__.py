@@ -14,7 +14,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from snapkit.archive import wrapping
+from snapkit._internal.schema.codec import is_map
+from snapkit.archive import unwrapping
 from snapkit.archive.model import (
     BLOCK,
     CHUNK,
@@ -28,7 +29,7 @@ from snapkit.archive.model import (
     Sink,
     parse_meta,
 )
-from snapkit.archive.raft import find_raft_snapshot
+from snapkit.archive.raft_snapshots import find_raft_snapshot
 from snapkit.archive.salvage.damaged_container import DamagedState, from_archive, from_state
 from snapkit.archive.salvage.damaged_gzip import deflate_begin
 from snapkit.archive.salvage.proof import find_intact
@@ -37,7 +38,6 @@ from snapkit.archive.salvage.scanner import RecordRun, Scanner, count_records
 from snapkit.archive.source import RereadableSource
 from snapkit.archive.spool import Spool
 from snapkit.errors import ArchiveError, RecordError, SnapshotError
-from snapkit.schema.codec import is_map
 
 __all__ = ["LostRange", "Salvage", "salvage"]
 
@@ -113,12 +113,12 @@ def _find_state(source: RereadableSource, limits: Limits, stack: ExitStack) -> D
 
 def _unwrapped(data: memoryview, limits: Limits, stack: ExitStack) -> memoryview:
     """Return the bytes of a snapshot without its wrappers, or the same bytes if that is damaged, too."""
-    if not wrapping.is_plain(bytes(data[:BLOCK])):
+    if not unwrapping.is_plain(bytes(data[:BLOCK])):
         with suppress(ArchiveError):
             # It stays in memory, because it may have been encrypted.
             copy = stack.enter_context(Spool(limits.total, spills=False).fill([data]))
-            content, _ = wrapping.unwrap(copy, limits, stack)
-            if wrapping.is_plain(content.bytes[:BLOCK]):
+            content, _ = unwrapping.unwrap(copy, limits, stack)
+            if unwrapping.is_plain(content.bytes[:BLOCK]):
                 return memoryview(content.bytes)
     return data
 

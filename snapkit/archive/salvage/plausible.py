@@ -13,9 +13,9 @@ from typing import Any
 
 import msgpack
 
+from snapkit._internal.schema.codec import MAX_DEPTH, NIL, go_time, items_of, unpack
+from snapkit._internal.schema.types import BY_BYTE, TIME_TABLE, Type, fields, record_type
 from snapkit.errors import RecordError
-from snapkit.schema.codec import MAX_DEPTH, NIL, go_time, items_of, unpack
-from snapkit.schema.types import BY_BYTE, TIME_TABLE, Type, fields, record_type
 
 _FIELD_NAME = re.compile(rb"[A-Za-z_][A-Za-z0-9_.]{0,99}")  # in Go
 

@@ -7,13 +7,13 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from snapkit._compat import with_old_attributes
+from snapkit._internal.schema.codec import unpack
+from snapkit._internal.schema.types import BY_BYTE, BY_TABLE, STREAM_ORDER, index_row, record_type
 from snapkit.archive.records import TypeCount
 from snapkit.archive.salvage.damaged_container import DamagedState
 from snapkit.archive.salvage.scanner import RecordRun
-from snapkit.compat import with_old_attributes
 from snapkit.errors import RecordError
-from snapkit.schema.codec import unpack
-from snapkit.schema.types import BY_BYTE, BY_TABLE, STREAM_ORDER, index_row, record_type
 
 TABLES_SHOWN = 6  # affected tables that the summary names; it only counts the others
 

@@ -19,10 +19,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Literal, NamedTuple
 
+from snapkit._internal.progress import phase
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError
 from snapkit.client.polling import poll
-from snapkit.progress import phase
 from snapkit.restore.clients.liveness import for_each_node, impatient
 from snapkit.restore.clients.stubs import Stub
 from snapkit.restore.journal import Journal

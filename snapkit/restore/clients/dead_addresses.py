@@ -10,15 +10,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 from urllib.parse import quote
 
+from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.progress import phase
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
-from snapkit.progress import phase
-from snapkit.report.findings import Finding
-from snapkit.report.text import key_text, listed
+from snapkit.findings import Finding
+from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.stubs import Stub, list_allocations, should_run
-from snapkit.restore.clients.workloads import Allocation
 from snapkit.restore.journal import Journal
-from snapkit.restore.wording import CHECKS
+from snapkit.restore.messages import CHECKS
 
 ADDRESS_KEPT = "check.address-kept"
 MAX_LISTED = 5  # addresses in one finding

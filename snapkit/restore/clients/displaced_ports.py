@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from snapkit.report.text import key_text
-from snapkit.restore.clients.workloads import Allocation, OperatorStep, Workloads
-from snapkit.restore.wording import nomad_command
+from snapkit._internal.display.text import key_text
+from snapkit.restore.clients.running_jobs import Allocation, OperatorStep, Workloads
+from snapkit.restore.messages import nomad_command
 
 
 def displacing_leftovers(workloads: Workloads) -> list[Allocation]:

@@ -6,17 +6,17 @@ import shlex
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from snapkit.remedies import remedy
-from snapkit.report.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, NODE_BLOCKED, Finding
-from snapkit.report.text import counted, key_text, listed
+from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.remedies import remedy
+from snapkit.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, NODE_BLOCKED, Finding
 from snapkit.restore.clients.dead_addresses import ADDRESS_KEPT
 from snapkit.restore.clients.displaced_ports import displaced_reasons
 from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.newer_tasks import NewerTask
 from snapkit.restore.clients.repair import Repair
-from snapkit.restore.clients.workloads import Allocation, Workloads
-from snapkit.restore.wording import CHECKS, FOLLOW_STEPS, nomad_command, status_command
+from snapkit.restore.clients.running_jobs import Allocation, Workloads
+from snapkit.restore.messages import CHECKS, FOLLOW_STEPS, nomad_command, status_command
 from snapkit.snapshot import Snapshot
 
 MAX_LISTED = 10  # names in one sentence

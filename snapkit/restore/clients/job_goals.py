@@ -7,11 +7,11 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple, TypeAlias
 
-from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.desired_allocations import slots
+from snapkit.analysis.health.periodic_jobs import is_parent
+from snapkit.analysis.health.record_index import Evidence
 from snapkit.analysis.health.records import Alloc, Job, read
-from snapkit.analysis.health.schedule import is_parent
-from snapkit.analysis.health.slots import slots
-from snapkit.client.result import last_writes
+from snapkit.client.upload_result import last_writes
 from snapkit.restore.planning.deployments import unfinished_deployments
 from snapkit.snapshot import Snapshot
 

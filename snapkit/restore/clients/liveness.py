@@ -23,10 +23,10 @@ from contextlib import contextmanager, suppress
 from typing import Any, Literal, NamedTuple, TypeAlias, TypeVar
 from urllib.parse import quote
 
+from snapkit._internal.progress import phase
 from snapkit.client.allocation_files import list_files
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
-from snapkit.progress import phase
 from snapkit.restore.clients.stubs import Stub, main_tasks, task_states, was_received_again
 from snapkit.restore.planning.preflight_inputs import release
 

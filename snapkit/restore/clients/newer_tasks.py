@@ -21,17 +21,17 @@ from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from typing import Literal, NamedTuple, TypeAlias
 
+from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.progress import phase
 from snapkit.client.agent_profile import goroutine_profile
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
-from snapkit.progress import phase
-from snapkit.report.text import key_text, listed
 from snapkit.restore.clients.client_probe import wait_for_connections
-from snapkit.restore.clients.ghosts import is_system
+from snapkit.restore.clients.dead_allocations import is_system
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.liveness import for_each_node, impatient
+from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.stubs import Stub
-from snapkit.restore.clients.workloads import Allocation
 from snapkit.restore.options import Tell
 from snapkit.restore.planning.preflight_inputs import release
 

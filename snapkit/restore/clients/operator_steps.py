@@ -16,16 +16,15 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from urllib.parse import quote
 
+from snapkit._internal.display.text import key_text, listed
 from snapkit.client.client import Client
-from snapkit.report.text import key_text, listed
 from snapkit.restore.clients.client_probe import accepts_allocations
+from snapkit.restore.clients.dead_allocations import Ghost, read_ghosts
 from snapkit.restore.clients.displaced_ports import displacing_leftovers, replace_displaced
-from snapkit.restore.clients.ghosts import Ghost, read_ghosts
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import live_traits
-from snapkit.restore.clients.workloads import Allocation, OperatorStep, Workloads
-from snapkit.restore.planning.deployments import UnfinishedDeployment, if_unfinished
-from snapkit.restore.wording import (
+from snapkit.restore.clients.running_jobs import Allocation, OperatorStep, Workloads
+from snapkit.restore.messages import (
     FREE_CSI_VOLUME,
     SET_DIRECTORIES,
     STOPS_NEWER_TASKS,
@@ -34,6 +33,7 @@ from snapkit.restore.wording import (
     save_disk_command,
     status_command,
 )
+from snapkit.restore.planning.deployments import UnfinishedDeployment, if_unfinished
 
 
 def operator_steps(

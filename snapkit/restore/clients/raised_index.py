@@ -13,14 +13,14 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 from pathlib import Path
 
+from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.progress import phase
+from snapkit._internal.raftlog.continuity import MIN_RAISE
+from snapkit._internal.remedies import remedy
 from snapkit.archive.model import STATE
 from snapkit.archive.writing import write_to
 from snapkit.client.client import Client
-from snapkit.client.result import grew_from, raft_index, wait_for_snapshot
-from snapkit.progress import phase
-from snapkit.raftlog.continuity import MIN_RAISE
-from snapkit.remedies import remedy
-from snapkit.report.text import key_text, listed
+from snapkit.client.upload_result import grew_from, raft_index, wait_for_snapshot
 from snapkit.restore.journal import Journal
 from snapkit.restore.planning.deployments import unfinished_deployments
 from snapkit.restore.planning.impact import effects

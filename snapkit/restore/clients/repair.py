@@ -8,17 +8,17 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeAlias
 
+from snapkit._internal.display.text import key_text
+from snapkit._internal.progress import phase
 from snapkit.client.client import Client
 from snapkit.client.polling import poll
-from snapkit.progress import phase
-from snapkit.report.text import key_text
-from snapkit.restore.clients import ghosts
+from snapkit.restore.clients import dead_allocations
 from snapkit.restore.clients.dead_addresses import KeptAddress, dead_addresses, delete_addresses
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import JobTraits, live_traits
 from snapkit.restore.clients.newer_tasks import NewerTasks
+from snapkit.restore.clients.running_jobs import Allocation, JobWatch, State, Workloads
 from snapkit.restore.clients.stubs import Stub
-from snapkit.restore.clients.workloads import Allocation, JobWatch, State, Workloads
 from snapkit.restore.journal import Journal
 from snapkit.restore.options import Tell
 
@@ -178,9 +178,9 @@ class Repairer:
         self._attempts.update({allocation.job for allocation in due})
 
         alive = [allocation for allocation in due if allocation.state == "running"]
-        ghosts.stop(self._client, alive)
+        dead_allocations.stop(self._client, alive)
         ended = [self._as_its_client_acts(allocation) for allocation in due if allocation.state != "running"]
-        replaced = ghosts.replace_allocations(self._client, self._journal, ended) if ended else []
+        replaced = dead_allocations.replace_allocations(self._client, self._journal, ended) if ended else []
         self._repair.replaced += replaced
         replaced_ids = {allocation.id for allocation in replaced}
         self._repair.left += [allocation for allocation in ended if allocation.id not in replaced_ids]
@@ -215,10 +215,10 @@ class Repairer:
         self._delete(addresses)
         # `replace_allocations()` has collected the others, but not those whose sticky data has moved since.
         uncollected = []
-        for ghost in ghosts.read_ghosts(self._client, leftovers):
+        for ghost in dead_allocations.read_ghosts(self._client, leftovers):
             if ghost.is_sticky or ghost.allocation.id not in self._handled:
                 uncollected.append(ghost)
-        ghosts.collect(self._client, uncollected)
+        dead_allocations.collect(self._client, uncollected)
 
     def _delete(self, addresses: Sequence[Stub]) -> None:
         kept = delete_addresses(self._client, self._journal, addresses)

@@ -6,13 +6,13 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
+from snapkit._internal.display.text import key_text, listed
 from snapkit.analysis.health.records import Alloc, Job, Node, decoded, read
 from snapkit.client.client import Client
-from snapkit.report.findings import Finding
-from snapkit.report.text import key_text, listed
+from snapkit.findings import Finding
 from snapkit.restore.clients.client_probe import wait_for_connections
 from snapkit.restore.clients.job_goals import JobKey
-from snapkit.restore.wording import CHECKS
+from snapkit.restore.messages import CHECKS
 from snapkit.snapshot import Snapshot
 
 CLIENT_UNREACHABLE = "check.client-unreachable"

@@ -13,19 +13,19 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, TypeAlias, Unpack
 
+from snapkit._internal.display.text import listed
+from snapkit._internal.parameters import check_arguments
+from snapkit._internal.remedies import remedy
+from snapkit._internal.schema.codec import from_json
+from snapkit._internal.schema.types import ANY, BY_TABLE, Type, fields, set_by_server
 from snapkit.client.client import Client
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError, did_you_mean
-from snapkit.parameters import check_arguments
-from snapkit.remedies import remedy
-from snapkit.report.text import listed
 from snapkit.restore.objects.job_files import submission_of
 from snapkit.restore.objects.job_variables import job_variables
 from snapkit.restore.objects.job_versions import SubmittedVersion, before_stop, first_with_same_file, started
 from snapkit.restore.objects.older_states import older_copies
 from snapkit.restore.objects.selection import TABLES, TableAndKey, has_finished, is_pattern, matching, parse
 from snapkit.restore.options import ObjectOptions
-from snapkit.schema.codec import from_json
-from snapkit.schema.types import ANY, BY_TABLE, Type, fields, set_by_server
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.keyring import Keyring, keyring_of
 

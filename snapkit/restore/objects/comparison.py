@@ -6,15 +6,15 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from snapkit.analysis.diff.result import short_value
+from snapkit._internal.schema.codec import Mask, pack, to_json
+from snapkit._internal.schema.job_defaults import with_defaults
+from snapkit._internal.schema.types import ANY, BY_TABLE, Type, fields
 from snapkit.analysis.records.changed_fields import describe_change
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.field_diff import differences as field_differences
+from snapkit.diff.result import short_value
 from snapkit.errors import RecordError
 from snapkit.restore.objects.api_objects import REDACTED, ApiObject, Object, as_record, job_body
-from snapkit.schema.codec import Mask, pack, to_json
-from snapkit.schema.job_defaults import with_defaults
-from snapkit.schema.types import ANY, BY_TABLE, Type, fields
 
 
 def differences(obj: ApiObject, live: Object | None, mask: Mask) -> Iterator[tuple[str, Any, Any]]:

@@ -7,11 +7,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache, partial
 
+from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.schema.codec import Mask, pack
+from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.schema.types import BY_TABLE
+from snapkit.analysis.access.task_reads import variables_read
 from snapkit.analysis.health.records import Job, decoded
-from snapkit.analysis.why.reads import variables_read
 from snapkit.client.client import Client
 from snapkit.errors import RecordError
-from snapkit.report.text import key_text, listed
 from snapkit.restore.objects.api_objects import ApiObject, Object, as_record
 from snapkit.restore.objects.comparison import described_differences
 from snapkit.restore.objects.hcl_text import files_read
@@ -23,9 +26,6 @@ from snapkit.restore.objects.live_objects import (
     offered_host_volumes,
 )
 from snapkit.restore.objects.recovery_result import SharedNote, Step, joined
-from snapkit.schema.codec import Mask, pack
-from snapkit.schema.credentials import mask_credentials
-from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot
 
 MAX_LISTED = 5

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Literal, NamedTuple
 
-from snapkit.report.text import listed
+from snapkit._internal.display.text import listed
 from snapkit.restore.objects.hcl_text import as_expression, statements, without_comments
 from snapkit.restore.objects.job_files import flags_as_hcl
 

@@ -6,10 +6,10 @@ from collections import defaultdict
 from collections.abc import Sequence
 from urllib.parse import quote
 
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.client.client import ApiResponse, Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.restore.objects.api_objects import ApiObject, Object, job_to_send
-from snapkit.schema.types import BY_TABLE
 
 
 def find_live(client: Client, obj: ApiObject) -> Object | None:

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from snapkit import archive
+from snapkit._internal.schema.codec import unpack
 from snapkit.analysis.log import Log
 from snapkit.archive import copies
-from snapkit.schema.codec import unpack
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.edit import Edits, edited
 

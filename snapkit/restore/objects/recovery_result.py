@@ -9,17 +9,17 @@ from typing import Any, NamedTuple
 
 import pandas as pd
 
+from snapkit._compat import with_old_attributes
+from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.display.html import plain, render
+from snapkit._internal.display.text import counted, listed
+from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.remedies import remedy
+from snapkit._internal.schema.codec import Mask
 from snapkit.analysis.records.changed_fields import noun
-from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError, as_sentence
-from snapkit.parameters import normalize_arguments
-from snapkit.remedies import remedy
-from snapkit.report.frames import typed_frame
-from snapkit.report.html import plain, render
-from snapkit.report.text import counted, listed
 from snapkit.restore.objects.api_objects import NO_JOB_FILE, ApiObject, Object
 from snapkit.restore.objects.comparison import described_differences
-from snapkit.schema.codec import Mask
 
 MAX_ROWS = 30  # objects, and fields of each, shown in a notebook
 #: The action of a step -> its summary after a dry run.

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any, TypeAlias
 
+from snapkit._internal.schema.types import BY_TABLE, table_name
 from snapkit.errors import NotInSnapshotError, SnapshotError
-from snapkit.schema.types import BY_TABLE, table_name
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import split_key
 

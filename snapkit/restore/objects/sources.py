@@ -6,9 +6,9 @@ import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 
+from snapkit._internal.display.html import plain
 from snapkit.archive.copy_marks import describe_copy, kind_of_copy
 from snapkit.errors import NotInSnapshotError
-from snapkit.report.html import plain
 from snapkit.restore.objects.recovery_result import Step, joined
 from snapkit.restore.objects.selection import is_pattern, matching
 from snapkit.snapshot import Snapshot

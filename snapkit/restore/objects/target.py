@@ -6,17 +6,17 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
+from snapkit._internal.display.text import listed
+from snapkit._internal.remedies import remedy
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.access.rules import extra_keys
 from snapkit.analysis.records.packed import REPLICATED
 from snapkit.checks.job_settings import retired_settings
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
-from snapkit.remedies import remedy
-from snapkit.report.text import listed
 from snapkit.restore.objects.api_objects import ApiObject
 from snapkit.restore.objects.comparison import unsupported_fields
 from snapkit.restore.planning.preflight_inputs import region_servers, release
-from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.release import parse
 
 _LOCAL_WITHOUT_ACLS_SINCE = (1, 7, 7)  # from this release on, Nomad forwards writes to `REPLICATED` only with ACLs

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
-from snapkit.report.text import aligned, listed
-from snapkit.restore.clients import waking
+from snapkit._internal.display.text import aligned, listed
+from snapkit.restore.clients import client_status
 from snapkit.restore.clients.job_goals import JobKey
-from snapkit.restore.clients.workloads import Workloads
+from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.outcome.screen import short_names
 from snapkit.restore.outcome.step_list import StepList
 from snapkit.restore.planning.screen import Line
@@ -40,7 +40,7 @@ def _advice(job: JobKey, checked: Checked, workloads: Workloads, steps: StepList
     repair = steps.numbers["repair"]
     restart = steps.numbers.get("restart agents")
     is_dead = workloads.jobs[job] in ("lost", "failed")
-    if restart and waking.need_restart(checked):
+    if restart and client_status.need_restart(checked):
         if job in checked.waiting_for_data:
             return f"newer DISK DELETED at step {restart}, back with step {repair}"
         return f"back with step {repair if is_dead else restart}"

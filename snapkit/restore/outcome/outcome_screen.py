@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from snapkit._internal.display.shell import shell_line
+from snapkit._internal.display.text import counted, key_text, listed
 from snapkit.errors import as_sentence
-from snapkit.report.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, Finding, by_kind
-from snapkit.report.shell import shell_line
-from snapkit.report.text import counted, key_text, listed
-from snapkit.restore.clients import raised_index, waking
+from snapkit.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, Finding, by_kind
+from snapkit.restore.clients import client_status, raised_index
 from snapkit.restore.clients.job_findings import LEFTOVERS
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.disk_commands import sticky_recipe
+from snapkit.restore.messages import FOLLOW_STEPS, SWAP_TOKENS
 from snapkit.restore.outcome.job_rows import job_rows
 from snapkit.restore.outcome.screen import OutcomeScreen, with_commands_apart
 from snapkit.restore.outcome.step_list import StepList
@@ -20,7 +21,6 @@ from snapkit.restore.planning.screen import Line
 from snapkit.restore.run import Outcome, findings_to_read
 from snapkit.restore.state.after_restore import BLOCKED, Checked
 from snapkit.restore.state.replacement import Replacement
-from snapkit.restore.wording import FOLLOW_STEPS, SWAP_TOKENS
 
 MAX_LISTED = 10  # findings of one check, and names in a sentence
 MAX_PLACES = 20  # in one line
@@ -36,7 +36,7 @@ def outcome_screen(replacement: Replacement, checked: Checked, outcome: Outcome)
     recipe = []
     if replacement.has_new_servers:
         recipe = sticky_recipe(replacement.run.begun.source, checked.clients.values())
-    is_in_plan = replacement.has_new_servers and (waking.need_restart(checked) or not _has_own_steps(checked))
+    is_in_plan = replacement.has_new_servers and (client_status.need_restart(checked) or not _has_own_steps(checked))
     steps = StepList(outcome.next_steps, recipe, names, on_new_servers=is_in_plan)
 
     findings = findings_to_read(outcome)

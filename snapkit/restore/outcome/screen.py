@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from snapkit.report.html import plain
-from snapkit.report.text import key_text, listed
+from snapkit._internal.display.html import plain
+from snapkit._internal.display.text import key_text, listed
 from snapkit.restore.planning.screen import Line, laid_out
 
 #: A whole command in a sentence, with the punctuation after it. One with a placeholder can't be pasted.

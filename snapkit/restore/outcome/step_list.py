@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import groupby
 
-from snapkit.report.text import counted, listed
-from snapkit.restore.clients.workloads import OperatorStep, StepKind
+from snapkit._internal.display.text import counted, listed
+from snapkit.restore.clients.running_jobs import OperatorStep, StepKind
 from snapkit.restore.disk_commands import NodeCommand, node_blocks
 from snapkit.restore.outcome.screen import with_commands_apart
 from snapkit.restore.planning.screen import Line

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from snapkit.analysis.health.reverts import Revert, choose_revert, stored_versions
-from snapkit.restore.wording import nomad_command
+from snapkit.restore.messages import nomad_command
 from snapkit.snapshot import Snapshot
 
 Record = Mapping[str, Any]  # with Nomad's field names, from a snapshot or from the API

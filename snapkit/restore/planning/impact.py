@@ -13,13 +13,13 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import Any, Literal, TypeAlias
 
-from snapkit.analysis.diff.compare import compare
+from snapkit._internal.progress import phase
+from snapkit._internal.schema.codec import Buffer, pick
+from snapkit._internal.schema.types import BY_TABLE, TYPES
 from snapkit.analysis.records.changed_fields import changes_of, describe_change
 from snapkit.analysis.records.field_diff import differences
-from snapkit.client.result import last_writes
-from snapkit.progress import phase
-from snapkit.schema.codec import Buffer, pick
-from snapkit.schema.types import BY_TABLE, TYPES
+from snapkit.client.upload_result import last_writes
+from snapkit.diff.compare import compare
 from snapkit.snapshot import Snapshot
 
 ChangeKind: TypeAlias = Literal["comes back", "goes away", "changes"]

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from string import ascii_lowercase
 from typing import NamedTuple
 
-from snapkit.report.text import counted, key_text, listed
+from snapkit._internal.display.text import counted, key_text, listed
+from snapkit.restore.messages import FREE_CSI_VOLUME
 from snapkit.restore.planning.impact import VOLUME_MESSAGES
 from snapkit.restore.planning.job_effect import AgentRestart, Allocations, JobEffect
 from snapkit.restore.planning.node_findings import DISCONNECTED, LOST_NODES
-from snapkit.restore.wording import FREE_CSI_VOLUME
 
 MAX_ROWS = 25  # Above this, jobs with the same consequences share a row.
 MAX_NAMES = 3  # in a cell

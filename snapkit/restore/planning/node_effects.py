@@ -14,10 +14,11 @@ from typing import NamedTuple
 
 import msgspec
 
-from snapkit.analysis.health.evidence import Evidence
+from snapkit._internal.display.text import counted, key_text, listed
+from snapkit.analysis.health.record_index import Evidence
 from snapkit.analysis.health.records import Alloc, Job, JobGroup, decoded
-from snapkit.report.findings import Finding
-from snapkit.report.text import counted, key_text, listed
+from snapkit.findings import Finding
+from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.deployments import unfinished_deployments
 from snapkit.restore.planning.impact import Effect
 from snapkit.restore.planning.job_effect import (
@@ -31,7 +32,6 @@ from snapkit.restore.planning.job_effect import (
     StickyDisk,
     VolumeEffect,
 )
-from snapkit.restore.wording import CHECKS
 from snapkit.snapshot import Snapshot
 
 DATA_LOST = "preflight.data-lost"

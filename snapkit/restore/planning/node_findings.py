@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from snapkit.remedies import remedy
-from snapkit.report.findings import Finding
-from snapkit.report.text import counted, key_text, listed
-from snapkit.restore.planning.job_effect import JobEffect, RestartReason, StickyDisk
-from snapkit.restore.planning.node_effects import DATA_LOST, MAX_LISTED, job_place
-from snapkit.restore.wording import (
+from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.remedies import remedy
+from snapkit.findings import Finding
+from snapkit.restore.messages import (
     CHECKS,
     FREE_CSI_VOLUME,
     SAVE_THE_DATA,
@@ -18,6 +16,8 @@ from snapkit.restore.wording import (
     put_disk_command,
     save_disk_command,
 )
+from snapkit.restore.planning.job_effect import JobEffect, RestartReason, StickyDisk
+from snapkit.restore.planning.node_effects import DATA_LOST, MAX_LISTED, job_place
 
 NEW_SERVERS = "preflight.new-servers"
 WHAT_STOPS = "Tasks that were started since the backup will stop, and their directories will be deleted."

@@ -13,18 +13,18 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypedDict, Unpack
 
 import msgspec
 
+from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.display.html import display, page, plain, render
+from snapkit._internal.display.text import counted, format_time
+from snapkit._internal.files import atomic
+from snapkit._internal.formats import PLAN
+from snapkit._internal.hash_chain import canonical, digest
+from snapkit._internal.parameters import check_arguments, normalize_arguments
+from snapkit._internal.progress import phase
 from snapkit.archive import RereadableSource, Source
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.files import atomic
-from snapkit.formats import PLAN
-from snapkit.parameters import check_arguments, normalize_arguments
-from snapkit.progress import phase
-from snapkit.report.findings import Finding, Report, fragment
-from snapkit.report.frames import typed_frame
-from snapkit.report.hash_chain import canonical, digest
-from snapkit.report.html import display, page, plain, render
-from snapkit.report.text import counted, format_time
+from snapkit.findings import Finding, Report, fragment
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, PARTICIPLES, Effect
 from snapkit.restore.planning.job_effect import JobEffect

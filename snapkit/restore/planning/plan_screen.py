@@ -7,12 +7,13 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from snapkit._internal.display.shell import shell_line
+from snapkit._internal.display.text import counted, format_time, key_text, listed
+from snapkit._internal.remedies import remedy
 from snapkit.errors import as_sentence
-from snapkit.remedies import remedy
-from snapkit.report.findings import COPY
-from snapkit.report.shell import shell_line
-from snapkit.report.text import counted, format_time, key_text, listed
+from snapkit.findings import COPY
 from snapkit.restore.disk_commands import save_commands, sticky_recipe
+from snapkit.restore.messages import SAVE_THE_DATA
 from snapkit.restore.planning.impact import Effect
 from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.job_table import JobTable, job_names, job_table
@@ -26,7 +27,6 @@ from snapkit.restore.planning.screen_warnings import (
     object_lines,
     warning_lines,
 )
-from snapkit.restore.wording import SAVE_THE_DATA
 
 if TYPE_CHECKING:
     from snapkit.restore.planning.plan import Plan

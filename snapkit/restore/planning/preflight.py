@@ -10,24 +10,24 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, Unpack
 
+from snapkit._internal.display.text import counted, duration_text, format_time
+from snapkit._internal.parameters import check_arguments
+from snapkit._internal.progress import phase
+from snapkit._internal.raftlog.continuity import RAISED_INDEX
+from snapkit._internal.remedies import remedy
+from snapkit.analysis.health.periodic_jobs import next_run
 from snapkit.analysis.health.records import Periodic
-from snapkit.analysis.health.schedule import next_run
 from snapkit.archive import RereadableSource, Source
 from snapkit.client.client import Client
-from snapkit.client.result import last_writes
-from snapkit.parameters import check_arguments
-from snapkit.progress import phase
-from snapkit.raftlog.continuity import RAISED_INDEX
-from snapkit.remedies import remedy
-from snapkit.report.findings import MORE_FINDINGS, SEVERITIES, Finding, Report, Severity, by_kind
-from snapkit.report.text import counted, duration_text, format_time
+from snapkit.client.upload_result import last_writes
+from snapkit.findings import MORE_FINDINGS, SEVERITIES, Finding, Report, Severity, by_kind
+from snapkit.restore.messages import CHECKS
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, VOLUME_MESSAGES, ChangeKind, Effect, effects
 from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.node_effects import has_ready_clients, job_effects
 from snapkit.restore.planning.node_findings import node_findings
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs, release, settings_text
-from snapkit.restore.wording import CHECKS
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids
 

@@ -10,16 +10,16 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
+from snapkit._internal.progress import phase
+from snapkit._internal.remedies import remedy
 from snapkit.archive import RereadableSource
 from snapkit.checks import verify
 from snapkit.client.client import ACLS_DISABLED, Client
 from snapkit.client.cluster_errors import ClusterError, NoLeaderError, PermissionDeniedError, ServerError
 from snapkit.errors import SnapshotError, SourceError, as_sentence
-from snapkit.progress import phase
-from snapkit.remedies import remedy
-from snapkit.report.findings import Finding, Report, Severity
+from snapkit.findings import Finding, Report, Severity
+from snapkit.restore.messages import CHECKS
 from snapkit.restore.options import PreflightOptions, with_environment
-from snapkit.restore.wording import CHECKS
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.cluster_identity import server_ids
 from snapkit.snapshot.release import parse

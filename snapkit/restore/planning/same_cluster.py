@@ -6,10 +6,10 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from snapkit._internal.remedies import remedy
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.errors import SnapshotError
-from snapkit.remedies import remedy
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, Plan, PlanChangedError, RestoreError
 from snapkit.restore.planning.preflight_inputs import live_server_ids, region_servers
 from snapkit.snapshot import open_snapshot

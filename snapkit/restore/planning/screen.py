@@ -9,9 +9,9 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from snapkit.remedies import remedy
-from snapkit.report.html import plain, render
-from snapkit.report.text import aligned
+from snapkit._internal.display.html import plain, render
+from snapkit._internal.display.text import aligned
+from snapkit._internal.remedies import remedy
 from snapkit.restore.planning.job_table import JobTable
 
 MAX_COMMAND_LINES = 30  # More would push the table off a terminal.

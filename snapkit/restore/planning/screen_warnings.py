@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
+from snapkit._internal.display.shell import shell_line
+from snapkit._internal.display.text import counted, key_text, listed
 from snapkit.errors import as_sentence
-from snapkit.report.findings import MORE_FINDINGS, Finding
-from snapkit.report.shell import shell_line
-from snapkit.report.text import counted, key_text, listed
+from snapkit.findings import MORE_FINDINGS, Finding
+from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.impact import MANAGED, PARTICIPLES, VOLUME_MESSAGES, Effect
 from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.job_table import job_names
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.node_findings import NEW_SERVERS, node_findings
 from snapkit.restore.planning.screen import Line
-from snapkit.restore.wording import CHECKS
 
 MAX_LISTED = 5  # objects or findings in one warning
 #: Nothing can be done about it before the restore. The outcome reports it as `check.index`.

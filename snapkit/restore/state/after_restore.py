@@ -19,30 +19,30 @@ from math import inf
 from typing import Any
 from urllib.parse import quote
 
-from snapkit.analysis.diff.compare import compare
-from snapkit.analysis.diff.result import Changes
+from snapkit._internal.display.text import counted, format_time, key_text
+from snapkit._internal.progress import phase
+from snapkit._internal.remedies import remedy
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, NoLeaderError, PermissionDeniedError, ServerError
 from snapkit.client.polling import poll
-from snapkit.client.result import last_writes
+from snapkit.client.upload_result import last_writes
+from snapkit.diff.compare import compare
+from snapkit.diff.result import Changes
 from snapkit.errors import SnapshotError, as_sentence
-from snapkit.progress import phase
-from snapkit.remedies import remedy
-from snapkit.report.findings import CLIENT_IGNORES, JOB_DOWN, JOB_FAILED, JOB_LOST, SEVERITIES, Finding, Report
-from snapkit.report.text import counted, format_time, key_text
+from snapkit.findings import CLIENT_IGNORES, JOB_DOWN, JOB_FAILED, JOB_LOST, SEVERITIES, Finding, Report
 from snapkit.restore.clients.client_probe import Probed, wait_for_connections
 from snapkit.restore.clients.job_findings import job_findings
 from snapkit.restore.clients.job_goals import Goals, JobKey
 from snapkit.restore.clients.last_reports import ClientWork, last_reports
 from snapkit.restore.clients.newer_tasks import NewerTask
 from snapkit.restore.clients.repair import Repair
+from snapkit.restore.clients.running_jobs import JobWatch, Workloads
 from snapkit.restore.clients.unreachable import Orphan, find_orphans, orphan_findings, running_elsewhere
-from snapkit.restore.clients.workloads import JobWatch, Workloads
+from snapkit.restore.messages import CHECKS, nomad_command, status_command
 from snapkit.restore.options import TIMEOUT
 from snapkit.restore.planning.impact import MANAGED
 from snapkit.restore.planning.preflight import decreased_indexes
 from snapkit.restore.planning.preflight_inputs import AUTOPILOT, autopilot_settings, settings_text
-from snapkit.restore.wording import CHECKS, nomad_command, status_command
 from snapkit.snapshot import Snapshot
 
 BLOCKED = "check.blocked"

@@ -8,14 +8,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from snapkit._internal.display.html import plain
+from snapkit._internal.display.text import listed
+from snapkit._internal.files import temporary_name
+from snapkit._internal.remedies import remedy
 from snapkit.archive import RereadableSource
 from snapkit.client.transfer import Saved
 from snapkit.errors import SourceError, as_sentence
-from snapkit.files import temporary_name
-from snapkit.remedies import remedy
-from snapkit.report.findings import Finding, Report
-from snapkit.report.html import plain
-from snapkit.report.text import listed
+from snapkit.findings import Finding, Report
 from snapkit.restore.options import RestoreOptions
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.plan import Plan, PlanChangedError, RestoreError, plan_from

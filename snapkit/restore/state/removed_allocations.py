@@ -17,8 +17,8 @@ from snapkit.analysis.health.records import Alloc, read
 from snapkit.analysis.records.packed import json_of
 from snapkit.restore.clients import client_probe
 from snapkit.restore.clients.job_goals import JobKey
+from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.clients.stop_times import UNKNOWN_VERSION, queue_time, stop_time
-from snapkit.restore.clients.workloads import Allocation, Workloads
 from snapkit.restore.journal import JournalEntry, newest_restore
 from snapkit.restore.state.replacement import Replacement
 from snapkit.snapshot import Snapshot

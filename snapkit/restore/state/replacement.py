@@ -14,13 +14,13 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Literal, Self, TypeAlias
 
+from snapkit._internal.display.html import plain
+from snapkit._internal.progress import phase
+from snapkit._internal.remedies import remedy, resuming_with
 from snapkit.archive import RereadableSource
 from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
-from snapkit.client.result import PAUSE, StateOrigin, detect_state, is_rejection, wait_for_snapshot
+from snapkit.client.upload_result import PAUSE, StateOrigin, detect_state, is_rejection, wait_for_snapshot
 from snapkit.errors import SnapshotError, as_sentence
-from snapkit.progress import phase
-from snapkit.remedies import remedy, resuming_with
-from snapkit.report.html import plain
 from snapkit.restore.dialog import Dialog
 from snapkit.restore.journal import JournalEntry, newest_restore
 from snapkit.restore.planning.plan import RestoreError

@@ -7,12 +7,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from snapkit._internal.display.text import counted, listed
+from snapkit._internal.remedies import remedy
 from snapkit.archive import RereadableSource
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.errors import SnapshotError
-from snapkit.remedies import remedy
-from snapkit.report.text import counted, listed
 from snapkit.restore.clients.client_probe import wait_for_connections
 from snapkit.restore.clients.stubs import list_allocations, should_run
 from snapkit.restore.confirmation import confirms_rollback

@@ -13,14 +13,14 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from snapkit._internal.files import publish, temporary_name
+from snapkit._internal.progress import phase
+from snapkit._internal.remedies import remedy
 from snapkit.checks import verify
 from snapkit.client.client import Client
-from snapkit.client.result import grew_from, is_unwritten_since
 from snapkit.client.transfer import Saved
+from snapkit.client.upload_result import grew_from, is_unwritten_since
 from snapkit.errors import SnapshotError, as_sentence
-from snapkit.files import publish, temporary_name
-from snapkit.progress import phase
-from snapkit.remedies import remedy
 from snapkit.restore.clients.last_reports import client_work
 from snapkit.restore.journal import Journal, moved_with, not_seen_running
 from snapkit.restore.planning.plan import PlanChangedError, RestoreError

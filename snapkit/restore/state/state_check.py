@@ -8,12 +8,13 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from snapkit._internal.progress import phase
 from snapkit.client.cluster_errors import ClusterError
-from snapkit.client.result import StateOrigin, detect_state, origin_of
-from snapkit.progress import phase
-from snapkit.report.findings import Finding
+from snapkit.client.upload_result import StateOrigin, detect_state, origin_of
+from snapkit.findings import Finding
+from snapkit.restore.clients.client_status import advice_to_restart
 from snapkit.restore.clients.last_reports import ClientWork
-from snapkit.restore.clients.waking import advice_to_restart
+from snapkit.restore.messages import CHECKS
 from snapkit.restore.objects.selection import TABLES
 from snapkit.restore.planning.impact import Effect, effects
 from snapkit.restore.planning.node_effects import DATA_LOST, deleted_data
@@ -22,7 +23,6 @@ from snapkit.restore.planning.preflight_inputs import RegionServer, region_serve
 from snapkit.restore.state.after_restore import Checked, check_cluster
 from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.state.safety_save import SafetySave
-from snapkit.restore.wording import CHECKS
 
 
 @phase("Checking the cluster")

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from snapkit.bundled import notebook_for_this_python, shared
+from snapkit._internal.bundled import notebook_for_this_python, shared
 from snapkit.runbooks.verdict import Links
 from snapkit.training.game_day.disasters import DISASTERS
 

@@ -10,13 +10,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from snapkit._internal.progress import phase
 from snapkit.client.agents import LOOPBACK, Agent, Agents, gossip_key, mutual_tls
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.isolated_server import read_version
 from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError
-from snapkit.progress import phase
 from snapkit.training.game_day.workload import PLACE
 
 TIMEOUT = 180.0  # seconds for anything that takes a few on an idle machine

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from snapkit.report.text import counted
+from snapkit._internal.display.text import counted
 from snapkit.runbooks.verdict import Detail, Table, Verdict
 
 

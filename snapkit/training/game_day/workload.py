@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from snapkit._compat import with_moved_names
 from snapkit.client.client import Client
-from snapkit.compat import with_moved_names
 
 TASK = Path(__file__).with_name("task.py")
 PLACE = "practice"  # the datacenter and the node pool of the clients

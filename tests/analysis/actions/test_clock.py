@@ -16,9 +16,9 @@ from hypothesis import strategies as st
 
 import snapkit
 from bench.dating import ENOUGH, UNTRUSTED, Share, hidden, make_week, name_of, real_archives, share
+from snapkit._internal.schema.types import BY_TABLE, fields
 from snapkit.analysis.actions.clock import INDEX_TIME_PAIRS, NAT, TOLERANCE, Clock, longest_run, read_pairs, times
 from snapkit.errors import RecordError
-from snapkit.schema.types import BY_TABLE, fields
 from tests.conftest import DATA, path_of
 from tests.support.samples import archive
 

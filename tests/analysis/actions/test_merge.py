@@ -8,12 +8,12 @@ import msgpack
 import pytest
 
 import snapkit
+from snapkit._internal.raftlog.entries import Entries, Entry
+from snapkit._internal.raftlog.requests import REQUESTS
+from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions.merge import _combined, _has_effect_of
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.log import Log, audit
-from snapkit.raftlog.entries import Entries, Entry
-from snapkit.raftlog.requests import REQUESTS
-from snapkit.raftlog.verbs import Verb
 from tests.analysis.timeline.test_timeline import archive
 from tests.cli import output_of
 from tests.histories.series import series_named

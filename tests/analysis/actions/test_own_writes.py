@@ -9,13 +9,13 @@ import pytest
 
 import snapkit
 from snapkit import archive
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.actions import BY_NOMAD, actions, find_actions_between
 from snapkit.analysis.actions.jobs import JobActions
-from snapkit.analysis.diff.history import history
 from snapkit.analysis.records.packed import is_dead
-from snapkit.analysis.triage import triage
-from snapkit.fleet.catalog import Catalog
-from snapkit.schema.types import BY_TABLE
+from snapkit.diff.history import history
+from snapkit.investigate.fleet.catalog import Catalog
+from snapkit.investigate.triage import triage
 from snapkit.snapshot.edit import Edits, edited
 from tests.support import forge
 from tests.support.forge import pack

@@ -3,10 +3,10 @@
 import pytest
 
 import snapkit
+from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.health.constraints import TESTS
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.resources import MEMORY
-from snapkit.analysis.health.workload import ClusterHealth
 from tests.analysis.health.test_health import (
     DEPLOYMENT,
     EXIT,

@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 import snapkit
+from snapkit._internal.schema.credentials import MASKED
+from snapkit.analysis.health.job_health import MAX_WORDS
+from snapkit.analysis.health.periodic_jobs import next_run
 from snapkit.analysis.health.records import Periodic
-from snapkit.analysis.health.schedule import next_run
-from snapkit.analysis.health.words import MAX_WORDS
-from snapkit.overview.health import failures
-from snapkit.schema.credentials import MASKED
+from snapkit.investigate.overview.health_tables import failures
 from tests.support import samples
 
 HERE = Path(__file__).parent

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from tests._internal.raftlog.disks import PAGE, Pages, damaged_disk, raft_db, states, unpacked
+from tests._internal.raftlog.servers import data_directory
 from tests.cli import failed, output_of, run
 from tests.conftest import path_of
-from tests.raftlog.disks import PAGE, Pages, damaged_disk, raft_db, states, unpacked
-from tests.raftlog.servers import data_directory
 
 
 def rows(disk: Path, by: str) -> list[dict]:

@@ -14,8 +14,8 @@ import pytest
 import requests
 
 import snapkit
-from snapkit.raftlog.entries import read_entries
-from snapkit.schema.codec import unpack
+from snapkit._internal.raftlog.entries import read_entries
+from snapkit._internal.schema.codec import unpack
 from tests.support.agents import agent as start_agent
 from tests.support.agents import bootstrap, new_ports, recorded_release, until, wait_for_key, wait_for_leader
 

@@ -12,15 +12,15 @@ from typing import Any
 import pytest
 
 import snapkit
+from snapkit._internal.raftlog.entries import Entries, Entry, read_entries, write_entries
+from snapkit._internal.raftlog.requests import REQUESTS
+from snapkit._internal.schema.codec import go_duration, pack, text, unpack
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.log import Log
 from snapkit.analysis.log.versions import objects_of, request_json
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
-from snapkit.raftlog.entries import Entries, Entry, read_entries, write_entries
-from snapkit.raftlog.requests import REQUESTS
-from snapkit.schema.codec import go_duration, pack, text, unpack
-from snapkit.schema.types import BY_TABLE
-from tests.raftlog.servers import SERVERS, data_directory, printed, snapshot_path, tokens
+from tests._internal.raftlog.servers import SERVERS, data_directory, printed, snapshot_path, tokens
 from tests.support import forge
 
 ZERO_TIME = "0001-01-01T00:00:00Z"

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 import snapkit
+from snapkit._internal.hash_chain import ChainError
+from snapkit._internal.raftlog.entries import Entries, read_entries
 from snapkit.analysis.log import Log
 from snapkit.analysis.log.audit import append, is_audit_log, read
 from snapkit.errors import SnapshotError
-from snapkit.raftlog.entries import Entries, read_entries
-from snapkit.report.hash_chain import ChainError
-from tests.raftlog.servers import data_directory, tokens
+from tests._internal.raftlog.servers import data_directory, tokens
 
 
 def log(first: int, last: int) -> Log:

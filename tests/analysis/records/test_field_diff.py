@@ -15,10 +15,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import snapkit
+from snapkit._internal.schema.codec import pack, unpack
+from snapkit._internal.schema.types import ANY, LIST_NAMES, TYPES, Type, fields
 from snapkit.analysis.records.field_diff import FieldChange, certainly_equal, differences
 from snapkit.errors import RecordError
-from snapkit.schema.codec import pack, unpack
-from snapkit.schema.types import ANY, LIST_NAMES, TYPES, Type, fields
 from tests.conftest import ARCHIVES, path_of
 
 JOB = Type("struct", struct="Job")

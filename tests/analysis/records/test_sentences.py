@@ -2,8 +2,8 @@
 
 import pytest
 
+from snapkit._internal.schema.codec import pack
 from snapkit.analysis.records.changed_fields import describe_changes
-from snapkit.schema.codec import pack
 
 URL = "https://example.invalid/" + "folder/" * 12
 

@@ -14,11 +14,11 @@ import pytest
 from hypothesis import example, given, settings
 
 import snapkit
+from snapkit._internal.schema.codec import text, unpack
+from snapkit._internal.schema.types import ANY, BY_TABLE, Type, fields, record_type
 from snapkit.analysis.sizes import By, duplication, growth, sizes
 from snapkit.analysis.sizes import fields as module
 from snapkit.errors import RecordError, SnapshotError
-from snapkit.schema.codec import text, unpack
-from snapkit.schema.types import ANY, BY_TABLE, Type, fields, record_type
 from tests.conftest import ARCHIVES, oracle
 from tests.support import forge, samples
 

@@ -16,10 +16,10 @@ import pandas as pd
 import pytest
 
 import snapkit
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.actions.clock import Clock
 from snapkit.analysis.timeline import dated_events, select, timeline, write
 from snapkit.errors import RecordError, SnapshotError, TargetExistsError
-from snapkit.schema.types import BY_TABLE
 from tests.conftest import ARCHIVES, DATA, ORACLES, RAFT_DIRECTORIES, oracle, path_of
 from tests.support import forge, samples
 

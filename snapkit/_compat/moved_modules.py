@@ -1,0 +1,159 @@
+"""Imports the modules that have moved by their old paths. They have the same objects, and print no warning."""
+
+from __future__ import annotations
+
+import sys
+from functools import partial
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+from typing import Any, cast
+
+#: An old path -> the current one. The longest matching prefix applies.
+MOVED = {
+    # packages
+    "snapkit.analysis.diff": "snapkit.diff",
+    "snapkit.analysis.triage": "snapkit.investigate.triage",
+    "snapkit.analysis.why": "snapkit.investigate.why",
+    "snapkit.charts": "snapkit.investigate.charts",
+    "snapkit.compat": "snapkit._compat",
+    "snapkit.fleet": "snapkit.investigate.fleet",
+    "snapkit.overview": "snapkit.investigate.overview",
+    "snapkit.raftlog": "snapkit._internal.raftlog",
+    "snapkit.redact": "snapkit.investigate.redact",
+    "snapkit.report": "snapkit._internal.display",
+    "snapkit.restore.servers": "snapkit.restore.data_directory",
+    "snapkit.schema": "snapkit._internal.schema",
+    "snapkit.server": "snapkit.emulator",
+    # modules
+    "snapkit.analysis.health.claims": "snapkit.analysis.health.csi_claims",
+    "snapkit.analysis.health.equipment": "snapkit.analysis.health.node_requirements",
+    "snapkit.analysis.health.evidence": "snapkit.analysis.health.record_index",
+    "snapkit.analysis.health.implicit": "snapkit.analysis.health.implicit_constraints",
+    "snapkit.analysis.health.rollout": "snapkit.analysis.health.deployments",
+    "snapkit.analysis.health.schedule": "snapkit.analysis.health.periodic_jobs",
+    "snapkit.analysis.health.slots": "snapkit.analysis.health.desired_allocations",
+    "snapkit.analysis.health.words": "snapkit.analysis.health.job_health",
+    "snapkit.analysis.health.workload": "snapkit.analysis.health.cluster_health",
+    "snapkit.analysis.triage.context": "snapkit.investigate.triage.action_index",
+    "snapkit.analysis.triage.outcomes": "snapkit.investigate.triage.later_changes",
+    "snapkit.analysis.triage.trails": "snapkit.investigate.triage.token_trails",
+    "snapkit.analysis.triage.traits": "snapkit.investigate.triage.routine_actions",
+    "snapkit.analysis.why.obstacles": "snapkit.investigate.why.scheduler_checks",
+    "snapkit.analysis.why.reads": "snapkit.analysis.access.task_reads",
+    "snapkit.analysis.why.turned_off": "snapkit.investigate.why.stopped_jobs",
+    "snapkit.archive.finding": "snapkit.archive.backup_search",
+    "snapkit.archive.raft": "snapkit.archive.raft_snapshots",
+    "snapkit.archive.walking": "snapkit.archive.globbing",
+    "snapkit.archive.wrapping": "snapkit.archive.unwrapping",
+    "snapkit.bundled": "snapkit._internal.bundled",
+    "snapkit.checks.directory": "snapkit.checks.data_directory",
+    "snapkit.checks.subject": "snapkit.checks.check_input",
+    "snapkit.cli.cluster": "snapkit.cli.save_serve",
+    "snapkit.cli.full_restore": "snapkit.cli.restore",
+    "snapkit.cli.investigate": "snapkit.cli.diff_history",
+    "snapkit.cli.learn": "snapkit.cli.demo_lab",
+    "snapkit.cli.pages": "snapkit.cli.report_case",
+    "snapkit.cli.recovery": "snapkit.cli.recover_rebuild",
+    "snapkit.cli.rights": "snapkit.cli.who",
+    "snapkit.client.result": "snapkit.client.upload_result",
+    "snapkit.files": "snapkit._internal.files",
+    "snapkit.fleet.keys": "snapkit.investigate.fleet.root_keys",
+    "snapkit.fleet.protection": "snapkit.investigate.fleet.cluster_backups",
+    "snapkit.fleet.upgrade": "snapkit.investigate.fleet.store_migration",
+    "snapkit.formats": "snapkit._internal.formats",
+    "snapkit.memory": "snapkit._internal.memory",
+    "snapkit.overview.case": "snapkit.investigate.case",
+    "snapkit.overview.evidence_files": "snapkit.investigate.report.evidence_files",
+    "snapkit.overview.first_screen": "snapkit.investigate.report.first_screen",
+    "snapkit.overview.headline": "snapkit.investigate.report.headline",
+    "snapkit.overview.health": "snapkit.investigate.overview.health_tables",
+    "snapkit.overview.incident": "snapkit.investigate.backups",
+    "snapkit.overview.job_rows": "snapkit.investigate.report.job_rows",
+    "snapkit.overview.next_steps": "snapkit.investigate.report.next_steps",
+    "snapkit.overview.page": "snapkit.investigate.report.handout",
+    "snapkit.overview.pictures": "snapkit.investigate.overview.charts",
+    "snapkit.overview.sections": "snapkit.investigate.report.sections",
+    "snapkit.overview.story": "snapkit.investigate.report.facts",
+    "snapkit.overview.timeline_svg": "snapkit.investigate.report.timeline_svg",
+    "snapkit.parameters": "snapkit._internal.parameters",
+    "snapkit.progress": "snapkit._internal.progress",
+    "snapkit.remedies": "snapkit._internal.remedies",
+    "snapkit.report.evidence": "snapkit.checks.evidence",
+    "snapkit.report.evidence_folder": "snapkit.checks.evidence_folder",
+    "snapkit.report.findings": "snapkit.findings",
+    "snapkit.report.hash_chain": "snapkit._internal.hash_chain",
+    "snapkit.report.headline": "snapkit._internal.display.health_summary",
+    "snapkit.report.picture": "snapkit._internal.display.incident_picture",
+    "snapkit.restore.clients.ghosts": "snapkit.restore.clients.dead_allocations",
+    "snapkit.restore.clients.waking": "snapkit.restore.clients.client_status",
+    "snapkit.restore.clients.workloads": "snapkit.restore.clients.running_jobs",
+    "snapkit.restore.object_files": "snapkit.restore.objects.object_files",
+    "snapkit.restore.wording": "snapkit.restore.messages",
+    "snapkit.text_files": "snapkit._internal.text_files",
+    "snapkit.training.game_day.scene": "snapkit.training.game_day.history",
+    "snapkit.training.game_day.world": "snapkit.training.game_day.recovery_checks",
+    "snapkit.workers": "snapkit._internal.workers",
+}
+
+
+def current_path(old: str) -> str | None:
+    """Return the path that an old path of a module stands for; None if neither it nor a package above it has moved."""
+    prefix = old
+    while prefix:
+        if prefix in MOVED:
+            return MOVED[prefix] + old.removeprefix(prefix)
+        prefix = prefix.rpartition(".")[0]
+    return None
+
+
+def _has_moved(old: str) -> bool:
+    """Whether a path names a module that now exists under another one."""
+    new = current_path(old)
+    if new is None:
+        return False
+    from importlib.util import find_spec
+
+    try:
+        return find_spec(new) is not None
+    except ModuleNotFoundError:  # a package above it does not exist either
+        return False
+
+
+def moved_submodule(package: str, name: str) -> ModuleType:
+    """Return a moved module as the attribute of its old package, for the `__getattr__` of that package."""
+    if not _has_moved(f"{package}.{name}"):
+        raise AttributeError(f"module {package!r} has no attribute {name!r}")
+    return import_module(f"{package}.{name}")
+
+
+class MovedModules:
+    """Imports a moved module by its old path, without running its code a second time."""
+
+    def find_spec(self, name: str, path: object, target: object = None) -> ModuleSpec | None:
+        """Return how to import a moved module; None for any other."""
+        if name.startswith("snapkit.") and _has_moved(name):
+            return ModuleSpec(name, cast("Any", self), is_package=True)
+        return None
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Let Python create an empty module."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Replace the empty module with the current one. A package forwards, because its modules have old paths too."""
+        old = module.__name__
+        current = import_module(current_path(old) or old)
+        if hasattr(current, "__path__"):
+            module.__doc__ = current.__doc__
+            vars(module)["__getattr__"] = partial(_attribute_of_package, old, current)
+            vars(module)["__dir__"] = partial(dir, current)
+        else:
+            sys.modules[old] = current
+
+
+def _attribute_of_package(old: str, current: ModuleType, name: str) -> Any:
+    if name == "__all__":  # `from … import *`
+        return getattr(current, name, [each for each in vars(current) if not each.startswith("_")])
+    if hasattr(current, name):
+        return getattr(current, name)
+    return moved_submodule(old, name)

@@ -1,0 +1,1 @@
+"""Code that several packages share. No program should import it."""

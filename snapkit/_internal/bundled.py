@@ -1,0 +1,77 @@
+"""Locates the notebooks, the sample data and the manual that are bundled with snapkit."""
+
+from __future__ import annotations
+
+import json
+import platform
+import re
+import shutil
+from pathlib import Path
+from typing import Any
+
+from snapkit.errors import SourceError
+
+IN_LAB = Path("notebooks", "training")  # the directory of the course
+#: The files to copy from each directory. Running a notebook can leave a backup or a report beside it.
+SHARED = (("notebooks", "*.ipynb"), ("data", "*"), ("docs", "*.md"), ("docs", "*.png"))
+INSTALLED = Path(__file__).resolve().parents[1] / "_share"  # where a wheel has these directories
+
+
+def shared(name: str) -> Path:
+    """Return snapkit's `notebooks`, `data` or `docs` directory, from a checkout or an installed wheel."""
+    package = Path(__file__).parents[1]
+    for directory in (INSTALLED / name, package.parent / name):
+        if directory.is_dir():
+            return directory
+    raise SourceError(f"{name}/ is missing", str(package.parent), "Reinstall snapkit.")
+
+
+def copy_shared(folder: Path, course_link: str = "") -> None:
+    """Copy the notebooks, their data and the manual to a directory. It replaces no files.
+
+    Args:
+        folder: Gets the directories `notebooks`, `data` and `docs`.
+        course_link: The path from `notebooks` to a course that is elsewhere. The course is then not copied.
+    """
+    for name, pattern in SHARED:
+        source = shared(name)
+        for file in sorted(source.rglob(pattern)):
+            # `folder` itself can be in `data`.
+            if file.is_dir() or ".ipynb_checkpoints" in file.parts or folder.absolute() in file.parents:
+                continue
+            relative = name / file.relative_to(source)
+            target = folder / relative
+            if target.exists() or (course_link and relative.is_relative_to(IN_LAB)):
+                continue
+            target.parent.mkdir(parents=True, exist_ok=True)
+            if file.suffix == ".ipynb":
+                notebook = notebook_for_this_python(file)
+                if course_link:
+                    notebook = re.sub(r"\]\(((?:\.\./)*)training/", rf"](\1{course_link}/", notebook)
+                target.write_text(notebook, encoding="utf-8")
+            else:
+                shutil.copyfile(file, target)
+            target.chmod(0o600)  # a snapshot has every token of its cluster
+
+
+def notebook_for_this_python(path: Path) -> str:
+    """Return a notebook with the metadata of this Python's kernel."""
+    content = json.loads(path.read_text(encoding="utf-8"))
+    content["metadata"] |= notebook_metadata()
+    return json.dumps(content, indent=1, ensure_ascii=False) + "\n"
+
+
+def notebook_metadata() -> dict[str, Any]:
+    """Return the metadata that JupyterLab adds on opening a notebook. Without it, the notebook appears modified."""
+    return {
+        "kernelspec": {"display_name": "Python 3 (ipykernel)", "language": "python", "name": "python3"},
+        "language_info": {
+            "codemirror_mode": {"name": "ipython", "version": 3},
+            "file_extension": ".py",
+            "mimetype": "text/x-python",
+            "name": "python",
+            "nbconvert_exporter": "python",
+            "pygments_lexer": "ipython3",
+            "version": platform.python_version(),
+        },
+    }

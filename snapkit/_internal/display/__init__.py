@@ -1,0 +1,1 @@
+"""Formats results as text, HTML and DataFrames."""

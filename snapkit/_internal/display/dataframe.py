@@ -1,0 +1,208 @@
+"""The DataFrame that snapkit returns, and `plain()`, which prepares any DataFrame for other programs."""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Hashable
+from operator import itemgetter
+from typing import Any
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+
+from snapkit._internal.display import html
+from snapkit._internal.display.frame_html import to_html
+from snapkit._internal.display.spreadsheets import sanitize_cell
+from snapkit._internal.display.text import key_text
+from snapkit._internal.schema.types import TYPES, fields
+
+#: The dtype of text. pandas 3 calls it `"str"`. In pandas 2, this name means `object`, and NaN would become `"nan"`.
+STR = pd.StringDtype("pyarrow", na_value=np.nan)
+
+
+class _SameAsPandas(type):
+    def __instancecheck__(cls, instance: object) -> bool:
+        # `pandas.testing.assert_frame_equal(expected, actual)` requires `isinstance(expected, type(actual))`.
+        return isinstance(instance, pd.DataFrame)
+
+
+class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
+    """A pandas DataFrame that can always be exported, and whose errors explain how to load a nested field.
+
+    `to_json()` and `to_parquet()` convert cells only if pandas would fail. It pickles as an ordinary DataFrame.
+    """
+
+    @property
+    def _constructor(self) -> type[DataFrame]:
+        return DataFrame
+
+    def __reduce_ex__(self, protocol: Any) -> Any:
+        return itemgetter(0), ([pd.DataFrame(self).__finalize__(self)],)  # type: ignore[operator]
+
+    def __getattr__(self, name: str) -> Any:  # type: ignore[misc]
+        try:
+            return super().__getattr__(name)
+        except AttributeError as error:
+            if not name[:1].isupper() or not (hint := _hint(self, name)):
+                raise
+            raise AttributeError(f"{error}. {hint}") from None
+
+    def __getitem__(self, key: Any) -> Any:
+        try:
+            return super().__getitem__(key)
+        except KeyError as error:
+            for name in key if isinstance(key, list) else [key]:
+                if isinstance(name, str) and name not in self.columns and (hint := _hint(self, name)):
+                    error.add_note(hint)
+            raise
+
+    def __repr__(self) -> str:
+        return _printable(super().__repr__())
+
+    def _repr_html_(self) -> str | None:
+        page = to_html(self)
+        return page and _printable(page)
+
+    def to_json(self, *args: Any, **options: Any) -> Any:
+        """Write JSON as pandas does. Bytes become base64, and an index with duplicates becomes a column."""
+        frame = pd.DataFrame(self)
+        if not frame.index.is_unique and options.get("orient") in (None, "columns", "index"):
+            frame = _with_index_as_columns(frame)
+        try:
+            return frame.to_json(*args, **options)
+        except (OverflowError, UnicodeError):
+            for position, (_, column) in enumerate(frame.items()):
+                if _has_objects(column):
+                    _replace_column(frame, position, column.astype("object").map(_without_bytes))
+            return frame.to_json(*args, **options)
+
+    def to_parquet(self, *args: Any, **options: Any) -> Any:
+        """Write Parquet as pandas does. A column that Parquet can't store becomes text, as in `plain()`."""
+        frame = pd.DataFrame(self)
+        for position, (_, column) in enumerate(frame.items()):
+            if column.dtype == "object" and not _fits_parquet(column):
+                _replace_column(frame, position, _as_text(column))
+        return frame.to_parquet(*args, **options)
+
+    def to_excel(self, *args: Any, **options: Any) -> None:  # type: ignore[misc]
+        """Write a sheet as pandas does, with times in UTC. Strings are escaped against formula injection."""
+        frame = pd.DataFrame(self)
+        for position, (_, column) in enumerate(frame.items()):
+            if isinstance(column.dtype, pd.DatetimeTZDtype):
+                _replace_column(frame, position, _plain_column(column))
+            elif column.dtype.kind == "O":
+                _replace_column(frame, position, column.map(_for_sheet))
+        frame.rename(index=_for_sheet, columns=_for_sheet).to_excel(*args, **options)
+
+
+def _printable(display: str) -> str:
+    """Replace the control characters in a display. pandas escapes only tabs and line breaks."""
+    return "\n".join(html.plain(line) for line in display.split("\n"))
+
+
+def _replace_column(frame: Any, position: int, column: pd.Series[Any]) -> None:
+    frame.isetitem(position, column)  # by position, because names can repeat
+
+
+def _hint(frame: pd.DataFrame, name: str) -> str:
+    """Return a hint for a field that is not a column of a frame. Empty if there is no such field."""
+    if name in frame.index.names:
+        return f"{name} is in the index. Call reset_index() to make it a column."
+    with_this_key = [kind for kind in TYPES if (kind.key or (None,)) == tuple(frame.index.names)]
+    shared = {kind: sum(column in fields(kind.struct) for column in frame) for kind in with_this_key}
+    for kind, count in shared.items():
+        field = fields(kind.struct).get(name.partition(".")[0])
+        if field is not None and field.type.nested and count == max(shared.values()):
+            return f'{name} is nested, so it is loaded only on request: snap.table("{kind.table}", ["{name}"]).'
+    return ""
+
+
+def plain(frame: pd.DataFrame) -> pd.DataFrame:
+    """Return a copy of a DataFrame that JSON, Parquet, Excel, polars and DuckDB accept.
+
+    The index becomes columns, unless it only numbers the rows. Keys become text such as `shop/web`, bytes base64, and
+    lists and dicts JSON. Times are timezone-naive UTC. Columns that mix types become text.
+    """
+    flat = _with_index_as_columns(pd.DataFrame(frame))
+    columns: dict[str, Any] = {}
+    for label, column in flat.items():
+        name = _label_text(label)
+        while name in columns:
+            name += "_"
+        columns[name] = _plain_column(column)
+    return DataFrame(columns, index=flat.index)
+
+
+def _with_index_as_columns(frame: pd.DataFrame) -> pd.DataFrame:
+    only_numbers = frame.index.names == [None] and frame.index.dtype.kind in "iu"
+    return frame.reset_index(drop=only_numbers, allow_duplicates=True)
+
+
+def _label_text(label: Hashable) -> str:
+    if isinstance(label, tuple):  # of a pivot table
+        return key_text(part for part in label if part != "")
+    return str(label)
+
+
+def _plain_column(column: pd.Series[Any]) -> pd.Series[Any]:
+    if isinstance(column.dtype, pd.CategoricalDtype):
+        column = column.astype("object")
+    if isinstance(column.dtype, pd.DatetimeTZDtype):
+        return column.dt.tz_convert(None)  # type: ignore[no-any-return]
+    if not _has_objects(column):
+        return column
+    kinds = {type(value) for value in column.dropna()}
+    if kinds in ({bool}, {float}, {int, float}) or (kinds == {int} and column.dropna().abs().max() < 2**63):
+        numbers: pd.Series[Any] = pd.Series(pd.array(column.tolist()), column.index)
+        return numbers
+    return _as_text(column)
+
+
+def _has_objects(column: pd.Series[Any]) -> bool:
+    """Whether a column has bytes or Python objects."""
+    return column.dtype.kind in "OS" and not isinstance(column.dtype, pd.StringDtype)
+
+
+def _as_text(column: pd.Series[Any]) -> pd.Series[Any]:
+    values = zip(column.tolist(), column.isna(), strict=True)
+    return pd.Series([None if missing else _text(value) for value, missing in values], column.index, dtype=STR)
+
+
+def _text(value: Any) -> str:
+    value = _without_bytes(value)
+    if isinstance(value, tuple):
+        return key_text(value)
+    if isinstance(value, dict | list | bool):
+        return json.dumps(value, ensure_ascii=False, default=str)
+    return str(value)
+
+
+def _without_bytes(value: Any) -> Any:
+    """Return a value in which all bytes are base64, as in Nomad's JSON."""
+    if isinstance(value, bytes):
+        return base64.b64encode(value).decode()
+    if isinstance(value, dict):
+        return {key: _without_bytes(item) for key, item in value.items()}
+    if isinstance(value, list | np.ndarray):
+        return [_without_bytes(item) for item in value]
+    if isinstance(value, tuple):
+        return tuple(map(_without_bytes, value))
+    return value
+
+
+def _fits_parquet(column: pd.Series[Any]) -> bool:
+    try:
+        type_ = pa.array(column, from_pandas=True).type
+    except (pa.ArrowException, OverflowError, TypeError):
+        return False
+    return "struct<>" not in str(type_)  # Arrow has structs without fields, but Parquet does not
+
+
+def _for_sheet(value: Any) -> Any:
+    if isinstance(value, pd.Timestamp) and value.tzinfo is not None:
+        return value.tz_convert(None)
+    if isinstance(value, str | tuple | list | dict | bytes):
+        return sanitize_cell(_text(value))
+    return value

@@ -1,0 +1,50 @@
+"""Builds DataFrames whose columns have fixed dtypes, even if they are empty."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from snapkit._internal.display.text import key_text
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+TIME = "datetime64[ns, UTC]"
+KEY_TEXT = "KeyText"  # the last column of a frame with tuples in Key: the same as text, such as `shop/web`
+
+
+def typed_frame(
+    columns: Mapping[str, str] | Sequence[str], rows: Iterable[Sequence[Any] | Mapping[str, Any]]
+) -> pd.DataFrame:
+    """Return rows as a DataFrame. `columns` has the dtype of each column, or only names if all are text."""
+    import pandas as pd
+
+    from snapkit._internal.display.dataframe import STR
+
+    if not isinstance(columns, Mapping):
+        columns = dict.fromkeys(columns, "str")
+    values = [[row[name] for name in columns] if isinstance(row, Mapping) else row for row in rows]
+    by_column = list(zip(*values, strict=True)) or [()] * len(columns)  # without rows
+    frame: dict[str, Any] = {}
+    for (name, dtype), column in zip(columns.items(), by_column, strict=True):
+        if dtype == TIME:
+            times: Any = pd.to_datetime(pd.Series(column, dtype="object"), utc=True, errors="coerce")
+            frame[name] = times.astype(dtype)
+        else:
+            frame[name] = pd.Series(column, dtype=STR if dtype == "str" else dtype)
+    return own_frame(pd.DataFrame(frame, columns=list(columns)))
+
+
+def own_frame(frame: pd.DataFrame) -> pd.DataFrame:
+    """Convert to snapkit's exportable DataFrame subclass, and add KeyText if there is a Key column."""
+    import pandas as pd
+
+    from snapkit._internal.display.dataframe import STR, DataFrame
+
+    frame = DataFrame(frame)
+    if "Key" in frame and frame["Key"].dtype == "object":
+        key_strings = [key_text(key) if isinstance(key, tuple) else None for key in frame["Key"].tolist()]
+        frame = frame.drop(columns=KEY_TEXT, errors="ignore")
+        frame[KEY_TEXT] = pd.Series(key_strings, frame.index, dtype=STR).array
+    return frame

@@ -1,0 +1,82 @@
+"""Versions of the formats that snapkit stores, so that later releases can read them.
+
+To change a format, increment its version here, and add a migration from the previous version. `tests/released/` has a
+small file of each version.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from snapkit.errors import SnapshotError
+
+Migration = Callable[[Any], Any]
+
+
+@dataclass(frozen=True)
+class Format:
+    """A format of stored data."""
+
+    name: str  # its name, as in `snapkit.journal/1`
+    number: int = 1  # the version that snapkit writes
+    #: Earlier version -> the function that migrates its content to the next version.
+    migrations: Mapping[int, Migration] = field(default_factory=dict)
+
+    @property
+    def schema(self) -> str:
+        """The format identifier in a file, such as `snapkit.journal/1`."""
+        return f"snapkit.{self.name}/{self.number}"
+
+    def number_of(self, schema: object) -> int | None:
+        """Return the version in the `schema` of a file. None: the file has another format."""
+        if match := re.fullmatch(rf"snapkit\.{self.name}/([1-9]\d{{0,5}})", str(schema)):
+            return int(match[1])
+        return None
+
+    def upgrade(self, content: Any, number: int, place: str) -> Any:
+        """Migrate content to the current version. Current content is returned unchanged."""
+        self.require_known(number, place)
+        for earlier in range(number, self.number):
+            content = self.migrations[earlier](content)
+        return content
+
+    def require_known(self, number: int, place: str) -> None:
+        """Raise SnapshotError if a newer snapkit wrote this."""
+        if number > self.number:
+            message = f"A newer snapkit wrote this {self.name}: its format version is {number}."
+            raise SnapshotError(message, place, f"Upgrade snapkit. This release supports versions up to {self.number}.")
+
+
+#: The entries of `verify --evidence`. In version 1, each was a file, without the relative paths of snapshots.
+EVIDENCE = Format("evidence", 2, {1: lambda entries: entries})
+AUDIT = Format("audit")  # the audit log of user writes
+CASE = Format("case")  # the notes about an incident
+#: The steps of a restore. The lines of version 1 are the same, but some of its readers ignore the steps after the
+#: upload, and so would leave nodes ineligible.
+JOURNAL = Format("journal", 2, {1: lambda line: line})
+TIMELINE = Format("timeline")  # the attempts of a runbook's steps
+PLAN = Format("plan")  # the plan of a restore
+#: The backups in the store of `investigate/fleet/`. Before version 1, the store was a directory of Parquet files:
+#: `store_migration.py` there converts them. Version 1 has the same tables, but masks other values: see `old_masks.py`.
+#: Writers of version 2 ignore copies and generations, and some the flat tables. `schema.py` adds their columns.
+STORE = Format("store", 3, {1: lambda tables: tables, 2: lambda tables: tables})
+#: A store has the HMAC of these bytes, to recognize its key. They are no module path, and must never change.
+STORE_KEY_CHECK = b"snapkit.fleet"
+#: The store keeps findings as text. These parts of a finding about a root key belong to its format, in all versions.
+BEFORE_KEY_ID, BEFORE_KMS = "root key ", "is wrapped by "
+#: The problems that `fleet check` reported. Version 1 was only the list.
+REPORTED = Format("reported", 2, {1: lambda problems: {"problems": problems}})
+#: A learner's progress in the course.
+COURSE = Format("course")
+#: How `redact` derives replacements from a key. Version 1 is still supported: it replaces UUIDs differently, and
+#: replaces keywords that a valid job needs.
+REPLACEMENTS = Format("replacements", 2)
+
+# The JSON output of commands. Scripts compare its `schema`.
+REPORT = Format("report")  # the findings about one source
+REPORTS = Format("reports")  # those about several sources
+OVERVIEW = Format("overview")
+FLEET_CHECK = Format("fleet-check", 2)

@@ -1,0 +1,52 @@
+"""Finds the claim on a CSI volume for which a pending allocation waits.
+
+The client reports no event while the servers refuse its claim, so only the volume shows the reason.
+Source: `CSIVolume.claimWrite` in nomad/structs/csi.go, and client/allocrunner/csi_hook.go, in Nomad.
+"""
+
+from __future__ import annotations
+
+from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.analysis.health.record_index import Evidence
+from snapkit.analysis.health.records import Alloc, CsiVolume, Job, JobGroup, decoded
+from snapkit.analysis.health.specs import VolumeRequest
+
+HANDOVER = 15 * 10**9  # nanoseconds in which an allocation usually gets the volume of the one that it replaces
+
+
+def blocking_claim(evidence: Evidence, alloc: Alloc) -> Fault | None:
+    """Return the claim of another allocation on a volume that only one may write to. None if there is none."""
+    if alloc.ClientStatus != "pending" or alloc.CreateTime > evidence.now - HANDOVER or not evidence.csi_volumes:
+        return None
+    job: Job = decoded(alloc.Job, Job) or Job()
+    group = job.group(alloc.TaskGroup) or JobGroup()
+    for request in group.volumes:
+        if request.Type != "csi" or request.ReadOnly:
+            continue
+        name = _volume_id(request, alloc)
+        volume = evidence.csi_volumes.get((alloc.Namespace, name), CsiVolume())
+        writers = volume.WriteAllocs or {}
+        if volume.has_single_writer and writers and alloc.ID not in writers:
+            return _claim(evidence, name, min(writers))
+    return None
+
+
+def _volume_id(request: VolumeRequest, alloc: Alloc) -> str:
+    """Return the ID of the volume that an allocation mounts. With `per_alloc`, it ends like the allocation's name."""
+    if not request.PerAlloc:
+        return request.Source
+    return f"{request.Source}[{alloc.Name.rpartition('[')[2]}"
+
+
+def _claim(evidence: Evidence, volume: str, holder_id: str) -> Fault:
+    holder = evidence.allocs_by_id.get(holder_id)
+    name = f"allocation {holder_id[:8]}"
+    if holder is None:
+        status = "That allocation no longer exists."
+    else:
+        node = evidence.nodes.get(holder.NodeID)
+        name += f" on {node.Name}" if node is not None else ""
+        status = f"Its desired status is {holder.DesiredStatus}, and its client last reported {holder.ClientStatus}."
+    summary = f"its CSI volume {volume} is claimed by {name}"
+    detail = f"Only one allocation may write to the CSI volume {volume}, and {name} has that claim. {status}"
+    return Fault(Kind.VOLUME_CLAIMED, summary, detail, volume=volume)

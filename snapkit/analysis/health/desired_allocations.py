@@ -1,0 +1,361 @@
+"""Determines the status of each desired allocation of a task group, such as running, failed or unplaced.
+
+Source: scheduler/reconciler and scheduler/generic_sched.go in Nomad.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import takewhile
+from typing import NamedTuple
+
+from snapkit.analysis.health.csi_claims import blocking_claim
+from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.analysis.health.job_health import MAX_WORDS, clock_time, decisive, reason
+from snapkit.analysis.health.placement import why_ineligible
+from snapkit.analysis.health.record_index import Evidence
+from snapkit.analysis.health.records import Alloc, Deployment, Eval, Job, JobGroup, Node, TaskRun, nanoseconds
+from snapkit.analysis.health.tasks import (
+    failure,
+    failure_count,
+    failure_of,
+    located,
+    may_crash_again,
+    start_delay,
+    task_problem,
+)
+
+#: Nanoseconds. An allocation that has not been modified for this long has no task in a crash loop.
+RECENT = 3_600 * 10**9
+#: The states of unhealthy slots, worst first.
+SEVERITY = ("failed", "degraded", "recovering", "waiting", "unknown", "starting")
+NO_RESCHEDULE = "not rescheduled"
+TOO_LATE = "not rescheduled after the progress deadline"
+#: The DesiredDescription of an allocation that a drain stopped.
+DRAINED = ("alloc is being migrated", "alloc not needed as node is tainted")
+#: The ClientDescription of a batch allocation that Nomad killed. Its status is `complete` all the same.
+TIMED_OUT = "allocation exceeded max_run_duration"
+
+
+class Slot(NamedTuple):
+    """One of the desired allocations of a task group."""
+
+    #: `running`, `finished`, or one of `SEVERITY`. `degraded` means that one of its main tasks is running, and
+    #: another task is not.
+    state: str
+    why: str = ""  # the reason
+    alloc: Alloc | None = None  # None if there is no allocation
+    group: str = ""  # the task group
+    evals: tuple[str, ...] = ()  # the evaluation that shows why there is no allocation
+    faults: tuple[Fault, ...] = ()  # why it does not work
+
+    @property
+    def works(self) -> bool:
+        """Whether it is running or has finished successfully."""
+        return self.state in ("running", "finished")
+
+    @property
+    def may_serve(self) -> bool:
+        """Whether a main task runs, or may run. One in a crash loop does not count."""
+        if self.state != "recovering" or self.alloc is None or not self.alloc.is_live:
+            return self.works or self.state in ("degraded", "unknown")
+        hooks = self.alloc.hooks
+        return any(task.State == "running" for name, task in self.alloc.tasks.items() if name not in hooks)
+
+    @property
+    def rank(self) -> int:
+        """Its sort key, worst first."""
+        return len(SEVERITY) if self.works else SEVERITY.index(self.state)
+
+    @property
+    def proof(self) -> tuple[str, ...]:
+        """The paths of the records that support its state."""
+        return self.evals if self.alloc is None else (f"allocs/{self.alloc.ID}",)
+
+
+def slots(evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc]) -> list[Slot]:
+    """Return a slot for each desired allocation of a task group. `allocs` are the job's allocations."""
+    group_allocs = [alloc for alloc in allocs if alloc.TaskGroup == group.Name]
+    result = [live_slot(evidence, alloc) for alloc in group_allocs if alloc.is_live]
+    if job.is_batch:
+        result += [_completed_slot(alloc) for alloc in group_allocs if _is_done(job, alloc)]
+    result.sort(key=lambda slot: slot.rank, reverse=True)
+    if job.is_system:
+        result += _missing_on_nodes(evidence, job, group, group_allocs, result)
+    elif len(result) < group.Count:
+        result += _missing(evidence, job, group, group_allocs, group.Count - len(result))
+    else:
+        result = result[: group.Count]  # the best ones. There can be more while Nomad replaces some
+    return [slot._replace(group=group.Name) for slot in result]
+
+
+def _missing(evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc], count: int) -> list[Slot]:
+    """Return a slot for each missing allocation of a task group, whether it failed or was never placed."""
+    evals = _since_last_start(evidence, job, allocs)
+    unplaced = evidence.placement.fault(job, group, evals)
+    broken = [_broken_slot(evidence, job, alloc, unplaced) for alloc in _broken(job, allocs)[:count]]
+    return broken + [_unplaced_slot(evidence, job, group, evals, unplaced)] * (count - len(broken))
+
+
+def _missing_on_nodes(
+    evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc], existing: Sequence[Slot]
+) -> list[Slot]:
+    """Return a slot for each node on which a system job does not run. `existing`: the slots of the other nodes.
+
+    It should run on every feasible node. No record has the number of these nodes.
+    """
+    evals = _since_last_start(evidence, job, allocs)
+    served = {slot.alloc.NodeID for slot in existing if slot.alloc is not None}
+    ended = [alloc for alloc in _broken(job, allocs) if alloc.NodeID not in served]
+    if existing:
+        ended = [alloc for alloc in ended if not _is_retired(evidence.nodes.get(alloc.NodeID))]
+    count = _count_queued(group, evals)
+    if not existing and not ended:
+        count = max(count, 1)  # one slot must report why the job runs nowhere
+    if not ended and not count:
+        return []
+    unplaced = evidence.placement.fault(job, group, evals)
+    broken = [_broken_slot(evidence, job, alloc, unplaced, names_node=bool(existing)) for alloc in ended]
+    return broken + [_unplaced_slot(evidence, job, group, evals, unplaced)] * count
+
+
+def _is_retired(node: Node | None) -> bool:
+    """Whether a node has left the cluster for good: it was removed, or it was closed and then shut down."""
+    return node is None or (node.Status == "down" and node.SchedulingEligibility == "ineligible")
+
+
+def _count_queued(group: JobGroup, evals: Sequence[Eval]) -> int:
+    """Return the number of queued allocations of a task group. `evals` are newest first, and the newest wins."""
+    counts = next((each.queued for each in evals if each.queued is not None), {})
+    return max(counts.get(group.Name, 0), 0)
+
+
+def _since_last_start(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> list[Eval]:
+    """Return the evaluations of a job since its newest allocation, the newest first. Older reasons are outdated."""
+    last = max(allocs, key=lambda alloc: alloc.CreateIndex, default=None)
+    decision = evidence.evals.get(last.EvalID) if last is not None else None
+    oldest = decision.CreateIndex if decision is not None else 0
+    return [each for each in evidence.evals_of.get(job.key, ()) if each.CreateIndex >= oldest]
+
+
+def _unplaced_slot(evidence: Evidence, job: Job, group: JobGroup, evals: Sequence[Eval], fault: Fault | None) -> Slot:
+    """Return the slot of an unplaced allocation. `fault` has the scheduler's reason, if it recorded one."""
+    proof = tuple(f"evals/{each.ID}" for each in evals if each.Status in ("blocked", "failed"))[:1]
+    fault = fault or _why_absent(evidence, job, group)._replace(group=group.Name)
+    return Slot("failed" if fault.kind == Kind.COLLECTED else "waiting", fault.summary, evals=proof, faults=(fault,))
+
+
+def _why_absent(evidence: Evidence, job: Job, group: JobGroup) -> Fault:
+    if why := _why_not_scheduled(evidence, job):
+        return Fault(Kind.UNPLACED, why)
+    if (job.key, group.Name) in evidence.failed_groups:  # the job summary still counts collected allocations
+        return Fault(Kind.COLLECTED, "its allocation failed, and was garbage-collected")
+    earlier = [alloc for alloc in evidence.allocs_of.get(job.key, ()) if alloc.TaskGroup == group.Name]
+    if any(alloc.version == job.version and not alloc.is_live for alloc in earlier):
+        return Fault(Kind.UNPLACED, "stopped allocations are not replaced yet")
+    return Fault(Kind.UNPLACED, "no allocation placed yet")
+
+
+def _why_not_scheduled(evidence: Evidence, job: Job) -> str:
+    """Return why there is no allocation although no placement failed, or "" if the reason is unknown."""
+    if evidence.is_paused:
+        return "the scheduler is paused"
+    deployment = current_deployment(evidence, job)
+    if deployment is not None and deployment.Status == "failed":
+        return "its deployment failed, so placements have stopped"
+    if deployment is not None and deployment.Status == "paused":
+        return reason("its deployment is paused", deployment.progress)
+    evals = evidence.evals_of.get(job.key, ())
+    processed = next((each for each in evals if each.Status in ("complete", "failed")), None)
+    if processed is not None and processed.Status == "failed":
+        key = evidence.key_without_material  # without it, the servers can't sign workload identities
+        return reason("its evaluation failed", key and f"perhaps the servers lack the active root key {key[:8]}")
+    if any(each.Status == "pending" for each in evals):
+        return "its evaluation is pending"
+    return ""
+
+
+def current_deployment(evidence: Evidence, job: Job) -> Deployment | None:
+    """Return the latest deployment of a job if it is of the job's current version."""
+    deployment = evidence.deployments.get(job.key)
+    if deployment is None or (deployment.JobCreateIndex, deployment.JobVersion) != job.version:
+        return None
+    return deployment
+
+
+# -- allocations that should run
+
+
+def _slot(state: str, alloc: Alloc, kind: Kind, why: str) -> Slot:
+    """Return the slot of an allocation whose reason says all that is known."""
+    return Slot(state, why, alloc, faults=(located(Fault(kind, why), alloc),))
+
+
+def live_slot(evidence: Evidence, alloc: Alloc) -> Slot:
+    """Return the slot of an allocation that should be running."""
+    node = evidence.nodes.get(alloc.NodeID)
+    if node is None:
+        return _slot("failed", alloc, Kind.NODE_LOST, "its node no longer exists")
+    if node.Status == "disconnected" or alloc.ClientStatus == "unknown":
+        contact = f"{node.Name} reconnected, but has not reported it yet"
+        if node.is_unreachable:
+            contact = evidence.describe_outage(node)
+        return _slot("unknown", alloc, Kind.NODE_LOST, reason(contact, "it may still run"))
+    if node.Status == "down":
+        return _slot("failed", alloc, Kind.NODE_LOST, evidence.describe_outage(node))
+    is_running = alloc.ClientStatus == "running"
+    if is_running and alloc.ModifyTime < evidence.now - RECENT and alloc.has_only_running_tasks:
+        return Slot("running", alloc=alloc)
+    if claim := blocking_claim(evidence, alloc):
+        return Slot("waiting", claim.summary, alloc, faults=(located(claim, alloc),))
+    tasks = _due_tasks(alloc)
+    if troubled := _troubled_slot(evidence, alloc, tasks):
+        return troubled
+    is_starting = not is_running or any(task.State == "pending" for task in tasks.values())
+    if retry := _retry_slot(evidence, alloc, tasks, is_starting=is_starting):
+        return retry
+    return Slot("starting", "it is starting", alloc) if is_starting else Slot("running", alloc=alloc)
+
+
+def _troubled_slot(evidence: Evidence, alloc: Alloc, tasks: Mapping[str, TaskRun]) -> Slot | None:
+    """Return the slot of a live allocation with a task that crashes or can't start. None for other allocations."""
+    problems = []
+    for name, task in tasks.items():
+        if problem := task_problem(alloc, name, task, evidence.now, evidence.variable_created):
+            problems.append(problem)
+    if not problems:
+        delay = start_delay(tasks, evidence.now)
+        return delay and Slot("waiting", delay.summary, alloc, faults=(located(delay, alloc),))
+    hooks = alloc.hooks
+    problems.sort(key=lambda problem: (SEVERITY.index(problem.state), problem.fault.task in hooks))
+    worst = problems[0]
+    retry = f"next restart at {clock_time(worst.retry, evidence.now)}" if worst.retry else ""
+    sound = tasks.keys() - hooks.keys() - {problem.fault.task for problem in problems}
+    is_serving = any(tasks[name].State == "running" for name in sound)  # a sidecar alone does no work
+    return Slot("degraded" if is_serving else worst.state, reason(worst.why, retry), alloc, faults=(worst.fault,))
+
+
+def _retry_slot(evidence: Evidence, alloc: Alloc, tasks: Mapping[str, TaskRun], *, is_starting: bool) -> Slot | None:
+    """Return the slot of an allocation that replaces failed ones, and has not yet done better. None for others."""
+    predecessors = evidence.failed_predecessors(alloc)
+    if not predecessors:
+        if is_starting and alloc.PreviousAllocation not in evidence.allocs_by_id and alloc.reschedule_count:
+            return _slot("recovering", alloc, Kind.COLLECTED, "it failed, and its replacement is starting")
+        return None
+    if predecessors[0].version != alloc.version:  # the new version may be the fix
+        return None
+    fault = failure_of(predecessors[0])
+    if not is_starting:
+        task, earlier = tasks.get(fault.task), predecessors[0].tasks.get(fault.task)
+        if len(predecessors) < 2 or task is None or earlier is None or task.State != "running":
+            return None
+        if not may_crash_again(task, earlier, sum(map(failure_count, predecessors)), evidence.now):
+            return None
+    progress = "its replacement is starting" if is_starting else "its replacement just started"
+    return Slot("recovering", reason(f"{fault.summary}{_attempts(predecessors)}", progress), alloc, faults=(fault,))
+
+
+def _due_tasks(alloc: Alloc) -> dict[str, TaskRun]:
+    """Return the tasks of an allocation, without poststop tasks that wait for the others to end."""
+    tasks = alloc.tasks
+    if len(tasks) == 1 or not any(task.State == "pending" for task in tasks.values()):
+        return tasks
+    hooks = alloc.hooks
+    others = {name: task for name, task in tasks.items() if hooks.get(name) != "poststop"}
+    return tasks if all(task.State == "dead" for task in others.values()) else others
+
+
+def _is_done(job: Job, alloc: Alloc) -> bool:
+    """Whether an allocation has completed the current version of a batch job."""
+    is_complete = alloc.ClientStatus == "complete" and alloc.DesiredStatus != "evict" and not alloc.NextAllocation
+    return is_complete and alloc.version >= job.version
+
+
+def _completed_slot(alloc: Alloc) -> Slot:
+    """Return the slot of a completed batch allocation. The scheduler does not run it again after a drain."""
+    if alloc.ClientDescription == TIMED_OUT:
+        fault = Fault(Kind.TIMED_OUT, "killed by Nomad: it exceeded max_run_duration", started=True)
+        return Slot("failed", fault.summary, alloc, faults=(located(fault, alloc),))
+    if not alloc.was_interrupted:
+        return Slot("finished", alloc=alloc)
+    by = "a drain" if alloc.DesiredDescription in DRAINED else "a user"
+    return _slot("failed", alloc, Kind.STOPPED, reason(f"{by} stopped it before it finished", NO_RESCHEDULE))
+
+
+# -- failed, lost and preempted allocations
+
+
+def _broken(job: Job, allocs: Iterable[Alloc]) -> list[Alloc]:
+    """Return the failed, lost and preempted allocations that have no replacement, newest first."""
+    # A batch job ignores allocations of older versions. For a service, they count until they are replaced.
+    oldest = job.version if job.is_batch else (job.CreateIndex, 0)
+    newest: dict[str, Alloc] = {}  # by node for a system job, and else by name: `web.front[0]` is one of several
+    for alloc in sorted(allocs, key=lambda alloc: -alloc.CreateIndex):
+        is_failed = alloc.ClientStatus == "failed" and alloc.DesiredStatus == "run"
+        is_lost_or_evicted = alloc.is_lost or alloc.DesiredStatus == "evict"
+        if (is_failed or is_lost_or_evicted) and not alloc.NextAllocation and alloc.version >= oldest:
+            newest.setdefault(alloc.NodeID if job.is_system else alloc.Name, alloc)
+    return list(newest.values())
+
+
+def _broken_slot(
+    evidence: Evidence, job: Job, alloc: Alloc, unplaced: Fault | None, *, names_node: bool = False
+) -> Slot:
+    """Return the slot of a failed, lost or preempted allocation, with the cause and the next step.
+
+    `unplaced`: why no replacement could be placed. `names_node`: whether the reason must name its node.
+    """
+    node = evidence.nodes.get(alloc.NodeID)
+    where = f" on {node.Name}" if names_node and node is not None else ""
+    if alloc.DesiredStatus != "evict" and not alloc.is_lost:
+        return _failed_slot(evidence, job, alloc, unplaced, where)
+    unplaced_reason = "" if unplaced is None else unplaced.summary
+    if alloc.DesiredStatus == "evict":
+        other = evidence.allocs_by_id.get(alloc.PreemptedByAllocation)
+        by = f"{other.Namespace}/{other.JobID}" if other is not None else "a higher-priority job"
+        fault = Fault(Kind.PREEMPTED, f"preempted by {by}{where}")
+        slot = Slot("waiting", reason(fault.summary, unplaced_reason or "not replaced"), alloc)
+    else:
+        fault = Fault(Kind.NODE_LOST, f"its node was lost{where}")
+        if node is not None and node.is_unreachable:
+            fault = Fault(Kind.NODE_LOST, evidence.describe_outage(node))
+            if unplaced_reason == why_ineligible([node]):  # it would only repeat the fault
+                unplaced_reason = "no other node is allowed"
+        slot = _retried(evidence, alloc, fault.summary, unplaced_reason)
+    return slot._replace(faults=tuple(filter(None, (located(fault, alloc), unplaced))))
+
+
+def _failed_slot(evidence: Evidence, job: Job, alloc: Alloc, unplaced: Fault | None, where: str) -> Slot:
+    """Return the slot of an allocation that failed on its node."""
+    fault = failure_of(alloc)
+    why = f"{fault.summary}{_attempts([alloc, *evidence.failed_predecessors(alloc)])}{where}"
+    is_blocked = any(each.Status == "blocked" for each in evidence.evals_of.get(job.key, ()))
+    if is_blocked and unplaced is not None and alloc.version < job.version:
+        return Slot("failed", reason(decisive(unplaced.summary), f"before: {why}"), alloc, faults=(unplaced, fault))
+    deployment = current_deployment(evidence, job)
+    if deployment is not None and deployment.Status == "failed" and alloc.DeploymentID == deployment.ID:
+        # A failed deployment blocks rescheduling, whatever the reschedule policy allows.
+        is_late = "progress deadline" in deployment.StatusDescription and len(f"{why} {TOO_LATE}".split()) <= MAX_WORDS
+        return Slot("failed", reason(why, TOO_LATE if is_late else NO_RESCHEDULE), alloc, faults=(fault,))
+    if unplaced is not None and (is_blocked or alloc.reschedule_failed):
+        return _retried(evidence, alloc, why, unplaced.summary)._replace(faults=(fault, unplaced))
+    return _retried(evidence, alloc, why, "" if alloc.reschedule_failed else NO_RESCHEDULE)._replace(faults=(fault,))
+
+
+def _retried(evidence: Evidence, alloc: Alloc, why: str, otherwise: str) -> Slot:
+    """Return the slot of an allocation that Nomad may reschedule. If it does not, the reason has `otherwise`."""
+    follow_up = evidence.evals.get(alloc.FollowupEvalID)
+    if follow_up is None or follow_up.Status != "pending":
+        return Slot("failed", reason(why, otherwise), alloc)
+    retry = "will be rescheduled"
+    if time := nanoseconds(follow_up.WaitUntil):
+        retry += f" at {clock_time(time, evidence.now)}"
+    return Slot("recovering", reason(why, retry), alloc)
+
+
+def _attempts(failed: Sequence[Alloc]) -> str:
+    """Return how often in a row some allocations, the newest first, failed in the same way: ` (2x)`, or "" for once."""
+    newest = failure(failed[0].tasks)
+    same = takewhile(lambda alloc: failure(alloc.tasks) == newest, failed)
+    count = sum(map(failure_count, same))
+    return f" ({count:,}x)" if count > 1 else ""

@@ -1,0 +1,185 @@
+"""Determines the health of periodic and parameterized jobs, and the next launch of a periodic job.
+
+Their child jobs are called runs here.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from itertools import takewhile
+from zoneinfo import ZoneInfo
+
+from cronsim import CronSim, CronSimError
+
+from snapkit._internal.display.text import counted
+from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.analysis.health.job_health import JobHealth, clock_time, decisive, reason, waiting_time
+from snapkit.analysis.health.record_index import Evidence
+from snapkit.analysis.health.records import NIL, Job, Periodic, decoded
+
+GRACE = 60 * 10**9  # nanoseconds in which a new run needs no allocation yet
+ACTIVE = ("healthy", "deploying")  # the states of a run that is in progress
+#: Predefined schedules -> their cron expressions.
+NAMED_SCHEDULES = {
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+}
+#: The state of the last run -> its description in the parent's reason.
+LAST_RUNS = {
+    "finished": "the last run succeeded",
+    "healthy": "a run is in progress",
+    "deploying": "a run is starting",
+    "stopped": "the last run was stopped",
+}
+
+
+def is_parent(job: Job) -> bool:
+    """Whether a job is periodic or parameterized, and so launches child jobs."""
+    return _is_parameterized(job) or job.Periodic != NIL
+
+
+def _is_parameterized(job: Job) -> bool:
+    return job.ParameterizedJob != NIL and not job.Dispatched
+
+
+def parent_health(evidence: Evidence, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
+    """Return the health of a parent job. `children` has each child job with its health, oldest first."""
+    if job.TaskGroups and not any(group.Count > 0 for group in job.TaskGroups):
+        why = "its count is 0, so runs start nothing"
+        return JobHealth("scaled down", why, (job.path,), faults=(Fault(Kind.STOPPED, why, job=job.ID),))
+    runs = [health for _, health in children]
+    if _is_parameterized(job):  # if it has a schedule, too, the schedule applies to its runs
+        health = _stuck_run(children, evidence.now) or _parameterized_health(runs)
+    else:
+        health = _periodic_health(evidence, job, children)
+    if health.faults:
+        return health
+    # A run that is starting, or that somebody stopped, does not show whether the job works.
+    telling = [run for run in runs if run.works is not None and run.state != "stopped"]
+    if not telling:
+        return health._replace(works=None)
+    last = telling[-1]
+    if health.state == "scheduled":
+        return health._replace(works=last.works, faults=last.faults)
+    return health._replace(faults=last.faults, missing=last.missing)
+
+
+def _periodic_health(evidence: Evidence, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
+    now = evidence.now
+    runs = [health for _, health in children]
+    schedule = decoded(job.Periodic, Periodic) or Periodic()
+    if not schedule.Enabled:
+        why = "its schedule is disabled"
+        return JobHealth("stopped", why, faults=(Fault(Kind.STOPPED, why, job=job.ID),))
+    upcoming = f"schedule: {' and '.join(_specs(schedule))}"
+    if due := next_run(schedule, now):
+        upcoming = f"next run at {clock_time(due, now)}"
+    if not runs:
+        return JobHealth("scheduled", reason(upcoming, "no runs recorded"))
+    active = sum(run.state in ACTIVE for run in runs)
+    if active > 1 and schedule.ProhibitOverlap:
+        why = reason(f"{active:,} runs overlap despite prohibit_overlap", upcoming)
+        return JobHealth("degraded", why, faults=(Fault(Kind.OTHER, why, job=job.ID),))
+    last = runs[-1]
+    if last.state in ("failed", "degraded"):
+        return JobHealth(last.state, reason(f"the last run failed: {decisive(last.why)}", upcoming))
+    if stuck := _stuck_run(children, now):
+        return stuck._replace(why=reason(stuck.why, "launches are skipped" if schedule.ProhibitOverlap else upcoming))
+    if hung := _hung_run(evidence, schedule, children):
+        return hung
+    ended = [(run, health) for run, health in children if health.state in ("finished", "failed")]
+    if last.state in ACTIVE and ended:
+        run, previous = ended[-1]
+        if previous.state == "failed" and run.SubmitTime >= job.SubmitTime:  # nobody has changed the job since
+            why = reason(f"the previous run failed: {decisive(previous.why)}", LAST_RUNS[last.state])
+            return JobHealth("recovering", why, faults=previous.faults, missing=previous.missing)
+    if active > 1:
+        return JobHealth("scheduled", reason(upcoming, f"{active:,} runs overlap"))
+    return JobHealth("scheduled", reason(upcoming, LAST_RUNS.get(last.state, f"the last run is {last.state}")))
+
+
+def _hung_run(evidence: Evidence, schedule: Periodic, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth | None:
+    """Return the health of a periodic job with a run that does not end. None for other jobs.
+
+    Such a run has outlasted two launch times, and has taken twice as long as any run that finished.
+    """
+    run = next((run for run, health in children if health.state in ACTIVE and run.SubmitTime), None)
+    if run is None:
+        return None
+    first = next_run(schedule, run.SubmitTime)
+    if not first or not 0 < next_run(schedule, first) <= evidence.now:
+        return None
+    age = evidence.now - run.SubmitTime
+    for other, health in children:
+        end = max((alloc.ModifyTime for alloc in evidence.allocs_of.get(other.key, ())), default=0)
+        if health.state == "finished" and age < 2 * (end - other.SubmitTime):
+            return None
+    why = f"a run has not ended after {waiting_time(age)}"
+    detail = f"The run {run.ID} was launched at {clock_time(run.SubmitTime, evidence.now)}, and has not ended."
+    if schedule.ProhibitOverlap:
+        why = reason(why, "launches are skipped")
+        since = clock_time(first, evidence.now)
+        detail += f" Because of prohibit_overlap, Nomad has skipped every launch since {since}."
+    fault = Fault(Kind.HUNG_RUN, why, detail, job=run.ID, started=True)
+    for alloc in evidence.allocs_of.get(run.key, ()):
+        if alloc.is_live:
+            fault = fault._replace(group=alloc.TaskGroup, alloc=alloc.ID)
+    return JobHealth("degraded", why, (run.path,), faults=(fault,))
+
+
+def _stuck_run(children: Sequence[tuple[Job, JobHealth]], now: int) -> JobHealth | None:
+    """Return the health of a parent whose newest runs can't start or keep failing. None for other parents."""
+    if any(health.state == "healthy" for _, health in children):
+        return None  # a queue of runs is moving
+    newest = takewhile(lambda child: child[1].state in ("waiting", "recovering", "unknown"), reversed(children))
+    stuck = [(run, health) for run, health in newest if health.proof or run.SubmitTime < now - GRACE]
+    if not stuck:
+        return None
+    run, health = stuck[-1]
+    age = f"run launched {waiting_time(max(now - run.SubmitTime, 0))} ago" if run.SubmitTime else ""
+    return JobHealth(health.state, reason(decisive(health.why), age), faults=health.faults, missing=health.missing)
+
+
+def _parameterized_health(runs: Sequence[JobHealth]) -> JobHealth:
+    failed = sum(run.state == "failed" for run in runs)
+    if runs and failed == len(runs):
+        return JobHealth("degraded", f"all its runs failed; the last one: {decisive(runs[-1].why)}")
+    past = f"{counted(len(runs), 'run')} recorded, none failed" if runs else "no runs recorded"
+    if failed:
+        past = f"{failed:,} of its {len(runs):,} runs failed"
+    return JobHealth("scheduled", f"ready for dispatch; {past}")
+
+
+def next_run(schedule: Periodic, now: int) -> int:
+    """Return the next launch time after `now`, both in Unix nanoseconds, or 0 if it can't be calculated."""
+    runs = [_next(spec, schedule.TimeZone, now) for spec in _specs(schedule)]
+    return min(runs) if all(runs) else 0
+
+
+def _specs(schedule: Periodic) -> list[str]:
+    return schedule.Specs or [schedule.Spec]
+
+
+def _next(spec: str, zone: str, now: int) -> int:
+    fields = NAMED_SCHEDULES.get(spec, spec).split()
+    if len(fields) > 5:
+        year = fields.pop()
+        if year != "*":  # CronSim does not support years
+            return 0
+    # A schedule with too few fields is an IndexError, and an unknown time zone a KeyError.
+    with suppress(CronSimError, LookupError, ValueError, OSError, OverflowError, StopIteration):
+        # In Nomad, `*/2` restricts the days like `1-31/2`, and the last day of a week is 6. In CronSim, it is 7.
+        fields[-1] = re.sub(r"-0?7\b", "-6", fields[-1])
+        fields[-3] = fields[-3].replace("*/", "1-31/")
+        fields[-1] = re.sub(r"(?<![-\w])(\*|\w+)/", lambda start: f"{start[1].replace('*', '0')}-6/", fields[-1])
+        start = datetime.fromtimestamp(now / 10**9, UTC).astimezone(ZoneInfo(zone or "UTC"))
+        seconds = [] if len(fields) > 5 else ["0"]  # with them, CronSim treats daylight saving time as Nomad does
+        return int(next(CronSim(" ".join([*seconds, *fields]), start)).timestamp()) * 10**9
+    return 0

@@ -1,0 +1,177 @@
+"""Reads the records of a snapshot once, and indexes them by ID and by job."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from functools import cached_property
+from typing import TypeVar
+
+from snapkit.analysis.health.job_health import clock_time
+from snapkit.analysis.health.placement import Placement
+from snapkit.analysis.health.records import (
+    Alloc,
+    CsiVolume,
+    Deployment,
+    Eval,
+    JobSummary,
+    Node,
+    NodePool,
+    Registration,
+    RootKey,
+    SchedulerConfig,
+    Variable,
+    decoded,
+    nanoseconds,
+    read,
+)
+from snapkit.analysis.health.resources import Resources
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.reservations import BEFORE_POSTSTART
+
+JobKey = tuple[str, str]  # the namespace and the ID of a job
+MAX_PREDECESSORS = 1_000  # of an allocation that are counted
+AllocOrEval = TypeVar("AllocOrEval", Alloc, Eval)
+
+
+class Evidence:
+    """The nodes, allocations, evaluations and deployments of a snapshot."""
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        self.snapshot = snapshot
+
+    @cached_property
+    def allocs(self) -> list[Alloc]:
+        return read(self.snapshot, "allocs", Alloc)
+
+    @cached_property
+    def allocs_by_id(self) -> dict[str, Alloc]:
+        return {alloc.ID: alloc for alloc in self.allocs}
+
+    @cached_property
+    def allocs_of(self) -> Mapping[JobKey, list[Alloc]]:
+        return _by_job(self.allocs)
+
+    @cached_property
+    def nodes(self) -> dict[str, Node]:
+        return {node.ID: node for node in read(self.snapshot, "nodes", Node)}
+
+    @cached_property
+    def evals(self) -> dict[str, Eval]:
+        return {each.ID: each for each in read(self.snapshot, "evals", Eval)}
+
+    @cached_property
+    def evals_of(self) -> Mapping[JobKey, list[Eval]]:
+        """The evaluations of each job, the newest first."""
+        return _by_job(sorted(self.evals.values(), key=lambda each: -each.CreateIndex))
+
+    @cached_property
+    def backlog(self) -> dict[str, int]:
+        """The pending evaluations that are due, by ID: the nanoseconds for which each has waited for a scheduler."""
+        pending = (each for each in self.evals.values() if each.Status == "pending")
+        due = {each.ID: max(each.CreateTime, nanoseconds(each.WaitUntil)) for each in pending}
+        return {eval_id: self.now - time if time else 0 for eval_id, time in due.items() if time <= self.now}
+
+    @cached_property
+    def _all_deployments(self) -> list[Deployment]:
+        return sorted(read(self.snapshot, "deployments", Deployment), key=lambda each: each.CreateIndex)
+
+    @cached_property
+    def deployments(self) -> dict[JobKey, Deployment]:
+        """The latest deployment of each job."""
+        return {(each.Namespace, each.JobID): each for each in self._all_deployments}
+
+    @cached_property
+    def rollbacks(self) -> dict[tuple[JobKey, tuple[int, int]], Deployment]:
+        """The deployments that failed and reverted their job, by job and version."""
+        reverted = [each for each in self._all_deployments if "rolling back to job version" in each.StatusDescription]
+        return {((each.Namespace, each.JobID), (each.JobCreateIndex, each.JobVersion)): each for each in reverted}
+
+    def failed_predecessors(self, alloc: Alloc) -> list[Alloc]:
+        """Return the failed allocations that an allocation has replaced in a row, the newest first."""
+        found: dict[str, Alloc] = {}
+        while alloc.PreviousAllocation and len(found) < MAX_PREDECESSORS:
+            previous = self.allocs_by_id.get(alloc.PreviousAllocation)
+            if previous is None or previous.ClientStatus != "failed" or previous.ID in found:
+                break
+            found[previous.ID] = previous
+            alloc = previous
+        return list(found.values())
+
+    @cached_property
+    def failed_groups(self) -> set[tuple[JobKey, str]]:
+        """The jobs and names of the task groups that had failed or lost allocations, which may no longer exist."""
+        return {
+            ((job.Namespace, job.JobID), name)
+            for job in read(self.snapshot, "job_summaries", JobSummary)
+            for name, group in (job.Summary or {}).items()
+            if group is not None and (group.Failed > 0 or group.Lost > 0)
+        }
+
+    @cached_property
+    def identity_ttls(self) -> dict[str, int]:
+        """For each node pool, the nanoseconds for which the identities of its nodes are valid. 0 before Nomad 1.11."""
+        return {pool.Name: pool.NodeIdentityTTL for pool in read(self.snapshot, "node_pools", NodePool)}
+
+    @cached_property
+    def is_paused(self) -> bool:
+        """Whether the eval broker is paused."""
+        return any(config.PauseEvalBroker for config in read(self.snapshot, "scheduler_config", SchedulerConfig))
+
+    @cached_property
+    def csi_volumes(self) -> dict[tuple[str, ...], CsiVolume]:
+        """The CSI volumes by namespace and ID."""
+        records = self.snapshot.records("csi_volumes")
+        return {key: decoded(record, CsiVolume) or CsiVolume() for key, record in records.items()}
+
+    @cached_property
+    def registered_allocs(self) -> set[str]:
+        """The IDs of the allocations that have a service in Nomad's service discovery."""
+        return {each.AllocID for each in read(self.snapshot, "services", Registration)}
+
+    @cached_property
+    def key_without_material(self) -> str:
+        """The ID of the active root key, if only the servers' keystores can have its material. Otherwise ""."""
+        keys = read(self.snapshot, "root_keys", RootKey)
+        return next((key.KeyID for key in keys if key.State == "active" and not key.WrappedKeys), "")
+
+    @cached_property
+    def _variables(self) -> Mapping[tuple[str, ...], memoryview]:
+        return self.snapshot.records("variables")
+
+    def variable_created(self, namespace: str, path: str) -> int | None:
+        """Return when a variable was created, in Unix nanoseconds; None if it does not exist."""
+        record = self._variables.get((namespace, path))
+        if record is None:
+            return None
+        variable: Variable = decoded(record, Variable) or Variable()
+        return variable.CreateTime
+
+    @cached_property
+    def placement(self) -> Placement:
+        return Placement(self.snapshot, list(self.nodes.values()), self.allocs, self.resources)
+
+    @cached_property
+    def resources(self) -> Resources:
+        is_old = any(True for _ in self.snapshot.raw(BEFORE_POSTSTART))
+        return Resources(self.allocs, counts_poststart=not is_old)
+
+    @cached_property
+    def now(self) -> int:
+        """The time of the snapshot, in Unix nanoseconds."""
+        taken = self.snapshot.meta.taken
+        # The clocks of servers differ, so an allocation can have a later time than the snapshot.
+        times = [alloc.ModifyTime for alloc in self.allocs]
+        return max([*times, 0 if taken is None else int(taken.timestamp() * 10**9)])
+
+    def describe_outage(self, node: Node) -> str:
+        """Describe since when a node has been down or unreachable."""
+        state = "down" if node.Status == "down" else "unreachable"
+        return f"{node.Name or node.ID[:8]} {state} since {clock_time(node.since, self.now)}"
+
+
+def _by_job(records: Iterable[AllocOrEval]) -> Mapping[JobKey, list[AllocOrEval]]:
+    grouped = defaultdict(list)
+    for record in records:
+        grouped[record.Namespace, record.JobID].append(record)
+    return grouped

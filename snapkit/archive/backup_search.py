@@ -1,0 +1,230 @@
+"""Finds the backups in directories and buckets, for all commands, notebooks and runbooks.
+
+A file that the user names, or that a pattern matches, is a backup. In a directory, the content decides:
+
+| content | is a backup |
+| --- | --- |
+| a Nomad snapshot, also compressed or in an archive | always |
+| recognisably another product's | never |
+| encrypted, or unreadable | if its name suggests it, or if the directory has no other backup |
+| nothing, zeros or text, as after a failed save | if its name ends like `.snap`, `.snapshot` or `.snap.gz` |
+| anything else | if its name ends in `.snap` or `.snap.age` |
+
+`find_backups()` returns all of these, for those who verify files. `choose_backups()` leaves out the copies that snapkit
+wrote, for those who use a backup as the state of a cluster.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import NamedTuple
+
+from snapkit._internal.remedies import remedy
+from snapkit.archive import age
+from snapkit.archive.copy_marks import SAFETY, kind_of_copy, safety_snapshots, without_copies
+from snapkit.archive.data_directory import find_data_directory
+from snapkit.archive.locations import BackupAccess, Location, is_named, list_files
+from snapkit.archive.model import BLOCK, created_time
+from snapkit.archive.other_files import foreign_encryption
+from snapkit.archive.raft_snapshots import find_raft_snapshot
+from snapkit.archive.sniffing import HEAD, Header, bytes_needed, sniff
+from snapkit.errors import SnapshotError, SourceError, as_sentence
+
+PARALLEL_REQUESTS = 16
+MAX_LISTED = 3  # files in a message
+_SNAPSHOT_SUFFIX = re.compile(r"\.snap(shot)?(\.(gz|xz|zst|bz2|age))*$", re.IGNORECASE)
+_UNFINISHED = (".tmp", ".part", ".partial")  # Nomad, wget and rclone rename such a file when it is complete
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    """The backups in some sources, and the other files in their directories."""
+
+    backups: list[Location]
+    headers: dict[str, Header]  # by path, of the files that were sniffed
+    others: list[Location]
+    copies: dict[str, str] = field(default_factory=dict)  # what `choose_backups()` left out: a file's name -> its kind
+
+    @property
+    def by_content(self) -> frozenset[str]:
+        """The paths of the backups that neither a suffix nor a pattern identifies."""
+        return frozenset(file.path for file in self.backups if file.found_by == "content")
+
+    @property
+    def foreign(self) -> list[Location]:
+        """The snapshots of Consul and Vault among the other files."""
+        return [file for file in self.others if self.headers[file.path].kind == "foreign"]
+
+    @property
+    def note(self) -> str:
+        """A sentence about the other files. Empty if there are none."""
+        count = len(self.others)
+        if not count:
+            return ""
+        unknown = [file for file in self.others if self.headers[file.path].kind == "opaque"]
+        text = f"Passed over {count:,} other file{'s' if count > 1 else ''}: {_names(self.others)}."
+        if unknown:
+            text += f" Encrypted or unreadable: {_names(unknown)}."
+        if dumps := [file for file in self.others if self.headers[file.path].kind == "dump"]:
+            text += (
+                f" Nomad can't restore the JSON dump of `nomad operator snapshot state` in {_names(dumps)}. "
+                "Back up the snapshot itself."
+            )
+        return text
+
+    @property
+    def copies_note(self) -> str:
+        """A sentence about the copies that were left out. Empty if there are none."""
+        if not self.copies:
+            return ""
+        names = [f"{name} ({kind})" for name, kind in self.copies.items()]
+        return f"Not counted as backups: {_listed(names)}."
+
+    def with_all_headers(self) -> Found:
+        """Return the result with the headers of the files that the user named too."""
+        missing = [file for file in self.backups if file.path not in self.headers]
+        return replace(self, headers=self.headers | read_headers(missing))
+
+    def safety_snapshots(self) -> frozenset[str]:
+        """Return the paths of the backups that a journal names as a safety snapshot."""
+        journals = [file for file in self.others if self.headers[file.path].kind == "journal"]
+        return safety_snapshots(self.backups, journals)
+
+    def time_of(self, file: Location) -> datetime:
+        """Return when a backup was taken. If its header is damaged, when the file was modified."""
+        taken = created_time(str(self.headers[file.path].meta.get("ID", "")))
+        return taken or datetime.fromtimestamp((file.modified or 0) / 10**9, UTC)
+
+
+def why_not_checked(file: Location) -> str:
+    """Return why snapkit can't check a backup, such as its encryption with GnuPG. Otherwise ""."""
+    return foreign_encryption(file.head(BLOCK))
+
+
+def why_not_decrypted(file: Location) -> str:
+    """Return the same as `why_not_checked()`, but also for a file of age if there is no identity."""
+    head = file.head(BLOCK)
+    if age.is_encrypted(head) and file.access.identity is None:
+        return f"Not checked, because it is encrypted with age. {as_sentence(remedy('give_identity'))}"
+    return foreign_encryption(head)
+
+
+def _names(files: Sequence[Location]) -> str:
+    return _listed([file.file for file in files])
+
+
+def _listed(names: Sequence[str]) -> str:
+    text = ", ".join(names[:MAX_LISTED])
+    if len(names) > MAX_LISTED:
+        text += f" and {len(names) - MAX_LISTED:,} more"
+    return text
+
+
+def find_backups(
+    sources: Sequence[str],
+    access: BackupAccess,
+    *,
+    recursive: bool = True,
+    is_known: Callable[[Location], bool] = lambda file: False,
+) -> Found:
+    """Return the backups in files, directories, patterns and URLs. Only the beginning of a file is read.
+
+    `is_known` tells which files are backups already, so that they need no request.
+    """
+    files = list_files(sources, access, recursive=recursive)
+    undecided = [file for file in files if file.found_by != "name" and not is_known(file)]
+    headers = read_headers(undecided)
+    backups = {file.path for file in files if file.path not in headers or _is_backup(file, headers[file.path])}
+    if not backups:
+        backups = {path for path, header in headers.items() if header.kind == "opaque"}
+    return Found(
+        [file for file in files if file.path in backups], headers, [file for file in files if file.path not in backups]
+    )
+
+
+class _Candidate(NamedTuple):
+    path: str
+    copy: str
+    cluster_id: str = ""  # a header lacks it
+
+
+def choose_backups(sources: Sequence[str], access: BackupAccess, *, recursive: bool = True) -> Found:
+    """Return the backups in some sources without the copies, unless a copy is named or there is no original."""
+    found = find_backups(sources, access, recursive=recursive).with_all_headers()
+    safety = found.safety_snapshots()
+    candidates = []
+    for file in found.backups:
+        header = found.headers[file.path]
+        if header.kind != "foreign":  # a pattern can match a snapshot of Consul, which is no original
+            kind = SAFETY if file.path in safety else kind_of_copy(header.meta)
+            candidates.append(_Candidate(file.path, kind))
+    left_out = {candidate.path: candidate.copy for candidate in candidates}
+    for candidate in without_copies(candidates):
+        del left_out[candidate.path]
+
+    backups = []
+    copies = {}
+    for file in found.backups:
+        if file.path in left_out and not is_named(file.path, sources):
+            copies[file.file] = left_out[file.path]
+        else:
+            backups.append(file)
+    return replace(found, backups=backups, copies=copies)
+
+
+def backups_in(folder: Path, *, with_copies: bool = False) -> list[Path]:
+    """Return the backups in a local directory, without those of its subdirectories. None if it can't be listed."""
+    search = find_backups if with_copies else choose_backups
+    try:
+        found = search([str(folder)], BackupAccess(b""), recursive=False)
+    except SourceError:
+        return []
+    return sorted(Path(file.address) for file in found.backups)
+
+
+def is_server_directory(folder: Path) -> bool:
+    """Whether a directory is a server's own, or holds its Raft snapshots. Its files are one state, and not backups."""
+    with suppress(OSError, SnapshotError):
+        return find_data_directory(folder) is not None or bool(find_raft_snapshot(folder))
+    return False
+
+
+def _is_backup(file: Location, header: Header) -> bool:
+    name = file.path.rpartition("/")[2].lower()
+    if header.kind in ("foreign", "unrelated") or name.endswith(_UNFINISHED):
+        return False
+    if header.kind == "nomad" or file.found_by == "suffix":
+        return True
+    if header.kind == "opaque":
+        return "nomad" in name or ("snap" in name and not re.search("consul|vault", name))
+    return header.kind in ("text", "dump") and _SNAPSHOT_SUFFIX.search(name) is not None
+
+
+def read_headers(files: Sequence[Location]) -> dict[str, Header]:
+    """Return the headers of some files, by path."""
+    paths = [file.path for file in files]
+    if not any(file.remote for file in files):
+        return dict(zip(paths, map(_read_header, files), strict=True))
+    pool = ThreadPoolExecutor(PARALLEL_REQUESTS)
+    try:
+        return dict(zip(paths, pool.map(_read_header, files), strict=True))
+    finally:
+        pool.shutdown(cancel_futures=True)  # after Ctrl-C
+
+
+def _read_header(file: Location) -> Header:
+    if file.archived:
+        return Header("opaque")
+    try:
+        head = file.head(HEAD)
+        if len(head) == HEAD and (needed := bytes_needed(head)) > HEAD:
+            head = file.head(needed)
+    except SourceError:  # a full read reports the reason
+        return Header("opaque")
+    return sniff(head, file.access.identity)

@@ -1,0 +1,406 @@
+"""Writes and checks evidence: a tamper-evident log of verified files and their hashes.
+
+Each run of `verify --evidence` appends an entry as one line. A head file holds a copy of the newest entry, which
+reveals truncation of the log.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import sys
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from importlib import metadata
+from pathlib import Path
+from typing import Any, NamedTuple, TypedDict
+
+import msgspec
+
+from snapkit import archive
+from snapkit._compat import with_old_arguments
+from snapkit._internal.display.html import plain
+from snapkit._internal.files import read_errors
+from snapkit._internal.formats import EVIDENCE
+from snapkit._internal.hash_chain import (
+    SHA256,
+    Chain,
+    ChainWriter,
+    copy_of_newest,
+    possible_copies,
+    read_chain,
+)
+from snapkit._internal.parameters import normalize_arguments
+from snapkit.archive.age import IdentityMissingError
+from snapkit.archive.data_directory import find_data_directory
+from snapkit.checks import evidence_folder
+from snapkit.errors import SnapshotError, SourceError
+from snapkit.findings import Report, Severity
+from snapkit.version import __version__
+
+TIMEOUT = 60.0  # seconds to wait for another writer
+LOG = "evidence.jsonl"  # the name of the log in a directory
+SIGNATURES = "*.json.sig"  # of `verify --sign-key`, which is deprecated
+
+#: The libraries that read and check archives. Their versions are recorded.
+LIBRARIES = ("cramjam", "fastcrc", "fsspec", "isal", "msgpack", "msgspec", "numpy", "pandas", "pyarrow")
+
+
+class EvidenceEntry(NamedTuple):
+    """An entry of the evidence."""
+
+    number: int  # the first entry has 1
+    sha256: str  # of its line, in hex
+
+
+@dataclass(frozen=True, slots=True)
+class EvidenceProblem:
+    """A change to the evidence, or to a file that was verified.
+
+    Attributes:
+        kind: `entry-altered`, `entry-missing`, `copy-missing` or `anchor-missing` for the evidence itself;
+            `file-altered`, `file-missing`, `file-unreadable` or `file-replaced` (altered, and verified again since) for
+            a file that was verified; `signature-unchecked` for signatures that the first release wrote.
+        severity: `error`: the evidence or a file was altered, or a file can't be found or read. `warning`: a file was
+            replaced, and verified again.
+        place: The line of the evidence, or the file that was verified.
+        message: What happened, as a sentence.
+    """
+
+    kind: str
+    severity: Severity
+    place: str
+    message: str
+
+    def __str__(self) -> str:
+        return plain(f"{self.severity}: {self.kind}: {self.place}: {self.message}")
+
+
+# -- writing
+
+
+@with_old_arguments
+@normalize_arguments
+def record(
+    reports: Iterable[Report],
+    path: str | os.PathLike[str],
+    *,
+    arguments: Mapping[str, object],
+    now: datetime,
+) -> EvidenceEntry:
+    """Append an entry with the hashes of the verified files. The evidence file is created if necessary.
+
+    Args:
+        reports: The reports of `verify`.
+        path: The evidence file. In a directory, it is `evidence.jsonl`. If the first release wrote evidence to
+            this directory, the file starts with a copy of these entries.
+        arguments: The arguments of the run, by name. Credentials in URLs are removed.
+        now: The time of the run, with a time zone.
+
+    Returns:
+        The new entry. Store its hash separately, to detect later that entries were removed.
+
+    Raises:
+        SourceError: A file can't be read or written, or changed since it was verified.
+        SnapshotError: The evidence would be in the directory of a verified file, or it is damaged, or another process
+            locks it for longer than a minute.
+    """
+    target = log_of(path)
+    reports = list(reports)
+    for report in reports:
+        refuse_folder_of(Path(report.source), target)
+    if now.tzinfo is None:
+        raise SnapshotError("The datetime has no time zone.", "now", "Use a time such as datetime.now(UTC).")
+    entry = {
+        "recorded": f"{now.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}",
+        "tool": _tool(),
+        "arguments": {str(name): _argument(value) for name, value in arguments.items()},
+        "sources": [_source(report, target) for report in reports],
+    }
+    if Path(path).is_dir() and not target.exists():
+        evidence_folder.copy_entries(Path(path), target)
+    with ChainWriter(target, EVIDENCE, timeout=TIMEOUT, keep_copy=True) as log:
+        log.append(entry)
+        assert log.last is not None
+        return EvidenceEntry(log.last["number"], log.head)
+
+
+def log_of(path: str | os.PathLike[str]) -> Path:
+    """Return the evidence file: the path itself, or the log in it if it is a directory."""
+    path = Path(path)
+    if path.is_dir():
+        return path / LOG
+    return path
+
+
+def _folder(path: Path) -> Path:
+    return path.absolute().parent.resolve()
+
+
+def refuse_folder_of(source: Path, target: Path) -> None:
+    """Raise SnapshotError if `target` would be in the directory of a snapshot, which may be evidence itself."""
+    if not source.exists():  # a URL, a live cluster or bytes in memory
+        return
+    folder, snapshot = _folder(target), source.resolve()
+    if folder == snapshot.parent or folder.is_relative_to(snapshot):
+        advice = f"Specify a path elsewhere, such as {os.path.join('..', target.name)!r}."  # noqa: PTH118
+        raise SnapshotError(f"The file would be in the directory of {source.name}.", str(target), advice)
+
+
+def _argument(value: object) -> Any:
+    """Return an argument as a JSON-serializable value, without credentials."""
+    if value is None or isinstance(value, bool | int | float):
+        return value
+    if isinstance(value, list | tuple):
+        return [_argument(item) for item in value]
+    if isinstance(value, set | frozenset):
+        return sorted(map(_argument, value), key=str)
+    if isinstance(value, Mapping):
+        return {str(name): _argument(item) for name, item in value.items()}
+    if not isinstance(value, str | bytes | bytearray | memoryview | os.PathLike):
+        value = str(value)
+    return archive.describe(value)  # a URL without its user and query, other strings are unchanged
+
+
+def _tool() -> dict[str, Any]:
+    versions = {}
+    for name in LIBRARIES:
+        with suppress(metadata.PackageNotFoundError):
+            versions[name] = metadata.version(name)
+    python = ".".join(map(str, sys.version_info[:3]))
+    return {"name": "snapkit", "version": __version__, "python": python, "libraries": versions}
+
+
+def _source(report: Report, log: Path) -> dict[str, Any]:
+    """Return a report with the hashes of its files. A URL or stream has no files, only the members' hashes."""
+    try:
+        with read_errors(report.source):
+            files = _describe_files(Path(report.source), report)
+    except SnapshotError as error:  # it may name only a part of the source, such as state.bin
+        raise error.at(report.source) from error.__cause__
+    for file in files:  # so that check() finds it after both were moved together
+        path = Path(file["path"])
+        file["relative"] = os.path.relpath(_folder(path) / path.name, _folder(log))
+    result = report.to_json() | {"source": archive.describe(report.source)}
+    return {"source": result["source"], "files": files, "members": result["members"], "report": result}
+
+
+def _describe_files(path: Path, report: Report) -> list[dict[str, Any]]:
+    """Return the files of a source. Raise SourceError if their content changed after verification."""
+    if path.is_dir():
+        copy, _ = archive.find_raft_snapshot(path)
+        meta, state = (describe_file(copy / name) for name in (archive.META, archive.STATE))
+        if any(member.name == archive.STATE and member.sha256 != state["sha256"] for member in report.members):
+            raise _changed(report.source)
+        return [meta, state, *_describe_log(path)]
+    if not path.is_file():
+        return []
+    file = describe_file(path)
+    _require_same_members(path, report)
+    if _file_state(path.stat()) != (file["size"], file["modified_ns"]):
+        raise _changed(report.source)
+    return [file]
+
+
+def _describe_log(path: Path) -> Iterator[dict[str, Any]]:
+    """Yield the files of the Raft log in a data directory, except those that a server writes while they are hashed."""
+    directory = find_data_directory(path)
+    for log in directory.logs if directory else ():
+        for file in sorted(log.iterdir()) if log.is_dir() else [log]:
+            if file.is_file() and not file.is_symlink():
+                with suppress(SourceError, FileNotFoundError):
+                    yield describe_file(file)
+
+
+def _require_same_members(path: Path, report: Report) -> None:
+    """Raise SourceError if the members of an archive differ from those in the report."""
+    if not report.members:
+        return
+    try:
+        members = archive.read(path, survey=True).members
+    except IdentityMissingError:  # it can't be decrypted here, but its hash is recorded
+        return
+    except SourceError:
+        raise
+    except SnapshotError:  # already in the report
+        return
+    if members != report.members:
+        raise _changed(report.source)
+
+
+def _changed(source: str) -> SourceError:
+    return SourceError("The file changed after it was verified.", source, "Stop all writes to it, and verify it again.")
+
+
+def describe_file(path: Path) -> dict[str, Any]:
+    """Return the path, size, time and SHA-256 of a file."""
+    with path.open("rb") as file:
+        before = os.fstat(file.fileno())
+        digest = hashlib.file_digest(file, "sha256").hexdigest()
+        after = os.fstat(file.fileno())
+    if _file_state(before) != _file_state(after):
+        raise _changed(str(path))
+    size, modified = _file_state(after)
+    seconds, nanoseconds = divmod(modified, 10**9)
+    stamp = ""
+    with suppress(ValueError, OverflowError, OSError):  # a file can have a time in the year 60,000
+        stamp = f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{nanoseconds:09d}Z"
+    attributes = {"path": str(path.absolute()), "size": size, "modified": stamp, "modified_ns": modified}
+    return attributes | {"sha256": digest}
+
+
+def _file_state(status: os.stat_result) -> tuple[int, int]:
+    return status.st_size, status.st_mtime_ns
+
+
+# -- checking
+
+
+@with_old_arguments
+@normalize_arguments
+def check(
+    path: str | os.PathLike[str], *, anchor: str | None = None
+) -> tuple[Sequence[EvidenceProblem], EvidenceEntry]:
+    """Find changes to the evidence, and to the files that were verified.
+
+    If the evidence was moved or copied together with the files, the files at the new location are checked.
+
+    Args:
+        path: The evidence file, or its directory. Evidence of the first release is a directory.
+        anchor: The SHA-256 of an entry in hex, stored separately. Only this detects that the entire log was
+            replaced.
+
+    Returns:
+        The problems, and the newest entry.
+
+    Raises:
+        SourceError: The evidence can't be read.
+        SnapshotError: The file is not evidence, or `anchor` is not a SHA-256.
+    """
+    path = Path(path)
+    if anchor is not None and not SHA256.fullmatch(anchor.lower()):
+        advice = "Use the 64 hex digits that `snapkit verify --evidence` printed."
+        raise SnapshotError("The anchor is not a SHA-256.", "", advice)
+    log = log_of(path)
+    if path.is_dir() and not log.exists():  # evidence of the first release
+        place, head_file = path, path / evidence_folder.HEAD
+        chain, newest = evidence_folder.read_entries(path), evidence_folder.newest_entry(path)
+    else:
+        place, head_file = log, copy_of_newest(log)
+        chain, newest = read_chain(log, EVIDENCE), _copied_entry(head_file)
+    if not chain.lines:
+        advice = "Specify a file that `snapkit verify --evidence` wrote."
+        raise SourceError("The file contains no evidence.", str(place), advice) from chain.error
+    problems = list(_check_entries(chain, str(place), newest, head_file))
+    if anchor is not None and anchor.lower() not in chain.hashes:
+        message = f"No entry has the SHA-256 {anchor.lower()}."
+        problems.append(EvidenceProblem("anchor-missing", "error", str(place), message))
+    if any(log.parent.glob(SIGNATURES)):
+        advice = "Add `--public-key PUBLIC.pem` to `snapkit verify`."
+        message = f"The hashes of the entries were checked, but not their signatures. {advice}"
+        problems.append(EvidenceProblem("signature-unchecked", "warning", str(log.parent), message))
+    problems += _check_files(chain, str(place), _folder(log))
+    return problems, EvidenceEntry(chain.lines[-1]["number"], chain.hashes[-1])
+
+
+@with_old_arguments
+def find_problems(path: str | os.PathLike[str], *, anchor: str | None = None) -> Sequence[EvidenceProblem]:
+    """Return the problems that `check` finds, without the newest entry, as `check` of the first release did."""
+    return check(path, anchor=anchor)[0]
+
+
+def _check_entries(
+    chain: Chain, path: str, newest: tuple[int, str] | None, head_file: Path
+) -> Iterator[EvidenceProblem]:
+    """Find altered and missing entries.
+
+    `newest` is the number and the hash of the newest entry, from the head file.
+    """
+    first, last = chain.lines[0]["number"], chain.lines[-1]["number"]
+    if first > 1:
+        yield EvidenceProblem("entry-missing", "error", path, f"The entries before number {first} are missing.")
+    if chain.error is not None:
+        message = f"{chain.error.message} The lines after it were not checked."
+        yield EvidenceProblem("entry-altered", "error", chain.error.place, message)
+    elif newest is None:
+        message = "The copy of the newest entry is missing or damaged, so entries may have been removed."
+        yield EvidenceProblem("copy-missing", "error", str(head_file), message)
+    elif newest[0] > last:
+        yield EvidenceProblem("entry-missing", "error", path, f"The entries after number {last} are missing.")
+    elif newest not in possible_copies(chain):
+        message = f"Entry {newest[0]} differs from its copy in {head_file.name}."
+        yield EvidenceProblem("entry-altered", "error", path, message)
+
+
+def _copied_entry(path: Path) -> tuple[int, str] | None:
+    with suppress(SourceError):  # there is none
+        copy = read_chain(path, EVIDENCE)
+        if copy.lines:
+            return copy.lines[0]["number"], copy.hashes[0]
+    return None
+
+
+@dataclass
+class _RecordedFile:
+    """A verified file, as an entry describes it."""
+
+    path: str  # the absolute path when it was recorded
+    sha256: str
+    relative: str = ""  # relative to the evidence directory. Earlier releases did not write it
+
+
+class _RecordedSource(TypedDict):
+    files: list[_RecordedFile]
+
+
+def _check_files(chain: Chain, place: str, folder: Path) -> Iterator[EvidenceProblem]:
+    """Find verified files that have changed since, and entries that snapkit did not write."""
+    recorded: dict[str, dict[int, _RecordedFile]] = {}  # path -> number of an entry -> the file as it was then
+    for line in chain.lines:
+        try:
+            sources = msgspec.convert(line.get("sources"), list[_RecordedSource])
+        except msgspec.ValidationError:
+            yield EvidenceProblem(
+                "entry-altered", "error", place, f"Entry {line['number']} was not written by snapkit."
+            )
+            continue
+        for file in (file for source in sources for file in source["files"]):
+            recorded.setdefault(file.path, {})[line["number"]] = file
+    for entries in recorded.values():
+        yield from _check_file(entries, folder)
+
+
+def _check_file(entries: Mapping[int, _RecordedFile], folder: Path) -> Iterator[EvidenceProblem]:
+    """Compare a file with the newest entry that names it, and the older entries with that one."""
+    number = max(entries)
+    expected = entries[number].sha256
+    location = _find(entries[number], folder)
+    path = str(location)
+    for older, file in sorted(entries.items()):
+        if file.sha256 != expected:
+            message = f"The file was replaced and verified again between entry {older} and entry {number}."
+            yield EvidenceProblem("file-replaced", "warning", path, message)
+    try:
+        if not location.is_file():
+            yield EvidenceProblem("file-missing", "error", path, f"The file is missing. Entry {number} recorded it.")
+            return
+        with location.open("rb") as opened:
+            actual = hashlib.file_digest(opened, "sha256").hexdigest()
+    except (OSError, ValueError) as error:
+        yield EvidenceProblem("file-unreadable", "error", path, f"The file can't be read ({error}).")
+        return
+    if actual != expected:
+        message = f"The SHA-256 is {actual}, but entry {number} has {expected}."
+        yield EvidenceProblem("file-altered", "error", path, message)
+
+
+def _find(file: _RecordedFile, folder: Path) -> Path:
+    """Return where a recorded file is now. It may have been moved together with the evidence."""
+    original = Path(file.path)
+    if file.relative:
+        candidates = [Path(os.path.normpath(folder / file.relative)), original]
+    else:  # guess the new location only if the original is missing: a file of the same name may be unrelated
+        candidates = [original, folder / original.name, folder.parent / original.parent.name / original.name]
+    return next((path for path in candidates if os.path.lexists(path)), original)

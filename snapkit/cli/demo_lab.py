@@ -1,0 +1,135 @@
+"""The commands `demo`, an investigation of sample snapshots, and `lab`, the notebooks and the course."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import tempfile
+import textwrap
+from contextlib import chdir
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from snapkit._internal.progress import paused
+from snapkit.cli import load
+from snapkit.cli.app import app
+from snapkit.cli.options import option
+from snapkit.cli.output import echo, width
+from snapkit.errors import SnapshotError
+
+#: The narration of each step, and its command.
+STEPS = (
+    (
+        "Nomad schedules jobs on a cluster of machines. A snapshot is a backup of the cluster's entire "
+        "state. This demo uses the snapshots of a real cluster from one week. Would Monday's snapshot restore?",
+        "verify monday.snap",
+    ),
+    (
+        "Yes. On Wednesday, all machines are slow, for no known reason. What happened since Tuesday?",
+        "diff tuesday.snap wednesday.snap",
+    ),
+    (
+        "Someone gave anonymous requests write access, and submitted a job. What does it do? Cryptocurrency miners "
+        "use a protocol named stratum. Secrets stay masked, and you can still search them:",
+        "search wednesday.snap stratum --table jobs",
+    ),
+    ("It mines cryptocurrency. Who has management access to this cluster?", "who wednesday.snap --can management"),
+    (
+        "Now to Friday. Someone deleted the job payments by mistake. Thursday's snapshot still has it. This writes it "
+        "to a file, and prints the command that registers it again:",
+        "recover thursday.snap jobs/payments/payments --to recovered",
+    ),
+)
+END = (
+    "You saw how to verify a backup, find an intruder, and recover a deleted job. To try it yourself, run "
+    "`snapkit lab`, which opens the same snapshots in JupyterLab."
+)
+
+
+@app.subcommand()
+def demo() -> None:
+    """Run a one-minute demo on sample snapshots."""
+    from snapkit.jupyter import shared
+
+    load()  # all subcommands, which the steps use
+    with tempfile.TemporaryDirectory(prefix="snapkit-demo-") as folder, chdir(folder):
+        for path in (shared("data") / "nightly" / "intrusion").glob("*.snap"):
+            shutil.copyfile(path, path.name)
+            Path(path.name).chmod(0o600)
+        for text, command in STEPS:
+            echo(*_wrapped(text), "", f"$ snapkit {command}")
+            app(shlex.split(command), standalone_mode=False)
+            echo("")
+    echo(*_wrapped(END))
+
+
+def _wrapped(text: str) -> list[str]:
+    return textwrap.wrap(text, min(width(), 100))
+
+
+@app.subcommand(context_settings={"allow_extra_args": True, "ignore_unknown_options": True})
+def lab(
+    context: typer.Context,
+    folder: Annotated[
+        Path | None,
+        option("The directory for your copy. Default: snapkit-lab, or snapkit-training for the course.", "DIR"),
+    ] = None,
+    training: Annotated[bool, option("Open the course: six exercises that check your answers.")] = False,
+    reset: Annotated[
+        str | None, option("With --training: reset this exercise, or `all`. Your work moves to old/.", "NUMBER")
+    ] = None,
+) -> None:
+    """Open JupyterLab with your own copy of the notebooks.
+
+    Other options are passed to JupyterLab, such as --no-browser or --port 8889.
+    """
+    from snapkit.jupyter import lab_command, lab_environment, prepare_lab
+    from snapkit.jupyter.lab import differing_runbooks, notebooks_in, require_lab, trust
+
+    if reset is not None and not training:
+        raise SnapshotError("--reset requires --training.", advice="Example: snapkit lab --training --reset 2")
+    if reset is None:
+        require_lab(context.args)  # before any file is copied
+    if training:
+        from snapkit._internal.bundled import IN_LAB
+        from snapkit.training import is_copy, prepare_training
+
+        new = Path("snapkit-training")
+        folder = folder or next(filter(is_copy, (Path(), new, Path("snapkit-lab") / IN_LAB)), new)
+        if reset is not None:
+            _reset(folder, reset)
+            return
+        prepare, message = prepare_training, f"Your course is in {folder}"
+    else:
+        folder = folder or Path("snapkit-lab")
+        prepare, message = prepare_lab, f"Your notebooks are in {folder}/notebooks"
+    existing = notebooks_in(folder)
+    first = prepare(folder)
+    trust(notebooks_in(folder) - existing)  # Anybody may have written the others.
+    command = lab_command(first, context.args)
+    echo(f"{message}. Press Ctrl-C twice to stop JupyterLab.", err=True)
+    if differing := differing_runbooks(existing):
+        echo("snapkit: warning: These runbooks are from another version of snapkit, or were edited:", err=True)
+        echo(*(f"  {path}" for path in differing), err=True)
+        echo("They were kept. To get the current ones, rename them, and run this command again.", err=True)
+    with paused():
+        os.execve(command[0], command, lab_environment())
+
+
+def _reset(folder: Path, which: str) -> None:
+    """Reset exercises, and print where the old work was moved."""
+    from snapkit.training import reset_training
+
+    number = None
+    if which != "all":
+        if not (which.isascii() and which.isdigit()):
+            raise SnapshotError(f"There is no exercise {which!r:.40}.", advice="Specify its number, or `all`")
+        number = int(which)
+    done = reset_training(folder, number)
+    noun = "exercise" if len(done.numbers) == 1 else "exercises"
+    echo(f"You can start again with {noun} {', '.join(map(str, done.numbers))}.")
+    if done.place is not None:
+        echo(f"Your old work is in {done.place}. If the notebook is open in JupyterLab, close it and open it again.")

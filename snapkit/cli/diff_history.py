@@ -1,0 +1,280 @@
+"""The commands that compare snapshots: `diff` and `history`."""
+
+from __future__ import annotations
+
+import shlex
+from contextlib import ExitStack
+from dataclasses import replace
+from operator import attrgetter
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Literal
+
+import typer
+
+from snapkit._internal.display.html import escaped, page, plain
+from snapkit._internal.display.html import table as html_table
+from snapkit._internal.display.text import counted, listed
+from snapkit._internal.memory import gc_paused
+from snapkit._internal.schema.types import BY_TABLE, table_name
+from snapkit.cli.app import app
+from snapkit.cli.inputs import matching, opened, opened_all, opened_log, require_free
+from snapkit.cli.options import FILE, Identity, Json, Output, Overwrite, RaftLog, Reveal, Tables, argument, option
+from snapkit.cli.output import echo, json_text, note, output_format, print_prose, write_document
+from snapkit.cli.tables import draw_actions, show_frame
+from snapkit.errors import SnapshotError
+
+if TYPE_CHECKING:
+    from snapkit.analysis.actions import Action
+    from snapkit.analysis.log import Log
+    from snapkit.diff.history import ActionTable
+    from snapkit.diff.result import Changes
+    from snapkit.snapshot import Snapshot
+
+MAX_DIFFERENT = 10  # names of objects after "Different now:"
+
+
+@app.subcommand(
+    "diff tuesday.snap wednesday.snap",
+    "diff monday.snap tuesday.snap wednesday.snap --log /var/lib/nomad/server",
+    "diff --all tuesday.snap wednesday.snap",
+    "diff --format html -o changes.html tuesday.snap wednesday.snap",
+    "diff friday.snap --live",
+)
+def diff(
+    files: Annotated[
+        list[str], argument(f"Snapshots of one cluster. Two are compared in the given order. {FILE}", "FILE")
+    ],
+    live: Annotated[bool, option("Compare with the live cluster at NOMAD_ADDR.")] = False,
+    stale: Annotated[bool, option("With --live: allow a stale read, which works without a leader.")] = False,
+    log: RaftLog = None,
+    all_: Annotated[bool, option("List every changed object, field by field.")] = False,
+    table: Tables = None,
+    noise: Annotated[bool, option("With --all: include routine updates, such as heartbeats.")] = False,
+    summary: Annotated[bool, option("Only count the changed objects of each table.")] = False,
+    json_: Json = False,
+    format_: Annotated[Literal["text", "json", "html"] | None, option("Default: text.")] = None,
+    output: Output = None,
+    overwrite: Overwrite = False,
+    reveal: Reveal = False,
+    identity: Identity = None,
+) -> None:
+    """Show user actions between snapshots, permission changes first.
+
+    --all lists every object that was added, removed or changed from the first file to the last. JSON and HTML have both
+    lists. More than two files, a pattern or a single directory are sorted by time. Exits 1 if jobs, nodes, permissions,
+    variables or other user-managed objects differ, so a successful recovery exits 0. With --table, any difference
+    counts.
+    """
+    from snapkit.analysis.actions import find_actions_between
+    from snapkit.diff.compare import compare
+
+    fmt = output_format(json_, format_)
+    if summary and (output is not None or fmt == "html"):
+        message = "--summary prints text or JSON to standard output."
+        raise SnapshotError(message, "", "Remove --output and --format.")
+    only_actions = fmt == "text" and output is None and not (all_ or table or noise or summary)
+    has_actions = only_actions or (fmt != "text" and not summary)
+    if log is not None and not has_actions:
+        message = "--log adds times and authors to the list of actions only."
+        raise SnapshotError(
+            message, "", "Use it without --all, --table, --noise, --summary and --output, or add --json."
+        )
+    require_free(overwrite, output, inputs=files)
+    with gc_paused(), ExitStack() as stack:
+        snapshots = _enter_sides(stack, files, live, stale, identity)
+        changes = compare(snapshots[0], snapshots[-1], tables=table, noise=noise, reveal=reveal)
+        # Snapshots of different clusters have no actions in between. The list of changes warns about them.
+        has_actions = has_actions and changes.a.cluster_id == changes.b.cluster_id
+        if has_actions and not only_actions and not _is_one_cluster(snapshots):
+            has_actions = False  # The two ends can still be compared.
+        done = None
+        if has_actions:
+            raft_log = stack.enter_context(opened_log(log, snapshots))
+            actions = find_actions_between(snapshots, raft_log, reveal=reveal)
+            if only_actions:
+                _show_actions(changes, actions, snapshots, raft_log)
+                raise typer.Exit(1 if changes.managed_objects else 0)
+            done = _action_table(actions, table, snapshots, raft_log, reveal)
+        _note_unused(snapshots, log, has_actions)
+        document = "" if summary else _document(changes, done, fmt)
+    if summary:
+        echo(*changes.finding_list, err=fmt == "json")
+        show_frame(changes.summary, fmt == "json", 0, columns="filled")
+    else:
+        write_document(document, fmt, output, overwrite)
+    if output is not None:
+        echo(f"{output}: {changes.headline}")
+    if len(changes if table else changes.managed_objects):
+        raise typer.Exit(1)
+
+
+def _enter_sides(stack: ExitStack, files: list[str], live: bool, stale: bool, identity: str | None) -> list[Snapshot]:
+    """Open the snapshots of `diff`, the oldest first. Two arguments keep their order, to compare backwards."""
+    from snapkit.snapshot.series import SeriesOpener, notes_on_copies
+
+    names = []
+    for file in files:
+        if Path(file).is_dir() and len(files) + live > 1:
+            names.append(file)  # One side of the comparison: `opened()` takes the newest snapshot, and says so.
+        else:
+            names += matching([file], identity)
+    _require_two(names, live, stale)
+    series = SeriesOpener()
+    snapshots = [series.add(stack.enter_context(opened(name, identity))) for name in names]
+    note(*notes_on_copies(snapshots))
+    is_pair_of_arguments = len(files) + live == len(names) + live == 2
+    if not is_pair_of_arguments and _is_one_cluster(snapshots):
+        snapshots = _oldest_first(snapshots)
+    if live:
+        from snapkit.client.client import Client
+
+        snapshots.append(stack.enter_context(Client.from_env().snapshot(stale=stale)))
+    return snapshots
+
+
+def _is_one_cluster(snapshots: list[Snapshot]) -> bool:
+    return len({snapshot.meta.cluster_id for snapshot in snapshots} - {None}) <= 1
+
+
+def _oldest_first(snapshots: list[Snapshot]) -> list[Snapshot]:
+    """Sort by time, because the index can start again after a restore. A bare state.bin has only an index."""
+    by_index = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
+    if any(snapshot.meta.taken is None for snapshot in snapshots):
+        return by_index
+    return sorted(by_index, key=attrgetter("meta.taken"))
+
+
+def _require_two(files: list[str], live: bool, stale: bool) -> None:
+    """Raise SnapshotError if there are not two snapshots to compare."""
+    if len(files) + live < 2:
+        advice = f"Specify a second snapshot, or --live. Example: snapkit diff {shlex.quote(files[0])} --live"
+        raise SnapshotError("There is nothing to compare with.", "", advice)
+    if stale and not live:
+        raise SnapshotError("--stale requires --live.", "", "Add --live.")
+    if files.count("-") > 1:
+        raise SnapshotError("Standard input can be read only once.", "", "Save one of the snapshots as a file.")
+
+
+def _note_unused(snapshots: list[Snapshot], log: str | None, has_actions: bool) -> None:
+    """Name the inputs that the list of changed objects does not use."""
+    first, *between, last = (snapshot.meta.source for snapshot in snapshots)
+    compared = f"The changed objects are those from {first} to {last}."
+    if between and has_actions:
+        note(f"{compared} Only the actions also use {', '.join(between)}.")
+    elif between:
+        note(f"{compared} Not used: {', '.join(between)}.")
+    if log is not None and not has_actions:
+        note(f"Not used: the Raft log {log}, because the snapshots are not from one cluster.")
+
+
+def _action_table(
+    actions: list[Action], tables: list[str] | None, snapshots: list[Snapshot], log: Log | None, reveal: bool
+) -> ActionTable:
+    from snapkit.diff.history import ActionTable
+
+    if tables:
+        actions = [action for action in actions if action.table in tables]
+    return ActionTable(actions, snapshots, log, reveal)
+
+
+def _document(changes: Changes, done: ActionTable | None, fmt: str) -> str:
+    """Return the changed objects in a format. JSON and HTML also have the actions, unless these are unknown."""
+    from snapkit.snapshot.export import records
+
+    if fmt == "json":
+        actions = None if done is None else list(records(done.frame))
+        return json_text(changes.to_json() | {"actions": actions}) + "\n"
+    if fmt == "text":
+        return changes.to_text()
+    parts = [changes._html(None)]
+    if done is not None and done.lines:
+        rows = [[escaped(text) for text in line] for line in done.lines]
+        parts += ["<h2>Actions</h2>", html_table(rows, ("When (UTC)", "Token", "What"))]
+    return page("snapkit diff", parts)
+
+
+def _show_actions(changes: Changes, done: list[Action], snapshots: list[Snapshot], log: Log | None) -> None:
+    """Print the default output: the verdict, then the user actions."""
+    different = changes.managed_objects
+    newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
+    between: list[Action] = []
+    later: list[Action] = []
+    for action in done:
+        is_later = newest.meta.index is not None and action.latest_index > newest.meta.index
+        (later if is_later else between).append(action)
+    verdict = _count_of_actions(between)
+    if verdict and not different:
+        verdict = f"the same jobs, nodes, permissions and variables, after {verdict}"
+    verdict = verdict or "no user actions found"
+    if later_count := _count_of_actions(later):
+        verdict += f". After {newest.meta.source}, the Raft log has {later_count}"
+    print_prose(f"{plain(f'{changes.a.source} to {changes.b.source}: {verdict}')}\n")
+    for finding in changes.finding_list:
+        if finding.check == "compare.order":  # its advice is about the changed objects
+            advice = "The actions are listed as they happened. In the counts below, additions were removals."
+            finding = replace(finding, advice=f"{advice} Pass the earlier snapshot first.")
+        if finding.severity != "note" or not finding.place:  # the actions cover the notes about objects
+            print_prose(f"{plain(str(finding))}\n")
+    draw_actions(between, snapshots, log)
+    touched = {(action.table, action.key) for action in between}
+    if different and {(item.kind.table, item.key) for item in different} != touched:
+        echo(f"Different now: {listed([*map(changes.title_of, different)], MAX_DIFFERENT)}")
+    elif between and not different:
+        files = shlex.join(snapshot.meta.source for snapshot in snapshots)
+        echo(f"To assess these actions: snapkit triage {files}")
+    echo(f"{changes.headline}{' (--all lists them)' if len(changes) else ''}")
+    if later and log is not None:
+        echo("", plain(f"After {newest.meta.source}, from the Raft log to index {log.last:,}:"))
+        draw_actions(later, snapshots, log)
+
+
+def _count_of_actions(actions: list[Action]) -> str:
+    """Return `3 actions by users`, with those that Nomad may have done apart; "" if there are none."""
+    from snapkit.analysis.actions.summaries import is_by_nomad
+
+    by_users = [action for action in actions if not is_by_nomad(action)]
+    unclear = sum(action.is_unclear for action in by_users)
+    counts = {"by users": len(by_users) - unclear, "by users or Nomad itself": unclear}
+    return " and ".join(f"{counted(count, 'action')} {actor}" for actor, count in counts.items() if count)
+
+
+@app.subcommand(
+    "history jobs/shop/web monday.snap tuesday.snap",
+    "history acl_policies/anonymous 'backups/*.snap' --log /var/lib/nomad/server",
+    "history variables/shop/nomad/jobs/web 'backups/*.snap' --reveal",
+)
+def history(
+    object_: Annotated[str, argument("The table and the key of the object, such as jobs/shop/web.")],
+    files: Annotated[list[str] | None, argument(f"Snapshots of one cluster. {FILE}", "FILE")] = None,
+    log: RaftLog = None,
+    reveal: Reveal = False,
+    identity: Identity = None,
+    json_: Json = False,
+) -> None:
+    """Show every version of a job, policy or other object: when, by which token, and what changed.
+
+    The history of a parameterized or periodic job includes its child jobs. More snapshots show more versions. A
+    Raft log adds every version that it retains, with exact times and authors.
+    """
+    from snapkit.diff.history import history as history_of
+
+    kind = BY_TABLE.get(table_name(object_))
+    if kind is not None and kind.key and files and not _may_be_file(files[0]):  # `job web`, as `show` takes it
+        object_, files = f"{kind.table}/{files[0]}", files[1:]
+    if not files and log is None:
+        advice = f"Example: `snapkit history {shlex.quote(object_)} monday.snap tuesday.snap`"
+        raise SnapshotError("Missing argument FILE.", advice=advice)
+    with opened_all(files or [], identity) as snapshots, opened_log(log, snapshots) as raft_log:
+        versions = history_of(object_, *snapshots, log=raft_log, reveal=reveal)
+    if json_:
+        show_frame(versions.to_frame(), True, 0)
+    else:
+        print_prose(f"{versions.to_text()}{counted(len(versions.frame), 'version')}\n")
+        table = table_name(object_.partition("/")[0])
+        if len(snapshots) > 1 and BY_TABLE[table].api_path:
+            echo(f"To recover the version in one of these files: snapkit recover FILE {shlex.quote(object_)}")
+
+
+def _may_be_file(argument: str) -> bool:
+    """Whether an argument is meant as a snapshot, and not as the key of an object."""
+    return Path(argument).is_file() or any(part in argument.lower() for part in (".snap", "*", "://"))

@@ -1,0 +1,427 @@
+"""The commands that recover objects or an earlier state: `recover` and `rebuild`."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import sys
+import warnings
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from snapkit._internal.display.text import counted, listed
+from snapkit._internal.schema.types import BY_TABLE, table_name
+from snapkit.cli.app import app
+from snapkit.cli.inputs import moment_of, note_gaps, opened, require_free
+from snapkit.cli.options import File, Identity, Json, Keystore, Overwrite, argument, as_tables, option
+from snapkit.cli.output import echo, note, print_json, print_result, printable, prompt
+from snapkit.errors import NotInSnapshotError, SnapshotError
+
+if TYPE_CHECKING:
+    from snapkit.client.client import Client
+    from snapkit.restore.objects.object_files import ObjectFile
+    from snapkit.restore.objects.selection import Omitted
+    from snapkit.restore.recover import Recovery
+    from snapkit.snapshot import Snapshot
+
+
+#: Action -> its symbol, and its description in a dry run.
+ACTIONS = {
+    "create": ("+", "will be created"),
+    "update": ("~", "will be reverted to the snapshot's version"),
+    "same": ("=", "unchanged"),
+    "keep": ("!", "differs. Add --overwrite to replace it"),
+    "skip": ("=", "differs, and is skipped. Add --overwrite to replace it"),
+    "blocked": ("!", "can't be recovered"),
+}
+NOT_COMPARED = "may differ, and is skipped. Add --overwrite to replace it"
+MAX_LISTED = 10  # with more objects, unchanged ones are only counted
+
+
+@app.subcommand(
+    "recover thursday.snap jobs/payments/payments --dry-run",
+    "recover thursday.snap jobs/payments/payments variables/payments/psp/credentials",
+    "recover thursday.snap '*/payments/*'",
+    "recover thursday.snap --changed jobs",
+    "recover thursday.snap jobs/payments/payments --to recovered",
+    "recover --from-log /var/lib/nomad/server --index 174 variables/payments/psp/credentials",
+)
+def recover(
+    file: File,
+    objects: Annotated[
+        list[str] | None, argument("Objects, such as `jobs/shop/web`, or patterns, such as `'jobs/shop/*'`.", "OBJECT")
+    ] = None,
+    changed: Annotated[
+        list[str] | None,
+        option(
+            "All objects deleted or changed in this table since the snapshot; may be repeated.",
+            "TABLE",
+            callback=as_tables,
+        ),
+    ] = None,
+    dry_run: Annotated[bool, option("Show what would change, and write nothing.")] = False,
+    overwrite: Annotated[bool, option("Overwrite live objects that differ. With --to: existing files.")] = False,
+    name: Annotated[str | None, option("Recover one object under this name.", "NAME")] = None,
+    namespace: Annotated[str | None, option("Write jobs and variables into this namespace.", "NAMESPACE")] = None,
+    stopped: Annotated[
+        bool | None,
+        typer.Option("--stopped/--running", help="Register jobs as stopped; --running starts stopped jobs."),
+    ] = None,
+    same_secrets: Annotated[bool, option("Recover client tokens with their old secrets (needs Nomad 2.0.5).")] = False,
+    to: Annotated[
+        Path | None, option("Write files for the nomad command instead. They contain secrets.", "DIR")
+    ] = None,
+    confirm: Annotated[
+        str | None,
+        option("Confirm without a prompt: the first 8 characters of the cluster's ID, or its address.", "ID"),
+    ] = None,
+    from_log: Annotated[
+        Path | None, option("Read objects from the Raft log in this data directory instead of FILE.", "DIR")
+    ] = None,
+    index: Annotated[
+        int | None, option("With --from-log: the state at this Raft index. Default: the last.", "N")
+    ] = None,
+    keystore: Keystore = None,
+    reveal: Annotated[bool, option("Show the secrets of new tokens.")] = False,
+    identity: Identity = None,
+    json_: Json = False,
+) -> None:
+    """Recover individual objects into the cluster at NOMAD_ADDR.
+
+    It shows the changes, and writes them after you confirm. --dry-run exits with 1 if something can't be recovered, or
+    needs --overwrite. Given a directory, it uses the latest snapshot that has all the objects.
+    """
+    words = list(objects or ())
+    if from_log is not None:
+        words.insert(0, file)  # there is no FILE, so the first word is an object
+    requested = _objects(words, from_log is not None)
+    if not requested and not changed:
+        advice = "Specify a table and a key, such as `jobs/shop/web`, or use `--changed jobs` for all changed jobs"
+        raise SnapshotError("No objects to recover", "", advice)
+    options: dict[str, Any] = {"name": name, "namespace": namespace, "stopped": stopped}
+    options |= {"keystore": keystore, "same_secrets": same_secrets}
+    if to is not None and (dry_run or confirm is not None):
+        message = "The option --to writes files, and does not contact a cluster"
+        raise SnapshotError(message, "", "Remove --dry-run and --confirm")
+    if from_log is None:
+        source = _last_with(file, requested, identity)
+    else:
+        source = _from_log(from_log, requested, index)
+    with source as snapshot, warnings.catch_warnings():
+        _warn_about_copy(snapshot)
+        requested = [_with_full_key(snapshot, *one) for one in requested]
+        omitted: list[Omitted] = []
+        if changed:
+            from snapkit.client.client import Client
+            from snapkit.restore.recover import changed_or_omitted
+
+            changes = changed_or_omitted(Client.from_env(), snapshot, changed)
+            requested += [each for each in changes if isinstance(each, tuple)]
+            omitted = [each for each in changes if not isinstance(each, tuple)]
+            if not requested:
+                apart = " apart from these" if omitted else ""
+                echo(*_omitted_lines(omitted))
+                echo(f"Nothing to recover: {', '.join(changed)} did not change since the snapshot{apart}.")
+                return
+        if to is not None:
+            from snapkit.restore.objects.selection import omitted_by
+
+            note(*_omitted_lines(omitted_by(snapshot, [*requested, *omitted])))
+            _write_files(snapshot, requested, to, options | {"overwrite": overwrite}, json_)
+            return
+        options["overwrite"] = overwrite or bool(changed)  # --changed implies --overwrite
+        _recover_live(snapshot, [*requested, *omitted], options, dry_run, confirm, json_, reveal)
+
+
+@contextmanager
+def _last_with(file: str, requested: list[tuple[str, ...]], identity: str | None) -> Iterator[Snapshot]:
+    """Open a snapshot. For a directory, use the latest one that has all the objects, or else the newest."""
+    from snapkit.archive.choosing import files_of, time_taken
+    from snapkit.restore.objects.sources import open_first_with
+
+    files: list[str] = []
+    if requested and Path(file).is_dir():
+        files = files_of(file, identity, note)
+    if len(files) < 2:
+        with opened(files[0] if files else file, identity) as snapshot:
+            yield snapshot
+        return
+    newest_first = sorted(files, key=lambda path: time_taken(path, identity), reverse=True)
+    with open_first_with(newest_first, requested, partial(opened, identity=identity)) as (snapshot, has_all):
+        source = snapshot.meta.source
+        if not has_all:
+            note(f"{source} is the newest of {len(files)} snapshots in the directory.")
+        elif len(requested) == 1:
+            note(f"{source} is the latest of {len(files)} snapshots that contains {'/'.join(requested[0])}.")
+        else:
+            note(f"{source} is the latest of {len(files)} snapshots that contains all {len(requested)} objects.")
+        yield snapshot
+
+
+def _warn_about_copy(snapshot: Snapshot) -> None:
+    """Print the library's warning before the preview, and not only before the write."""
+    from snapkit.restore.objects.sources import CopyWarning, copy_warning
+
+    if warning := copy_warning(snapshot):
+        echo(f"snapkit: warning: {warning}", err=True)
+        warnings.simplefilter("ignore", CopyWarning)
+
+
+@contextmanager
+def _from_log(directory: Path, requested: list[tuple[str, ...]], index: int | None) -> Iterator[Snapshot]:
+    """Open a state with the versions of the objects at a Raft index. Default: the last index."""
+    from snapkit.analysis.log import open_log
+    from snapkit.restore.objects.older_states import open_from_log
+
+    if any("*" in part for one in requested for part in one):
+        advice = "List each object, or write a snapshot with `snapkit rebuild` and recover from that"
+        raise SnapshotError("Patterns don't work with --from-log", "", advice)
+    with open_log(directory) as log:
+        note(*log.notes)  # A newer version of an object may be in an entry that is lost.
+        note_gaps(log.gaps)
+        if index is None:
+            index = log.last
+        with open_from_log(log, requested, index) as snapshot:
+            yield snapshot
+
+
+def _objects(words: list[str], need_full_keys: bool) -> list[tuple[str, ...]]:
+    """Return tables and keys, such as `("jobs", "shop", "web")`.
+
+    The words can be `jobs/shop/web`, `jobs shop/web` or `jobs shop web`, also several of these forms.
+    """
+    from snapkit.restore.objects.selection import parse
+    from snapkit.snapshot.ids import split_key
+
+    remaining, objects = list(words), []
+    while remaining:
+        name, _, key = remaining.pop(0).partition("/")
+        if name == "*":
+            objects.append(parse(f"*/{key}"))
+            continue
+        table = table_name(name)
+        if table not in BY_TABLE:
+            from snapkit.snapshot import refuse_flat_table
+
+            refuse_flat_table(table)
+            advice = "Specify a table and a key, such as `jobs shop/web`. `snapkit inspect FILE` lists the tables"
+            raise SnapshotError(f"There is no table {printable(table)!r:.60}", "", advice)
+        parts = len(BY_TABLE[table].key)
+        if key or (remaining and (parts == 1 or "/" in remaining[0])):  # also `jobs shop/web`
+            key_parts = split_key(table, key or remaining.pop(0))
+        else:  # `jobs shop web`
+            key_parts, remaining = tuple(remaining[:parts]), remaining[parts:]
+        objects.append((table, *key_parts))
+        if len(key_parts) != parts and (need_full_keys or not key_parts):  # `jobs/web` has no namespace
+            names = "/".join(BY_TABLE[table].key)
+            raise SnapshotError(f"A key of {table} has the form {names}", "", f"`snapkit show FILE {table}` lists them")
+    return objects
+
+
+def _with_full_key(snapshot: Snapshot, table: str, *key: str) -> tuple[str, ...]:
+    """Return the table and the complete key. Parts of it may be missing, and IDs may be short."""
+    from snapkit.restore.objects.selection import is_pattern
+
+    if is_pattern(snapshot, (table, *key)):
+        return (table, *key)
+    if table == "job_versions":
+        show = shlex.join(["snapkit", "show", snapshot.meta.source, table, "/".join(key), "--json", "--reveal"])
+        advice = f"To run it as a new version, without its tag: `{show} | nomad job run -json -`"
+        raise SnapshotError("An earlier version of a job can't be recovered", "", advice)
+    if len(key) < len(BY_TABLE[table].key):
+        return (table, *snapshot.find(table, *key))
+    with suppress(NotInSnapshotError):  # recover() can find a deleted job in other tables
+        key = snapshot.find(table, *key)
+    return (table, *key)
+
+
+def _recover_live(
+    snapshot: Snapshot,
+    requested: list[tuple[str, ...] | Omitted],
+    options: dict[str, Any],
+    dry_run: bool,
+    confirm: str | None,
+    json_: bool,
+    reveal: bool,
+) -> None:
+    from snapkit.client.client import Client
+    from snapkit.restore.recover import RecoverError
+    from snapkit.restore.recover import recover as recover_objects
+
+    client = Client.from_env()
+    if not dry_run and confirm is None and (json_ or not sys.stdin.isatty()):
+        raise SnapshotError(
+            "This writes to the cluster, and is not confirmed", "", f"Add --confirm {client.address}, or --dry-run"
+        )
+    if confirm is not None:
+        _require_confirmation(client, confirm)
+    if dry_run or confirm is None:
+        planned = recover_objects(client, snapshot, requested, dry_run=True, **options)
+        _show(planned, json_, reveal)
+        if dry_run:
+            if set(planned.steps["Action"]) & {"keep", "blocked"}:
+                sys.exit(1)
+            return
+        planned.require_writable()
+        region = f" to region {client.region}" if client.region else ""
+        _require_confirmation(client, prompt(f"Type the cluster's address or ID to write this{region}"))
+    try:
+        _show(recover_objects(client, snapshot, requested, **options), json_, reveal)
+    except RecoverError as error:
+        if error.recovery is not None and _has_written(error.recovery):
+            _show(error.recovery, json_, reveal)  # the only chance to see the secrets of new tokens
+        raise
+
+
+def _has_written(recovery: Recovery) -> bool:
+    """Whether the cluster accepted a write, even if the object then differed."""
+    steps = recovery.steps
+    return bool((steps["Result"].eq("written") | steps["Index"].notna()).any())
+
+
+def _require_confirmation(client: Client, typed: str) -> None:
+    """Raise an error unless this confirms the cluster's ID, or is its address in a form that NOMAD_ADDR can have."""
+    from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
+    from snapkit.client.connection import parse_address
+    from snapkit.restore.confirmation import confirms
+    from snapkit.restore.planning.plan import CONFIRMATION_LENGTH
+
+    with suppress(ClusterError):
+        if parse_address(typed).shown == client.address:
+            return
+    advice = ""
+    if re.fullmatch(r"[\da-f-]+", typed.strip().lower()):
+        try:
+            with client.snapshot() as live:
+                cluster_id = live.meta.cluster_id or ""
+        except PermissionDeniedError:
+            advice = "Your token can't read the cluster's ID, so confirm with the address"
+        else:
+            if confirms(typed, cluster_id):
+                return
+            advice = f"Its ID begins with {cluster_id[:CONFIRMATION_LENGTH]}"
+    raise SnapshotError(f"The cluster is {client.address}, not {printable(typed)}. Nothing was sent", "", advice)
+
+
+def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
+    """Print a line for each object, the fields that change in live ones, and the items of variables."""
+    from snapkit.restore.objects.selection import Omitted
+    from snapkit.snapshot.export import records
+
+    steps, fields, tokens = recovery.steps, recovery.fields, recovery.tokens(reveal=reveal)
+    if json_:
+        summary = {"Address": recovery.address, "Source": recovery.source, "DryRun": recovery.dry_run}
+        frames = {"Steps": steps, "Fields": fields, "Tokens": tokens.reset_index()}
+        print_json(summary | {name: list(records(frame)) for name, frame in frames.items()})
+        return
+    for step, planned in zip(steps.to_dict("records"), recovery._steps, strict=True):
+        if step["Action"] == "omit" or (step["Action"] == "same" and len(steps) > MAX_LISTED):
+            continue
+        symbol, description = ACTIONS[step["Action"]]
+        if step["Action"] == "skip" and not step["Fields"]:
+            description = NOT_COMPARED
+        line = f"{symbol} {step['Table']} {'/'.join(step['Target'])}: {step['Result'] or description}"
+        if own_note := planned._own_note():
+            line += f" ({own_note})"
+        echo(line)
+        if not step["Result"] and (step["Action"] in ("update", "keep") or step["Table"] == "variables"):
+            for change in recovery._changes(planned):
+                echo(f"    {change}")
+    same = int((steps["Action"] == "same").sum())
+    if same and len(steps) > MAX_LISTED:
+        echo(f"{counted(same, 'more object')} unchanged")
+    omitted = [Omitted(step.obj.live_key, step.note) for step in recovery._steps if step.action == "omit"]
+    for line in _omitted_lines(omitted):
+        echo(f"- {line}")
+    for sentence in recovery._footnotes():
+        echo(sentence)
+    for old, token in tokens.iterrows():
+        echo(f"token {old} is now {token['NewAccessorID']}, secret {token['SecretID']} ({token['Name']})")
+    echo(f"{recovery._counts}. {recovery.address}: nothing was written" if recovery.dry_run else recovery._counts)
+
+
+def _omitted_lines(omitted: Sequence[Omitted]) -> list[str]:
+    """Return a line for each reason to omit objects."""
+    names: dict[str, list[str]] = {}
+    for each in omitted:
+        table, *key = each.key
+        names.setdefault(each.reason, []).append(f"{table} {'/'.join(key)}" if key else table)
+    return [f"{listed(objects, MAX_LISTED)}: skipped ({reason})" for reason, objects in names.items()]
+
+
+def _write_files(
+    snapshot: Snapshot, requested: list[tuple[str, ...]], directory: Path, options: dict[str, Any], json_: bool
+) -> None:
+    from snapkit.restore.objects.object_files import LeftOutError, write_files
+
+    try:
+        _show_files(write_files(snapshot, requested, directory, **options), json_)
+    except LeftOutError as error:
+        _show_files(error.files, json_)
+        raise
+
+
+def _show_files(written: Sequence[ObjectFile], json_: bool) -> None:
+    rows = []
+    lines = []
+    for file in written:
+        row = {"Path": str(file.path), "Table": file.table, "Key": list(file.key), "Command": file.command}
+        rows.append(row | {"Notes": list(file.notes)})
+        lines += file.lines
+    print_result(json_, rows, *lines)
+
+
+@app.subcommand(
+    "rebuild /var/lib/nomad/server complete.snap",
+    "rebuild /var/lib/nomad/server before.snap --until '2026-11-23 22:09:05'",
+    "rebuild /var/lib/nomad/server before.snap --index 150 --base monday.snap",
+)
+def rebuild(
+    source: Annotated[str, argument("A server's data directory, its raft or wal directory, or raft.db.", "DIR")],
+    target: Annotated[Path, argument("The snapshot to write.", "OUT")],
+    index: Annotated[int | None, option("The last Raft entry to apply.", "N")] = None,
+    until: Annotated[str | None, option("The point in time (UTC), instead of --index.", "TIME")] = None,
+    base: Annotated[
+        str | None, option("The snapshot to start from, if the log does not go back far enough.", "FILE")
+    ] = None,
+    release: Annotated[
+        str | None, option("The release that the servers last ran. Overrides the detected release.")
+    ] = None,
+    overwrite: Overwrite = False,
+    json_: Json = False,
+) -> None:
+    """Rebuild a snapshot from a server's Raft log, at any point in time. Default: the latest state on disk.
+
+    Your own Nomad binary (NOMAD_BIN, or on PATH) replays the log in an isolated server. It must match the servers'
+    release. If entries are lost, it writes the last state before them, and exits with 1.
+    """
+    from snapkit.restore.rebuild import rebuild as rebuild_state
+
+    require_free(overwrite, target, inputs=[source, base])
+    result = rebuild_state(
+        source,
+        target,
+        index=index,
+        until=moment_of(until),
+        base=base,
+        release=release,
+        overwrite=overwrite,
+    )
+    time, text = None, f"{result.path}: the state at entry {result.index:,}"
+    if result.time is not None:
+        time, text = result.time.isoformat(), f"{text}, {result.time:%Y-%m-%d %H:%M:%S} UTC"
+    details = {"Path": result.path, "Index": result.index, "Time": time, "Release": result.release}
+    print_result(json_, details | {"Lost": [list(each) for each in result.lost], "Complete": not result.loss}, text)
+    if result.note:
+        note(result.note)
+    for keystore in (Path(source) / "keystore", Path(source) / "server" / "keystore"):
+        if any(keystore.glob("*.json")):
+            note(f"Keep a copy of {keystore} with the snapshot: variables can't be decrypted without it.")
+    if result.loss:
+        note(result.loss, kind="warning")
+        sys.exit(1)

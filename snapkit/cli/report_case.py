@@ -1,0 +1,151 @@
+"""The commands that write HTML reports: `report` for snapshots, and `case` for an investigation."""
+
+from __future__ import annotations
+
+import glob
+import os
+import shlex
+import sys
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from snapkit.cli.app import app
+from snapkit.cli.inputs import matching, moment_of, opened, opened_log, require_free
+from snapkit.cli.options import FILE, Identity, Json, Now, Output, Overwrite, RaftLog, argument, option
+from snapkit.cli.output import echo, note, print_json, print_prose, write_document
+from snapkit.errors import SnapshotError
+
+KEY = "SNAPKIT_REPORT_KEY"
+
+
+@app.subcommand("report friday.snap -o friday.html", "report tuesday.snap wednesday.snap -o changes.html")
+def report(
+    files: Annotated[list[str], argument(f"One or more snapshots, oldest first. {FILE}", "FILE")],
+    log: RaftLog = None,
+    output: Annotated[
+        Path | None,
+        option("The output file. Default: standard output, unless it is a terminal.", "FILE", "-o", "--output"),
+    ] = None,
+    overwrite: Overwrite = False,
+    limit: Annotated[int | None, option("Rows to show of each table; 0 for all. Default: 200.", "ROWS", min=0)] = None,
+    now: Now = None,
+    identity: Identity = None,
+    json_: Json = False,
+) -> None:
+    """Write an HTML report: the jobs that were down and why, suspicious changes, what to do, and the evidence.
+
+    The report is self-contained and masks secrets. Exits 1 if verify finds an error. Exits 2 if a snapshot is damaged;
+    the report then covers the readable part.
+    SNAPKIT_REPORT_KEY makes the masks deterministic, so that the same snapshots produce the same report.
+    """
+    if files.count("-") > 1:
+        raise SnapshotError("Standard input can be read only once.", advice="Save the snapshots as files.")
+    if output is None and not json_ and sys.stdout.isatty():
+        name = shlex.join(["snapkit", "report", *files, "-o", "report.html"])
+        raise SnapshotError("The report is an HTML page.", advice=f"Write it to a file: `{name}`")
+    require_free(overwrite, output, inputs=files)
+    sources = []
+    for file in files:
+        sources += _sources_of(file, identity)
+    from snapkit.investigate.report.handout import handout
+    from snapkit.investigate.report.sections import ROWS
+
+    rows: int | None = ROWS
+    if limit is not None:
+        rows = limit or None  # None: all
+    with opened_log(log) as raft_log:
+        page = handout(
+            *sources,
+            log=raft_log,
+            now=moment_of(now),
+            key=os.environ.get(KEY) or None,
+            rows=rows,
+            identity=identity,
+        )
+    if output is not None:
+        page.save(output, overwrite=overwrite)
+    if json_:
+        print_json(page.to_json() | {"path": output and str(output)})
+    elif output is None:
+        write_document(page.to_html(), "html", None, overwrite=False)
+    else:
+        echo(f"{output}: {page.headline}")
+    note(*page.problems)
+    if damage := [reason for reason in page.damage if reason]:
+        echo(f"snapkit: {damage[0].rstrip('.')}; {output or 'the report'} covers the readable part", err=True)
+        raise typer.Exit(2)
+    if not page.ok:
+        raise typer.Exit(1)
+
+
+def _sources_of(file: str, identity: str | None) -> list[Any]:
+    """Return the files of a pattern, the oldest first. A directory stands for its newest backup."""
+    from snapkit.archive.choosing import newest_of
+
+    if file == "-":
+        return [sys.stdin.buffer]
+    matches = matching([file], identity)
+    if len(matches) == 1:
+        return [*matches]
+    if not Path(file).is_dir():
+        return sorted(matches, key=lambda path: _time_or_zero(path, identity))
+    suffixes = sorted({Path(path).suffix for path in matches})
+    pattern = shlex.join(str(Path(glob.escape(file), f"*{suffix}")) for suffix in suffixes)
+    # Scheduled reports rely on this: an old file changes neither their exit status nor their duration.
+    return [newest_of(matches, identity, note, f"To report on all, pass {pattern}.")]
+
+
+def _time_or_zero(file: str, identity: str | None) -> int:
+    from snapkit.archive.choosing import time_taken
+
+    try:
+        return time_taken(file, identity)
+    except SnapshotError:  # The report says what is wrong with the file.
+        return 0
+
+
+@app.subcommand(
+    "case leak.jsonl backups/friday.snap acl_tokens b11d19dc --note 'Who created this token?'",
+    "case leak.jsonl --note 'Called the on-call engineer'",
+    "case leak.jsonl -o leak.html",
+)
+def case(
+    case_file: Annotated[Path, argument("The case file. It is created if necessary.", "CASE")],
+    file: Annotated[str | None, argument(FILE)] = None,
+    table: Annotated[str | None, argument("The table of an object, such as jobs.")] = None,
+    key: Annotated[list[str] | None, argument("Its key, such as `shop/web` for a job. Short IDs work.")] = None,
+    note_: Annotated[str, option("A note.", "TEXT")] = "",
+    output: Output = None,
+    overwrite: Overwrite = False,
+    identity: Identity = None,
+) -> None:
+    """Collect findings with notes, hashes and times, and export them as an HTML report.
+
+    Without a FILE or --note, it lists the entries. Exits 1 if a snapshot changed since it was examined.
+    The case file can't be in the same directory as a snapshot. JupyterLab writes the same file.
+    """
+    from snapkit.investigate.case import Case
+
+    require_free(overwrite, output, inputs=[case_file, file])
+    opened_case = Case(case_file)
+    if file is not None:
+        if table is None:
+            raise SnapshotError("TABLE is missing.", advice=f"Example: snapkit case {case_file} {file} jobs shop web")
+        with opened(file, identity) as snapshot:
+            opened_case.add(snapshot, table, *(key or ()), note=note_)
+    elif note_:
+        opened_case.note(note_)
+    if output is not None:
+        opened_case.save(output, overwrite=overwrite)
+    entries = opened_case.entries
+    if not entries:
+        raise SnapshotError("The case has no entries.", str(case_file), "Add one with --note")
+    if file is not None or note_:
+        entries = entries[-1:]
+    print_prose(opened_case.to_text(entries))
+    if altered := opened_case.altered():
+        for name in altered:
+            echo(f"{name} is missing, or changed since it was examined.", err=True)
+        raise typer.Exit(1)

@@ -1,0 +1,307 @@
+"""The command `restore`: replace the state of a cluster, resume an interrupted restore, or roll it back."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from snapkit._internal.progress import phase
+from snapkit.cli.app import app
+from snapkit.cli.inputs import require_free, source_of
+from snapkit.cli.options import Identity, Json, Keystore, Overwrite, argument, option
+from snapkit.cli.output import echo, print_json, print_text, write_document
+from snapkit.errors import SnapshotError
+
+if TYPE_CHECKING:
+    from snapkit.client.client import Client
+    from snapkit.findings import Finding
+    from snapkit.restore.restore import Outcome, Plan
+
+
+@app.subcommand(
+    "restore friday.snap --plan -o plan.json",
+    "restore friday.snap --apply plan.json",
+    "restore --resume restore-20261124T031500Z.jsonl",
+    "restore --resume restore-20261124T031500Z.jsonl --restart-lost",
+    "restore --rollback restore-20261124T031500Z.jsonl",
+)
+def restore(
+    file: Annotated[str | None, argument("The snapshot; - for standard input.")] = None,
+    plan_: Annotated[bool, option("Show the restore plan without changing anything.")] = False,
+    all_: Annotated[bool, option("With --plan: list every job, object, finding and detail.")] = False,
+    apply_: Annotated[Path | None, option("Apply the plan in this file.", "PLAN")] = None,
+    resume_: Annotated[
+        Path | None, option("Resume the restore in this journal from the cluster's current state.", "JOURNAL")
+    ] = None,
+    rollback: Annotated[
+        Path | None, option("Roll back the restore in this journal to the state saved before it.", "JOURNAL")
+    ] = None,
+    confirm: Annotated[
+        str | None,
+        option("Confirm without a prompt, for scripts: the first 8 characters of the cluster ID.", "ID"),
+    ] = None,
+    output: Annotated[
+        Path | None,
+        option(
+            "Save the plan for --apply. With --resume or --rollback, write an HTML report of every step.",
+            "FILE",
+            "-o",
+            "--output",
+        ),
+    ] = None,
+    overwrite: Overwrite = False,
+    journal: Annotated[
+        Path | None, option("A new file that records every step. Default: restore-<time>.jsonl.")
+    ] = None,
+    safety: Annotated[
+        Path | None,
+        option("Save the safety snapshot (the state before the restore) here. Default: next to the journal.", "FILE"),
+    ] = None,
+    skip_safety_save: Annotated[
+        bool, option("Don't save the current state. This makes a rollback impossible.")
+    ] = False,
+    allow_changes: Annotated[
+        bool, option("Restore even if the cluster has changed since the plan. The safety snapshot has these writes.")
+    ] = False,
+    restart_lost: Annotated[
+        bool, option("Restart service and system jobs whose processes have exited, and that Nomad does not reschedule.")
+    ] = False,
+    restart_job: Annotated[
+        list[str] | None,
+        option("Also restart this job, of any type, if it might not be running; may be repeated.", "JOB"),
+    ] = None,
+    raise_index: Annotated[
+        bool,
+        option(
+            "If clients ignore new servers, restore once more with a higher Raft index, instead of restarting them. "
+            "Nomad does not support this."
+        ),
+    ] = False,
+    accept: Annotated[list[str] | None, option("Ignore the errors of this check; may be repeated.", "CHECK")] = None,
+    keystore: Keystore = None,
+    server: Annotated[
+        list[str] | None,
+        option(
+            "Compare the server at this address after the restore; may be repeated. Example: http://10.0.0.5:4646",
+            "ADDRESS",
+        ),
+    ] = None,
+    timeout: Annotated[float, option("How long to wait for the cluster to stabilize.", "SECONDS")] = 30.0,
+    who: Annotated[
+        str | None, option("Your name in the journal. Default: the current user and hostname.", "USER@HOST")
+    ] = None,
+    identity: Identity = None,
+    json_: Json = False,
+) -> None:
+    """Restore a snapshot, replacing the entire state of the cluster at NOMAD_ADDR.
+
+    It saves the current state first. Afterwards it checks the state, and wakes the clients with a job that runs
+    nothing. It exits with 1 if a check finds an error, such as a job that worked in the snapshot, but not now. If your
+    token is not in the snapshot, set SNAPKIT_TOKEN_AFTER to one that is.
+    """
+    modes = {"--apply": apply_, "--plan": plan_, "--resume": resume_, "--rollback": rollback}
+    _require_one_mode([name for name, value in modes.items() if value], file, output)
+    from snapkit.cli.restore_dialog import TerminalDialog
+    from snapkit.cli.restore_outcome import show_outcome
+    from snapkit.cli.restore_plan import prompt_for_restore
+    from snapkit.client.client import Client
+    from snapkit.restore.planning.node_effects import DATA_LOST
+    from snapkit.restore.restore import Plan, apply, plan
+
+    client = Client.from_env()
+    require_free(overwrite, output, inputs=[file, resume_, rollback])
+    dialog = TerminalDialog(may_offer=not (json_ or restart_lost or restart_job or file == "-"))
+    preflight: dict[str, Any] = {"keystore": keystore, "identity": identity}  # the options of plan()
+    options: dict[str, Any] = {  # the options of apply() and resume()
+        **preflight,
+        "who": who,
+        "allow_changes": allow_changes,
+        "timeout": timeout,
+        "tell": _print_step,
+        "dialog": dialog,
+        "servers": server or (),
+        "raise_index": raise_index,
+        "restart_lost": restart_job or restart_lost,  # names of jobs: restart all lost ones, and these in any case
+    }
+    accepted = list(accept or ())
+    keys = _key_options(identity, keystore)
+
+    if earlier_journal := rollback or resume_:
+        if not earlier_journal.is_file():
+            raise SnapshotError(
+                "There is no such journal", str(earlier_journal), "Use the path that the restore printed"
+            )
+        # The snapshot may have moved since the restore started.
+        options["src"] = None if file is None else source_of(file, identity)
+        with _report_afterwards(earlier_journal, output, overwrite, json_):
+            outcome = _resume(client, earlier_journal, confirm, rollback=bool(rollback), accept=accepted, **options)
+        show_outcome(outcome, json_, is_rollback=bool(rollback))
+        return
+
+    assert file is not None
+    can_prompt = file != "-" and sys.stdin.isatty()
+    if not plan_ and confirm is None and not can_prompt:
+        advice = "Add --confirm with the eight characters that --plan shows"
+        raise SnapshotError(f"The restore into {client.address} is not confirmed", "", advice)
+    new_journal = journal or Path(f"restore-{datetime.now(UTC):%Y%m%dT%H%M%SZ}.jsonl")
+    with _rereadable(file) as source_at_start:
+        if apply_ is not None:
+            planned = Plan.load(apply_)
+        else:
+            planned = plan(client, source_at_start(), folder=(safety or new_journal).parent, **preflight)
+        if plan_:
+            _show_plan(planned, [file, *keys], output, overwrite, json_, all_)
+            return
+        tolerated = [*accepted, DATA_LOST] if confirm is None else accepted  # A prompt can accept that loss.
+        if errors := planned.errors(tolerated):
+            raise _stopped(planned.to_text(), errors)
+        if confirm is None:
+            confirm, accepted = prompt_for_restore(
+                planned, [file, *keys], client.address, accepted, new_journal, is_saved=apply_ is not None
+            )
+            dialog.prompted()
+        with _advise_after_interrupt(new_journal, keys), _exit_on_preflight_error(), phase("Restoring"):
+            outcome = apply(
+                client,
+                planned,
+                source_at_start(),
+                journal=new_journal,
+                confirm=confirm,
+                safety=safety,
+                skip_safety_save=skip_safety_save,
+                accept=accepted,
+                **options,
+            )
+    show_outcome(outcome, json_)
+
+
+def _key_options(identity: str | None, keystore: Path | None) -> list[str]:
+    """Return the options for the commands that snapkit prints. They read the same snapshot, so they need its keys."""
+    options = []
+    if identity and os.path.isfile(identity):  # noqa: PTH113 - it can be the secret itself
+        options.append(f"--identity={identity}")
+    if keystore:
+        options.append(f"--keystore={keystore}")
+    return options
+
+
+@contextmanager
+def _report_afterwards(journal: Path, output: Path | None, overwrite: bool, json_: bool) -> Iterator[None]:
+    """Write the HTML report of a journal after the block, also after an error."""
+    from snapkit.restore.restore import journal_html
+
+    try:
+        yield
+    finally:
+        if output is not None:
+            write_document(journal_html(journal), "html", output, overwrite)
+            if not json_:
+                echo(f"HTML report of all steps: {output}")
+
+
+def _print_step(message: str) -> None:
+    """Print a progress message, if stderr is a terminal."""
+    if sys.stderr.isatty():
+        echo(message, err=True)
+
+
+def _require_one_mode(modes: list[str], file: str | None, output: Path | None) -> None:
+    """Raise SnapshotError for conflicting options."""
+    if len(modes) > 1:
+        raise SnapshotError(f"The options {modes[0]} and {modes[1]} are mutually exclusive", "", "Use only one of them")
+    reads_journal = modes in (["--resume"], ["--rollback"])
+    if file is None and not reads_journal:
+        raise SnapshotError("Missing argument FILE", "", "Example: snapkit restore friday.snap --plan -o plan.json")
+    if output is not None and not (modes == ["--plan"] or reads_journal):
+        raise SnapshotError("The option --output requires --plan or --resume", "", "Add one of them")
+
+
+@contextmanager
+def _rereadable(file: str) -> Iterator[Callable[[], Any]]:
+    """Yield a function that returns the source from its beginning. Planning reads it, and then the restore."""
+    if file != "-":
+        yield lambda: file
+        return
+    from snapkit.archive import RereadableSource
+    from snapkit.archive.storage import NamedStream
+
+    with RereadableSource(NamedStream(sys.stdin.buffer, "standard input").stream) as copy:
+        yield lambda: copy.source
+
+
+def _show_plan(
+    planned: Plan, backup: list[str], output: Path | None, overwrite: bool, json_: bool, details: bool
+) -> None:
+    """Print the plan and the next command. Exit with 1 if an error blocks the restore.
+
+    `backup` has the file as it was typed, and the options that open it.
+    """
+    from snapkit.cli.restore_plan import print_plan
+
+    if output is not None:
+        planned.save(output, overwrite=overwrite)
+    if json_:
+        print_json(planned.to_json())
+    else:
+        print_plan(planned, backup, output, details)
+    if not planned.report.ok:
+        raise typer.Exit(1)
+
+
+def _stopped(report: str, errors: Sequence[Finding]) -> typer.Exit:
+    """Print why nothing was sent, and return exit status 1."""
+    print_text(report)
+    for finding in errors:
+        echo(f"snapkit: nothing was sent: {finding}", err=True)
+    return typer.Exit(1)
+
+
+@contextmanager
+def _advise_after_interrupt(journal: Path, keys: list[str]) -> Iterator[None]:
+    """After Ctrl-C, print how to resume the restore or roll it back."""
+    try:
+        yield
+    except KeyboardInterrupt:
+        if journal.exists():
+            resume = shlex.join(["snapkit", "restore", "--resume", str(journal), *keys])
+            rollback = shlex.join(["snapkit", "restore", "--rollback", str(journal)])
+            if sys.stderr.isatty():
+                echo("To resume:", f"    {resume}", "To roll back:", f"    {rollback}", err=True)
+            else:
+                echo(f"snapkit: To resume: {resume}. To roll back: {rollback}", err=True)
+        raise
+
+
+@contextmanager
+def _exit_on_preflight_error() -> Iterator[None]:
+    """If a preflight check blocks the restore, print the findings and exit with 1."""
+    from snapkit.restore.restore import PreflightError
+
+    try:
+        yield
+    except PreflightError as error:
+        raise _stopped(error.report.to_text(details=False), error.errors) from error
+
+
+def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) -> Outcome:
+    """Resume a restore, or roll it back. Prompt for confirmation if required."""
+    from snapkit.cli.restore_plan import prompt_for_rollback
+    from snapkit.restore.restore import ConfirmationError, resume
+
+    try:
+        with _exit_on_preflight_error(), phase("Resuming the restore"):
+            return resume(client, journal, confirm=confirm, **options)
+    except ConfirmationError as error:
+        if confirm is not None or not sys.stdin.isatty():
+            raise
+        typed = prompt_for_rollback(error)
+        options["dialog"].prompted()
+        return _resume(client, journal, typed, **options)

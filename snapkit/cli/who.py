@@ -1,0 +1,209 @@
+"""The command `who`: permissions of tokens, roles and policies, and who used them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from snapkit._internal.display.text import told_apart
+from snapkit.cli.app import app
+from snapkit.cli.inputs import moment_of, note_namespace, opened_pair
+from snapkit.cli.options import File, Identity, Json, Limit, Now, one_namespace, option
+from snapkit.cli.output import echo, note
+from snapkit.cli.tables import show_frame
+from snapkit.errors import SnapshotError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from datetime import datetime
+
+    import pandas as pd
+
+    from snapkit.snapshot import Snapshot
+
+#: Nomad's name for an identity that is no token -> how to show it with its ID.
+_WITHOUT_TOKEN = {"client": "node {}", "alloc": "task of allocation {}"}
+
+
+@app.subcommand(
+    "who wednesday.snap",
+    "who wednesday.snap --anonymous",
+    "who wednesday.snap --can submit-job --namespace default",
+    "who wednesday.snap --can management --against tuesday.snap",
+    "who wednesday.snap --did",
+    "who wednesday.snap --against tuesday.snap",
+)
+def who(
+    file: File,
+    token: Annotated[str | None, option("The permissions of this token: its name or AccessorID.")] = None,
+    role: Annotated[str | None, option("The permissions of this role: its name or ID.")] = None,
+    policy: Annotated[str | None, option("The permissions that this policy grants.", "NAME")] = None,
+    anonymous: Annotated[bool, option("The permissions of requests without a token.")] = False,
+    can: Annotated[
+        str | None, option("List who has this capability, such as submit-job or management.", "CAPABILITY")
+    ] = None,
+    namespace: Annotated[str | None, option("With --can: only in this namespace.", callback=one_namespace)] = None,
+    path: Annotated[str | None, option("With --can: for this variable.")] = None,
+    scope: Annotated[str | None, option("With --can: node, agent, operator, node_pool, host_volume …")] = None,
+    did: Annotated[bool, option("List which token registered each job version, or drained a node.")] = False,
+    against: Annotated[
+        str | None,
+        option(
+            "Show permission changes since this earlier snapshot. With --can: include permissions held in between.",
+            "EARLIER",
+        ),
+    ] = None,
+    now: Now = None,
+    limit: Limit = None,
+    identity: Identity = None,
+    json_: Json = False,
+) -> None:
+    """Show the ACL permissions of tokens, roles and policies.
+
+    --can lists who had permission. --did lists the token used, which a snapshot records only for job registrations
+    and node drains. --against compares the older snapshot with the newer, and exits 1 if permissions differ.
+    """
+    from snapkit.analysis.access import who as library
+    from snapkit.analysis.actions import names_of_tokens
+
+    holders = {"anonymous": "" if anonymous else None, "policy": policy, "role": role, "token": token}
+    subjects = [(kind, name) for kind, name in holders.items() if name is not None]  # at most one is allowed
+    queries = [f"--{kind}" for kind, _ in subjects]
+    if can is not None:
+        queries.append("--can")
+    if did:
+        queries.append("--did")
+        if against is not None:  # all other queries accept it
+            queries.append("--against")
+    if len(queries) > 1:
+        raise SnapshotError(f"{' and '.join(queries)} can't be combined.", advice="Use only one of them.")
+    for name, value in {"--namespace": namespace, "--path": path, "--scope": scope}.items():
+        if can is None and value is not None:
+            raise SnapshotError(f"{name} requires --can.", advice=f"Example: --can submit-job {name} …")
+    if against is not None and can is None and now is not None:
+        raise SnapshotError("--now can't be combined with --against.", advice="Remove --now.")
+    moment = moment_of(now)
+    with opened_pair(file, against, identity) as (snapshot, earlier):
+        if earlier is not None:
+            earlier, snapshot = in_order(earlier, snapshot)
+        if can is not None:
+            namespace, path = _variable(snapshot, namespace, path)
+            note_namespace(snapshot, namespace)
+            actors = library.who_could(snapshot, can, namespace, path, scope=scope, now=moment, since=earlier)
+            _show_could(actors, json_, limit)
+        elif did:
+            _show_did(library.who_did(snapshot), names_of_tokens([snapshot]), json_, limit)
+        elif earlier is not None:
+            show_changes(earlier, snapshot, subjects, json_, limit)
+        elif subjects:
+            show_rights(snapshot, subjects[0], moment, json_, limit)
+        else:
+            every = library.subjects(snapshot, now=moment)
+            _show(every, every.drop(columns="Rights"), json_, limit)  # the same as the column May
+
+
+def in_order(a: Snapshot, b: Snapshot) -> tuple[Snapshot, Snapshot]:
+    """Return two snapshots of a cluster with the older one first. If that swaps them, print a note."""
+    first, second = a.meta.index, b.meta.index
+    if a.meta.cluster_id == b.meta.cluster_id and first is not None and second is not None and first > second:
+        note(f"{a.meta.source} is the later snapshot, so the changes are from {b.meta.source} to it.")
+        return b, a
+    return a, b
+
+
+def show_rights(
+    snapshot: Snapshot, subject: tuple[str, str], now: datetime | None, json_: bool, limit: int | None = 0
+) -> None:
+    """Print the permissions of a subject, which is a kind such as `token`, and an ID."""
+    from snapkit.analysis.access.who import folded, rights
+
+    granted = rights(snapshot, *subject, now=now)
+    short = folded(granted)
+    _show(granted, short.assign(May=[*map(_in_words, short["Scope"], short["Capability"])]), json_, limit)
+
+
+def _in_words(scope: str, capabilities: str) -> str:
+    from snapkit.analysis.access.scopes import explain
+
+    return ", ".join(dict.fromkeys(explain(scope, capability) for capability in capabilities.split(", ")))
+
+
+def show_changes(
+    earlier: Snapshot, later: Snapshot, subjects: list[tuple[str, str]], json_: bool, limit: int | None = 0
+) -> None:
+    """Print how permissions changed. If they did, exit with 1."""
+    from snapkit.analysis.access.who import rights_changes
+    from snapkit.analysis.actions import names_of_tokens
+
+    changes = rights_changes(earlier, later, subjects or None, fold=not json_)
+    names = told_apart(names_of_tokens((earlier, later)))
+    subjects_shown = [names.get(id_, name) for id_, name in zip(changes["ID"], changes["Subject"], strict=True)]
+    _show(changes, _as_permissions(changes.assign(Subject=subjects_shown)), json_, limit)
+    if len(changes):
+        raise typer.Exit(1)
+
+
+def _as_permissions(changes: pd.DataFrame) -> pd.DataFrame:
+    """Return the changes with scope, name and capability as one permission, such as `namespace shop: write`."""
+    resources = [
+        f"{scope} {name}".strip() for scope, name in zip(changes["Scope"], changes["Name"].fillna(""), strict=True)
+    ]
+    permissions = [
+        f"{resource}: {capability}" for resource, capability in zip(resources, changes["Capability"], strict=True)
+    ]
+    return changes[["Change", "Kind", "Subject"]].assign(Permission=permissions, Policy=changes["Policy"])
+
+
+def _show_could(frame: pd.DataFrame, json_: bool, limit: int | None) -> None:
+    from snapkit.analysis.access.scopes import listed
+
+    where = [listed(names) for names in frame["Where"]]
+    short = frame[["AccessorID", "Name", "Could", "Why"]].assign(
+        Where=where, Valid=frame["Valid"], Expires=frame["ExpirationTime"].dt.floor("s")
+    )
+    all_yes = [column for column in ("Could", "Valid") if set(short[column]) == {"yes"}]
+    _show(frame, short.drop(columns=all_yes), json_, limit)
+    if not json_:
+        echo("This lists permissions, not actions. To see which tokens were used, add --did.")
+
+
+def _show_did(frame: pd.DataFrame, tokens: Mapping[str, str], json_: bool, limit: int | None) -> None:
+    objects = [f"{table}/{'/'.join(map(str, key))}" for table, key in zip(frame["Table"], frame["Key"], strict=True)]
+    known = told_apart(tokens)  # without those that were deleted
+    names = []
+    for id_, kind in zip(frame["ID"], frame["By"], strict=True):
+        if kind in _WITHOUT_TOKEN:
+            names.append(_WITHOUT_TOKEN[kind].format(id_[:8]))
+        else:
+            names.append(known.get(id_) or id_ or kind)
+    certain = ["yes" if certain else "probably" for certain in frame["Certain"]]
+    short = frame[["Did"]].assign(Object=objects, Token=names, Certain=certain)
+    short.insert(0, "Time", frame["Time"].dt.floor("s"))
+    _show(frame, short, json_, limit)
+    if json_:
+        return
+    if tokens:
+        echo("Snapshots record the token for these two actions only. For others, see `snapkit log`")
+    else:
+        echo("The snapshot has no ACL tokens. Without ACLs, Nomad does not record who sent a request.")
+
+
+def _show(frame: pd.DataFrame, short: pd.DataFrame, json_: bool, limit: int | None) -> None:
+    """Print all columns as JSON, or the short form as a table."""
+    show_frame(frame if json_ else short, json_, limit, columns="filled")
+
+
+def _variable(snapshot: Snapshot, namespace: str | None, path: str | None) -> tuple[str | None, str | None]:
+    """Return the namespace and path of a variable, also if `path` has both. Print a note if it does not exist.
+
+    Other commands print both as one key, such as `shop/nomad/jobs/web`.
+    """
+    if path is None:
+        return namespace, path
+    keys = [tuple(map(str, key)) for key in snapshot.records("variables")]
+    if namespace is None and tuple(path.split("/", 1)) in keys:
+        namespace, path = path.split("/", 1)
+    if not any(path == known and namespace in (None, where) for where, known in keys):
+        note(f"The snapshot has no variable {path}.")
+    return namespace, path

@@ -1,0 +1,271 @@
+"""Compares two snapshots, object by object and field by field.
+
+Records with equal bytes are skipped without decoding, so a comparison of similar snapshots is fast.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack
+from functools import cache
+from typing import Any
+from urllib.parse import unquote_plus
+
+from snapkit._internal.display.text import counted, format_time, key_text, listed
+from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.progress import with_progress
+from snapkit._internal.schema.codec import NIL, unpack
+from snapkit._internal.schema.types import TYPES, table_type
+from snapkit.analysis.actions.objects import routine_of
+from snapkit.analysis.actions.releases import is_from_upgrade
+from snapkit.analysis.records.field_diff import FieldChange, certainly_equal
+from snapkit.analysis.records.packed import differing, index_of, is_dead, tagged_jobs, was_restored
+from snapkit.archive import Progress, Source
+from snapkit.diff.changed_object import BOOKKEEPING, ChangedObject, ObjectChange
+from snapkit.diff.result import Changes, Sources
+from snapkit.errors import NotInSnapshotError
+from snapkit.findings import Finding
+from snapkit.snapshot import Meta, Snapshot, enter_snapshot
+from snapkit.snapshot.keyring import VariableReader
+from snapkit.snapshot.secrets import masker
+
+_MAX_RESTORED = 5  # restored objects that the finding lists by name
+_ALTERED = "One snapshot was altered. Compare with other copies."
+_MAX_ALTERED = 10  # altered objects that get a finding each; one more finding counts the rest
+
+
+@with_progress("Comparing")
+@normalize_arguments
+def compare(
+    a: Source | Snapshot,
+    b: Source | Snapshot,
+    *,
+    tables: Iterable[str] | None = None,
+    noise: bool = False,
+    reveal: bool = False,
+    key: bytes | str | None = None,
+    progress: Progress | None = None,
+) -> Changes:
+    """Compare two snapshots.
+
+    Example::
+
+        changes = snapkit.compare("monday.snap", "friday.snap", tables=["jobs"])
+        changes.objects  # a row for each object that was added, removed or changed
+        changes.fields  # a row for each changed field, with Before and After
+
+    Pass the earlier snapshot first. Without `tables`, it compares all of them.
+
+    Args:
+        a: The earlier snapshot: anything that `open()` takes, or an open Snapshot (which stays open).
+        b: The later snapshot.
+        tables: Compare only these tables, or this one.
+        noise: Include routine updates, such as new indexes and times, heartbeats, the Index table, copies of jobs in
+            allocations, and objects that were rewritten with the same content.
+        reveal: Show secrets.
+        key: The key for the fingerprints that replace secrets. The default is that of a snapshot that is already open.
+        progress: Called with the bytes read so far and the total, first for opening the files, then for comparing.
+
+    Raises:
+        NotInSnapshotError: There is no such table.
+        SnapshotError: A snapshot can't be opened, or a record can't be read.
+    """
+    with ExitStack() as stack:
+        old, new = (enter_snapshot(stack, side, progress=progress) for side in (a, b))
+        mask = next((side.mask for side in (a, b) if isinstance(side, Snapshot)), masker())
+        if reveal:
+            mask = None
+        elif key is not None:
+            mask = masker(key)
+        objects = tuple(_compare_tables(_tables(old, new, tables), old, new, progress))
+        findings = tuple(_find_problems(old, new, objects))
+        return Changes(old.meta, new.meta, objects, findings, tuple(_sources(old, new, objects)), noise, mask)
+
+
+def _tables(a: Snapshot, b: Snapshot, names: Iterable[str] | None) -> list[str]:
+    """Return the requested tables, or all tables of both snapshots, known tables first."""
+    available = {str(name) for side in (a, b) for name in side.table_sizes}
+    known = [kind.table for kind in TYPES if kind.table in available]
+    if names is None:
+        return known + sorted(available - set(known))
+    names = [names] if isinstance(names, str) else list(dict.fromkeys(names))
+    for name in names:
+        a.records(name)  # raises an error if there is no such stored table
+    return names
+
+
+def _compare_tables(
+    names: Sequence[str], a: Snapshot, b: Snapshot, progress: Progress | None
+) -> Iterator[ChangedObject]:
+    sizes = [a.table_sizes.get(name, 0) + b.table_sizes.get(name, 0) for name in names]
+    for count, name in enumerate(names, 1):
+        yield from _compare_table(name, a, b)
+        if progress is not None:
+            progress(sum(sizes[:count]), sum(sizes))
+
+
+def _compare_table(name: str, a: Snapshot, b: Snapshot) -> Iterator[ChangedObject]:
+    kind = table_type(name)
+    assert kind is not None  # because `_tables()` has only tables that exist
+    variables = VariableReader((a, b))
+    tagged = cache(lambda: tagged_jobs(a.records("job_versions")))
+    for key, before, after in differing(a.records(name), b.records(name)):
+        if before and after and name not in BOOKKEEPING and certainly_equal(before, after):
+            continue  # This is true of most records, because Nomad writes maps in any order.
+        change: ObjectChange = "changed"
+        if before is None:
+            change = "added"
+        elif after is None:
+            change = "removed"
+        # For example, Nomad garbage collects dead jobs. Such an object differs, but `Changes.managed` omits it.
+        if name == "jobs":
+            is_system_write = before is not None and after is None and is_dead(before) and key not in tagged()
+        else:
+            is_system_write = routine_of(name, before, after, variables, taken=b.meta.taken) is not None
+        item = ChangedObject(kind, key, change, before, after, is_system_write)
+        if not item.is_equal:
+            yield item
+
+
+def _sources(a: Snapshot, b: Snapshot, objects: Iterable[ChangedObject]) -> Iterator[Sources]:
+    """Yield the submitted sources of jobs with a new version, if both snapshots have them."""
+    for item in (each for each in objects if (each.kind.table, each.change) == ("jobs", "changed")):
+        versions = index_of(item.before, "Version"), index_of(item.after, "Version")
+        if versions[0] != versions[1]:
+            before = _source(a, (*item.key, versions[0]))
+            after = _source(b, (*item.key, versions[1]))
+            if before is not None and after is not None and before != after:
+                yield Sources(item.key, versions, before, after)
+
+
+def _source(snapshot: Snapshot, key: tuple[Any, ...]) -> str | None:
+    try:
+        submission = snapshot.get("job_submissions", *key, reveal=True)
+    except NotInSnapshotError:
+        return None  # Nomad before 1.6.6 stores no submissions, and later releases skip large ones
+    if not isinstance(submission, dict) or not isinstance(submission.get("Source"), str):
+        return None
+    flags = submission.get("VariableFlags")
+    variables = sorted(flags.items()) if isinstance(flags, dict) else ()
+    flag_lines = [f"-var {name}={unquote_plus(str(value))}" for name, value in variables]  # they are stored URL-encoded
+    lines = [submission["Source"], *flag_lines, submission.get("Variables")]
+    return "".join(f"{str(line).rstrip()}\n" for line in lines if line)
+
+
+# -- findings about the pair
+
+
+def _find_problems(a: Snapshot, b: Snapshot, objects: Sequence[ChangedObject]) -> Iterator[Finding]:
+    """Yield findings about the pair of snapshots, such as different clusters or a restore between them."""
+    old = a.meta
+    new = b.meta
+    for side, name in ((a, "first"), (b, "second")):
+        if side.salvage is not None:
+            message = f"The {name} snapshot was salvaged, so missing objects may have been in its damaged parts."
+            yield Finding("compare.salvaged", "warning", "", message, "Compare with an undamaged copy.")
+    if old.cluster_id and new.cluster_id and old.cluster_id != new.cluster_id:
+        message = f"The snapshots are from different clusters ({old.cluster_id} and {new.cluster_id})."
+        yield Finding("compare.other-cluster", "warning", "", message, "Compare two snapshots from the same cluster.")
+        return
+    if old.taken is not None and new.taken is not None and new.taken < old.taken and new.index != old.index:
+        times = f"{format_time(new.taken)} and {format_time(old.taken)}"
+        message = f"The second snapshot was taken before the first ({times} UTC)."
+        advice = "Additions shown here were removals. Pass the earlier snapshot first."
+        yield Finding("compare.order", "note", "", message, advice)
+        return
+    # A salvaged first snapshot may lack records that the second has. They would look restored, so ignore its index.
+    since = 0 if a.salvage is not None else old.index or 0
+    # The ModifyIndex shows what happened to an object. Example: the first snapshot has index 200, and an object in it
+    # has ModifyIndex 150. In the second snapshot, the object has
+    #     100: it was restored
+    #     150: it was not written. If it differs, the snapshot was altered
+    #     250: it was written in between. Perhaps it was recreated, or rewritten with the same content
+    yield from _find_restore(a, new, since, objects)
+    changed = [item for item in objects if item.change == "changed"]
+    yield from _find_rewritten(changed, since)
+    yield from _find_recreated(changed, since)
+    altered = list(_find_altered(changed))
+    yield from altered[:_MAX_ALTERED]
+    if len(altered) > _MAX_ALTERED:
+        message = f"{len(altered) - _MAX_ALTERED:,} more objects differ although their ModifyIndex is unchanged."
+        yield Finding("compare.altered", "warning", "", message, _ALTERED)
+
+
+def _find_restore(a: Snapshot, new: Meta, since: int, objects: Sequence[ChangedObject]) -> Iterator[Finding]:
+    """Report a restore between the two snapshots, if the later one has an older state. `since`: the earlier index."""
+    old, earlier = a.meta, cache(a.records)
+    advice = "An earlier state was restored in between."
+    index = new.index if new.id else None  # a bare state.bin may be of any index after its last write
+    for name, before, after in (("index", old.index, index), ("term", old.term, new.term)):
+        if before is not None and after is not None and after < before:
+            message = f"The Raft {name} decreased from {before} to {after}."
+            yield Finding("compare.went-back", "warning", "", message, advice)
+    restored = []  # the name of each object, and its index in both snapshots
+    for item in objects:
+        if item.after is None or item.kind.table in BOOKKEEPING:
+            continue
+        was, now = item.modify_indexes
+        if was_restored(was, now, since) and not is_from_upgrade(item.kind.table, item.key, item.after, earlier):
+            restored.append((f"{item.kind.table} {key_text(item.key)}", was, now))
+    if restored:
+        version = f", of index {max(now for _, _, now in restored)} or before"
+        # With 100 and then 150, an object was restored, too: the first snapshot, of index 200, would have that version.
+        if any(was < now for _, was, now in restored):
+            version = f": from before the first snapshot (index {since}), which does not have it"
+        message = f"{counted(len(restored), 'object')} reverted to an earlier version{version}."
+        names = [f"{name} ({was or 'none'} to {now})" for name, was, now in restored]
+        yield Finding("compare.restored", "warning", listed(names, _MAX_RESTORED), message, advice)
+
+
+def _find_rewritten(changed: Iterable[ChangedObject], since: int) -> Iterator[Finding]:
+    """Report objects that were rewritten with the same content. `since`: the index of the earlier snapshot."""
+    for item in changed:
+        was, now = item.modify_indexes
+        if item.is_rewritten and now > since and not _is_recreated(item, since):
+            indexes = f"ModifyIndex {was} became {now}"
+            message = f"It has the same content again, and may have been different in between ({indexes})."
+            advice = "To check, run `snapkit history` with snapshots from in between."
+            yield Finding("compare.rewritten", "note", _location(item), message, advice)
+
+
+def _find_recreated(changed: Iterable[ChangedObject], since: int) -> Iterator[Finding]:
+    """Report objects that were replaced by new ones with the same name."""
+    for item in changed:
+        if _is_recreated(item, since):
+            was, now = (index_of(record, "CreateIndex") for record in (item.before, item.after))
+            message = f"The object was deleted and recreated in between (CreateIndex {was} became {now})."
+            yield Finding("compare.recreated", "note", _location(item), message, "`snapkit timeline` shows when.")
+
+
+def _is_recreated(item: ChangedObject, since: int) -> bool:
+    if not item.kind.reuses_names:
+        return False
+    created = index_of(item.after, "CreateIndex")
+    return created > since and created > index_of(item.before, "CreateIndex")
+
+
+def _find_altered(changed: Iterable[ChangedObject]) -> Iterator[Finding]:
+    """Report objects that differ although their ModifyIndex is unchanged. Servers update it with every write."""
+    for item in changed:
+        index_before, index = item.modify_indexes
+        if item.kind.tracks_writes and index == index_before > 0:
+            fields = zip(item.fields, item.noise, strict=True)
+            paths = [field.path for field, noise in fields if not noise and _is_alteration(field)]
+            if paths:
+                shown = f"{', '.join(paths[:3])}{' and more' if len(paths) > 3 else ''}"
+                message = f"It differs ({shown}) although its ModifyIndex is unchanged ({index} in both)."
+                yield Finding("compare.altered", "warning", _location(item), message, _ALTERED)
+
+
+def _location(item: ChangedObject) -> str:
+    return f"table {item.kind.table}, {key_text(item.key)}"
+
+
+def _is_alteration(change: FieldChange) -> bool:
+    """Whether a non-empty value was replaced, or an entry of a map or list was added or removed.
+
+    A newer release of Nomad fills in empty fields when it starts or restores.
+    """
+    if change.change in ("added", "removed"):
+        return change.path.endswith("]")
+    return bool(unpack(change.before or NIL) and unpack(change.after or NIL))

@@ -1,0 +1,290 @@
+"""Lists actions with the fields that they changed: the history of one object, or all actions in a period."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
+from dataclasses import replace
+from functools import cache
+from itertools import groupby
+from typing import Any
+
+import pandas as pd
+
+from snapkit._internal.display.frames import own_frame
+from snapkit._internal.display.html import escaped, plain, table
+from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import Mask
+from snapkit._internal.schema.types import BY_TABLE, table_name
+from snapkit.analysis.actions import ActionTimes, describe_actions, find_actions, frame_of, mask_of, names_of_tokens
+from snapkit.analysis.actions.jobs import SCHEDULED
+from snapkit.analysis.actions.ledger import all_snapshots, ledger
+from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.actions.restores import restorations
+from snapkit.analysis.actions.selection import ALL, Selection
+from snapkit.analysis.log import Log, LogSource, enter_log
+from snapkit.analysis.records.changed_fields import changes_of, task_settings
+from snapkit.analysis.records.names import names_in
+from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.analysis.records.packed import Key
+from snapkit.archive.locations import shown
+from snapkit.diff.changed_object import ChangedObject
+from snapkit.diff.field_groups import grouped_html, grouped_lines
+from snapkit.diff.result import Changes, object_json, text_diff
+from snapkit.errors import NotInSnapshotError, SnapshotError, suggest
+from snapkit.snapshot import Snapshot, Snapshots, enter_series, refuse_flat_table
+from snapkit.snapshot.ids import job_of_run, key_named, split_key
+from snapkit.snapshot.keyring import VariableReader
+
+
+@normalize_arguments
+def history(name: str, *snapshots: Snapshots, log: LogSource | None = None, reveal: bool = False) -> ActionTable:
+    """Return every version of an object, with its time, its author and all changed fields.
+
+    Example::
+
+        snapkit.history("jobs/shop/web", "backups/")
+        snapkit.history("acl_policies/anonymous", log="/var/lib/nomad/server").to_frame()
+
+    The history of a parameterized or periodic job includes its child jobs.
+
+    Args:
+        name: The table and the key of the object, such as `jobs/shop/web`. Short IDs and names work, as in
+            `Snapshot.find()`.
+        snapshots: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
+            Optional if there is a log.
+        log: The Raft log of one of its servers: its path, or an open log. It adds exact times and authors.
+        reveal: Show secrets.
+
+    Raises:
+        NotInSnapshotError: No snapshot or log has a write to this object.
+        SnapshotError: A snapshot can't be read, or they are from different clusters.
+    """
+    with ExitStack() as stack:
+        opened = enter_series(stack, snapshots)
+        if not opened and log is None:
+            raise SnapshotError("history() needs a snapshot or a log.")
+        log = enter_log(stack, log, opened)
+        actions = _actions_on(name, opened, log)
+        versions = ActionTable(list(_condense(actions)), opened, log, reveal)
+        versions.to_frame()  # caches all changes: variables can't be decrypted after the snapshots are closed
+        return versions
+
+
+def actions_between(snapshots: Sequence[Snapshot], log: Log | None = None, reveal: bool = False) -> ActionTable | None:
+    """Return the user actions after the first snapshot. With only one snapshot, return all actions in it.
+
+    Return None if the snapshots are in reverse order or from different clusters.
+    """
+    since, until = (snapshot.meta.index or 0 for snapshot in (snapshots[0], snapshots[-1]))
+    if len({snapshot.meta.cluster_id for snapshot in snapshots}) > 1 or until < since:
+        return None
+    return ActionTable(find_actions(snapshots, log, between=True), snapshots, log, reveal)
+
+
+class ActionTable:
+    """A list of actions, with the fields that each changed and the objects that changed as a result.
+
+    Attributes:
+        frame: The actions, as `actions()` returns them.
+        lines: The time, token and summary of each action, as strings.
+    """
+
+    def __init__(
+        self, actions: Sequence[Action], snapshots: Sequence[Snapshot], log: Log | None = None, reveal: bool = False
+    ) -> None:
+        tokens, times = names_of_tokens(snapshots, log), ActionTimes(snapshots or all_snapshots(snapshots, log))
+        self.frame = frame_of(actions, tokens, times)
+        self.lines = list(describe_actions(actions, tokens, times))
+        self._actions = actions
+        self._files = sorted((snapshot.meta.index or 0, snapshot.meta.source) for snapshot in snapshots)
+        self._changes: dict[int, list[dict[str, Any]]] = {}
+        self._variables = VariableReader(all_snapshots(snapshots, log))
+        self._mask = mask_of(snapshots or all_snapshots(snapshots, log), reveal)
+
+    def changes(self, place: int) -> list[dict[str, Any]]:
+        """Return each field that an action changed: Path, Change, Before, After, and Diff for multi-line text."""
+        if place not in self._changes:
+            self._changes[place] = list(_changes(self._actions[place], self._variables, self._mask))
+        return self._changes[place]
+
+    def files(self, place: int) -> tuple[str, str]:
+        """Return the last snapshot before an action and the first one after it. A missing one is ""."""
+        since, until = self._actions[place].between
+        earlier = ["", *(file for index, file in self._files if index <= since)]
+        later = [*(file for index, file in self._files if index >= until), ""]
+        return earlier[-1], later[0]
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return `frame` with Earlier and Later (str; see `files()`) and Changes (object; see `changes()`)."""
+        positions = range(len(self._actions))
+        earlier, later = ([shown(self.files(position)[side]) for position in positions] for side in (0, 1))
+        changes = pd.Series([self.changes(position) for position in positions], index=self.frame.index, dtype="object")
+        return own_frame(self.frame.assign(Earlier=earlier, Later=later, Changes=changes))
+
+    def to_text(self) -> str:
+        """Return each action, and below it the snapshots around it and the fields that it changed."""
+        lines = []
+        for position, line in enumerate(self.lines):
+            lines.append(plain("  ".join(line)))
+            if between := _between(*self.files(position)):
+                lines.append(plain(f"    {between}"))
+            lines += grouped_lines(self.changes(position))
+        return "".join(f"{line}\n" for line in lines)
+
+    __repr__ = to_text
+
+    def _repr_html_(self) -> str:
+        rows = []
+        for position, (when, token, summary) in enumerate(self.lines):
+            fields = grouped_html(self.changes(position))
+            files = f"<div><small>{escaped(_between(*self.files(position)))}</small></div>"
+            rows.append([escaped(when), escaped(token), f"{escaped(summary)}{files}{fields}"])
+        return table(rows, ("When (UTC)", "Token", "What"))
+
+    def results(self, place: int, changes: Changes) -> list[ChangedObject]:
+        """Return the other objects that changed because of an action on a job, such as its allocations.
+
+        Example: a job was registered at the indexes 50 and 80. Writes at 50 to 79 result from the first registration.
+        """
+        action = self._actions[place]
+        if action.table != "jobs" or action.index is None:
+            return []
+        indexes = [each.index for each in self._actions if each.key == action.key and each.index is not None]
+        next_action = min((index for index in indexes if index > action.index), default=2**64)
+        others = (item for item in changes.of_job(action.key) if (item.kind.table, item.key) != ("jobs", action.key))
+        return [item for item in others if action.index <= item.index < next_action]
+
+    def record(self, place: int) -> Any:
+        """Return the whole object after an action, or before it if it was deleted; None if it is unknown."""
+        action = self._actions[place]
+        if action.was_overwritten:
+            return None
+        return object_json(action.after or action.before, BY_TABLE[action.table], self._mask)
+
+
+def _between(earlier: str, later: str) -> str:
+    if earlier and later:
+        return f"between {earlier} and {later}"
+    if earlier:
+        return f"after {earlier}"
+    if later:
+        return f"before {later}"
+    return ""
+
+
+def _actions_on(name: str, snapshots: Sequence[Snapshot], log: Log | None) -> list[Action]:
+    """Return the actions on an object, such as `jobs/shop/web`. Other objects are analyzed only to suggest a name."""
+    word, _, key = name.partition("/")
+    if (table := table_name(word)) not in BY_TABLE:
+        refuse_flat_table(table)
+        names = _names_with_actions(snapshots, log, ALL)
+        matches = [each for each in names if each.endswith(f"/{name}")]  # `jobs/shop/web` for `shop/web`
+        advice = f"Did you mean {', '.join(matches[:5])}?" if matches else suggest(table, list(BY_TABLE))
+        raise NotInSnapshotError(f"There is no table {table!r:.60}.", "", advice)
+    typed = split_key(table, key) if key else ()
+    if table == "jobs" and typed:  # A child job is in the history of its parent.
+        typed = _without_run(typed)
+    states = all_snapshots(snapshots, log)
+    found = typed
+    if not any(typed in snapshot.records(table) for snapshot in reversed(states)):
+        found = key_named(table, typed, names_in(table, states, log))
+    if actions := _actions_by_key(table, found, snapshots, log):
+        return actions
+    names = _names_with_actions(snapshots, log, Selection(table))  # with the objects that only left traces
+    found = key_named(table, typed, {split_key(table, each.partition("/")[2]): () for each in names})
+    if actions := _actions_by_key(table, found, snapshots, log):
+        return actions
+    advice = suggest(name, names) if names else "`snapkit timeline` lists all actions."
+    raise NotInSnapshotError(f"No snapshot or log has a write to {name!r:.100}.", "", advice)
+
+
+def _without_run(key: Key) -> Key:
+    """Return the key of the job that started a run. In `shop/periodic-backup`, `shop` is a namespace and not a job."""
+    *namespace, job = key
+    if namespace and re.fullmatch(r"periodic-\d+|dispatch-\d+-\w+", job):  # a run without its namespace
+        return tuple(namespace)
+    return (*namespace, job_of_run(job))
+
+
+def _actions_by_key(table: str, key: Key, snapshots: Sequence[Snapshot], log: Log | None) -> list[Action]:
+    """Return the actions on the object with a key of strings."""
+    selection = Selection(table, cache(lambda candidate: tuple(map(str, candidate)) == key))
+    with_runs = selection
+    if table == "jobs":  # A log can have actions on a single run, such as its stop.
+        with_runs = Selection(table, cache(lambda job: bool(job) and (str(job[0]), job_of_run(str(job[1]))) == key))
+    actions = find_actions(snapshots, log, routine=True, selection=with_runs)
+    actions += restorations(all_snapshots(snapshots, log), table, selection)
+    return sorted(actions, key=lambda action: action.latest_index)
+
+
+def _names_with_actions(snapshots: Sequence[Snapshot], log: Log | None, selection: Selection) -> list[str]:
+    """Return the sorted names of the selected objects that have a history."""
+    require_one_cluster(snapshots, log)
+    actions = ledger(snapshots, log, routine=True, selection=selection)
+    return sorted({"/".join((action.table, *map(str, action.key))) for action in actions if action.key})
+
+
+def _condense(actions: Sequence[Action]) -> Iterator[Action]:
+    """Yield actions without the details that their changes repeat. Merge consecutive scheduled runs."""
+    for action, group in groupby(actions, key=lambda each: each.action):
+        consecutive = list(group)
+        are_scheduled = action == Verb.LAUNCHED and all(each.detail == SCHEDULED for each in consecutive)
+        if are_scheduled and len(consecutive) > 1:
+            yield replace(consecutive[-1], detail=f"{len(consecutive):,} runs {SCHEDULED}, the last one at this time")
+        elif action == Verb.DISPATCHED:
+            yield from (replace(each, detail="") for each in consecutive)
+        elif action == Verb.REGISTERED:  # of `version 4, image 1.4.2 → 1.5.0`, keep the version
+            yield from (replace(each, detail=each.detail.partition(",")[0]) for each in consecutive)
+        else:
+            yield from consecutive
+
+
+def _changes(action: Action, variables: VariableReader, mask: Mask) -> Iterator[dict[str, Any]]:
+    """Yield each field that an action changed. This includes the items of a variable, and the programs of a new job."""
+    if action.was_overwritten:
+        return
+    if action.table == "variables":
+        items_before, items_after = variables.items(action.before) or {}, variables.items(action.after) or {}
+        for name in sorted({*items_before, *items_after}):
+            before, after = items_before.get(name), items_after.get(name)
+            if before == after:
+                continue
+            if mask is not None:  # a missing item stays None
+                before, after = (item and mask(item.encode()) for item in (before, after))
+            yield _row(name, before, after)
+    elif action.before is not None and action.after is not None:
+        for field in changes_of(action.table, action.before, action.after):
+            before, after = field.values(mask)
+            if before is None:  # such as a whole new task: one row for each of its fields
+                yield from (_row(path, None, value) for path, value in _leaves(field.path, after))
+            elif after is None:
+                yield from (_row(path, value, None) for path, value in _leaves(field.path, before))
+            else:
+                yield _row(field.path, before, after, field.change)
+    elif action.table == "jobs" and action.after is not None:
+        yield from (_row(path, None, value) for path, value in task_settings(action.after, mask))
+
+
+def _leaves(path: str, value: Any) -> Iterator[tuple[str, Any]]:
+    """Yield each non-empty leaf value of an object, with its path."""
+    if isinstance(value, dict):
+        for name, item in value.items():
+            yield from _leaves(f"{path}.{name}", item)
+    elif isinstance(value, list) and any(isinstance(item, dict | list) for item in value):
+        for position, item in enumerate(value):
+            name = item.get("Name") if isinstance(item, dict) else None
+            yield from _leaves(f'{path}["{name}"]' if name else f"{path}[{position}]", item)
+    elif value not in (None, "", 0, False, []):
+        yield path, value
+
+
+def _row(path: str, before: Any, after: Any, change: str = "changed") -> dict[str, Any]:
+    """Return a row of `ActionTable.changes()`. `change` is for a field that had a value before and after."""
+    if before is None:
+        change = "added"
+    elif after is None:
+        change = "removed"
+    return {"Path": path, "Change": change, "Before": before, "After": after, "Diff": text_diff(before, after)}

@@ -1,0 +1,481 @@
+"""Presents the differences between two snapshots as DataFrames, text, JSON and HTML.
+
+All formats are built from the same rows: a dict for each changed field, with the columns of `Changes.fields`.
+"""
+
+from __future__ import annotations
+
+import difflib
+import json
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property
+from itertools import islice
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from snapkit._compat import with_old_attributes
+from snapkit._internal.display.frames import TIME, typed_frame
+from snapkit._internal.display.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, page, plain, render
+from snapkit._internal.display.text import counted, format_time, key_text
+from snapkit._internal.schema.codec import NIL, GoTime, Mask, go_duration, pick, to_json, unpack
+from snapkit._internal.schema.task_events import with_masked_events
+from snapkit._internal.schema.types import RecordType
+from snapkit.analysis.records.field_diff import FieldChange
+from snapkit.diff.changed_object import ChangedObject
+from snapkit.errors import NotInSnapshotError
+from snapkit.findings import Finding, findings_frame
+from snapkit.snapshot import Meta
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+MAX_OBJECTS = 100  # objects that a notebook cell shows; to_html() shows all
+MAX_VALUE_LENGTH = 200  # characters of a value in HTML and text; the DataFrames have the complete values
+
+
+class Sources(NamedTuple):
+    """A job's submitted source in the earlier and in the later snapshot."""
+
+    key: tuple[Any, ...]  # namespace and ID of the job
+    versions: tuple[int, int]  # the earlier and the later version of the job
+    before: str  # the earlier job file, followed by the variables that were submitted with it
+    after: str  # the later job file and its variables
+
+
+@with_old_attributes
+class Changes:
+    """The differences between two snapshots.
+
+    Attributes:
+        a: The metadata of the earlier snapshot.
+        b: The metadata of the later snapshot.
+        finding_list: Findings about the pair, such as different clusters or a restore in between.
+    """
+
+    def __init__(
+        self,
+        a: Meta,
+        b: Meta,
+        objects: Sequence[ChangedObject],
+        findings: tuple[Finding, ...],
+        sources: tuple[Sources, ...],
+        noise: bool,
+        mask: Mask,
+    ) -> None:
+        self.a, self.b = a, b
+        self.finding_list = findings
+        self._all = objects = [_with_masked_events(item, mask) for item in objects]
+        self._objects = [item for item in objects if noise or not item.is_noise]  # those that are shown
+        self._sources = sources
+        self._with_noise = noise  # whether routine updates are shown
+        self._mask = mask
+
+    @property
+    def revealed(self) -> bool:
+        """Whether secrets are shown."""
+        return self._mask is None
+
+    def __len__(self) -> int:
+        """Return how many objects changed."""
+        return len(self._objects)
+
+    @property
+    def findings(self) -> pd.DataFrame:
+        """The findings about the pair of snapshots, such as a restore in between.
+
+        Returns:
+            Check, Severity, Place, Message, Advice (all str).
+        """
+        return findings_frame(self.finding_list)
+
+    @property
+    def summary(self) -> pd.DataFrame:
+        """The number of objects that changed, for each table.
+
+        Returns:
+            Index Table (str); Added, Removed, Changed, and Noise (Int64; hidden routine updates).
+        """
+        columns = ("Added", "Removed", "Changed", "Noise")
+        counts: dict[str, dict[str, int]] = {}
+        for item in self._all:
+            row = counts.setdefault(item.kind.table, dict.fromkeys(columns, 0))
+            row["Noise" if item.is_noise and not self._with_noise else item.change.capitalize()] += 1
+        rows = ({"Table": name} | row for name, row in counts.items())
+        return typed_frame({"Table": "str"} | dict.fromkeys(columns, "Int64"), rows).set_index("Table")
+
+    @property
+    def objects(self) -> pd.DataFrame:
+        """The objects that changed, in the order of tables and keys.
+
+        Returns:
+            Table (str), Key (object; tuples), Change (str; added, removed or changed), Name (str; a readable name if
+            the key is only an ID), Index (UInt64; the ModifyIndex of the later record), Fields (Int64; the number of
+            fields that changed).
+        """
+        return self._shown_objects_frame.copy()
+
+    @cached_property
+    def _shown_objects_frame(self) -> pd.DataFrame:
+        return _objects_frame(self._objects, self._mask)
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return `objects`."""
+        return self.objects
+
+    @cached_property
+    def managed_objects(self) -> list[ChangedObject]:
+        """The objects in `managed`."""
+        return [item for item in self._all if item.is_user_managed]
+
+    @property
+    def managed(self) -> pd.DataFrame:
+        """The user-managed objects that differ: jobs, nodes, permissions, variables and so on.
+
+        It omits system writes, such as evaluations, and objects that were changed and then reverted. So it is empty
+        after a successful recovery. It has the columns of `objects`.
+        """
+        return _objects_frame(self.managed_objects, self._mask)
+
+    @cached_property
+    def _fields_frame(self) -> pd.DataFrame:
+        rows = (row for item in self._objects for row in _field_rows(item, self._mask, self._with_noise))
+        frame = typed_frame({"Table": "str", "Key": "object"} | _FIELDS, rows)
+        return frame if self._with_noise else frame.drop(columns=["Noise"])
+
+    @property
+    def fields(self) -> pd.DataFrame:
+        """The fields of the objects that changed.
+
+        Returns:
+            Table (str), Key (object; tuples), Path (str; as `FieldChange.path`), Change (str; added, removed, changed
+            or moved), Before and After (object; as in Nomad's JSON), Diff (str; a unified diff of multi-line text, else
+            ""), Noise (str; why the change is routine; only with `noise=True`), KeyText (str), BeforeTime and AfterTime
+            (datetime64[ns, UTC]; the values of a field such as SubmitTime, which Nomad stores as an integer).
+        """
+        return self._fields_frame.join(self._times_frame)
+
+    @cached_property
+    def _times_frame(self) -> pd.DataFrame:
+        changes = (change for item in self._objects for change, _ in _shown_fields(item, self._with_noise))
+        rows = [_times(change, self._mask) for change in changes]
+        return typed_frame({"BeforeTime": TIME, "AfterTime": TIME}, rows)
+
+    @cached_property
+    def _submitted(self) -> dict[tuple[Any, ...], dict[str, Any]]:
+        """The rows of `sources` by key. They are cached because a text diff is slow and every output needs it."""
+        rows = {}
+        for source in self._sources:
+            diff = text_diff(source.before, source.after)
+            added, removed = (sum(line.startswith(sign) for line in diff.splitlines()) for sign in "+-")
+            before, after = source.versions
+            row = {"Table": "jobs", "Key": source.key, "Before": before, "After": after}
+            rows[source.key] = row | {"Added": added, "Removed": removed, "Diff": "" if self._mask else diff}
+        return rows
+
+    @property
+    def sources(self) -> pd.DataFrame:
+        """The submitted sources (job file and variables) of jobs with a new version.
+
+        Returns:
+            Table (str; jobs), Key (object; tuples), Before and After (UInt64; versions), Added and Removed (Int64;
+            lines), Diff (str; a unified diff; "" unless secrets are revealed, because a job file may contain some).
+        """
+        return typed_frame(_SOURCES, self._submitted.values())
+
+    @property
+    def noise(self) -> pd.DataFrame:
+        """The objects with only routine updates, such as heartbeats. It has the columns of `objects`."""
+        return _objects_frame([item for item in self._all if item.is_noise], self._mask)
+
+    def get(self, table: str, *key: Any) -> pd.DataFrame:
+        """Return the changed fields of one object, including routine updates.
+
+        Returns:
+            Path (str), Change (str), Before and After (object), Diff (str), Noise (str). An object that was added or
+            removed has one row, with the path "".
+
+        Raises:
+            NotInSnapshotError: The object did not change.
+        """
+        item = self._item(table, key)
+        rows = list(_field_rows(item, self._mask, with_noise=True))
+        if item.change != "changed":
+            before, after = (object_json(packed, item.kind, self._mask) for packed in (item.before, item.after))
+            rows = [{"Path": "", "Change": item.change, "Before": before, "After": after, "Diff": "", "Noise": ""}]
+        return typed_frame(_FIELDS, rows)
+
+    def readable(self, table: str, *key: Any) -> pd.DataFrame:
+        """Return the changes of `get()` in human-readable form.
+
+        Times are strings in UTC. For a job, one more row has the change of the submitted job file.
+
+        Raises:
+            NotInSnapshotError: The object did not change.
+        """
+        item = self._item(table, key)
+        if item.change != "changed":
+            return self.get(table, *key)
+        return typed_frame(_FIELDS, self._readable_rows(item, with_noise=True))
+
+    def _item(self, table: str, key: tuple[Any, ...]) -> ChangedObject:
+        """Return one changed object. The key may be given as one tuple, and its parts as strings."""
+        if len(key) == 1 and isinstance(key[0], tuple):
+            key = key[0]
+        text_key = tuple(map(str, key))
+        for item in self._all:
+            if item.kind.table == table and tuple(map(str, item.key)) == text_key:
+                return item
+        raise NotInSnapshotError(
+            f"{table} {key_text(key)} did not change.", advice="`changes.objects` lists the changed objects."
+        )
+
+    # -- output
+
+    def title_of(self, item: ChangedObject, separator: str = "/") -> str:
+        """Return the table and the key of an object, and its name if the key is only an ID."""
+        title = f"{item.kind.table}{separator}{key_text(item.key)}".rstrip("/")
+        if name := _readable_name(item, self._mask):
+            title += f" ({name})"
+        return title
+
+    def __repr__(self) -> str:
+        return plain(f"<Changes {self.a.source} to {self.b.source}: {self.headline}>")
+
+    @cached_property
+    def _by_job(self) -> dict[tuple[Any, ...], list[ChangedObject]]:
+        by_job = defaultdict(list)
+        for item in self._objects:
+            by_job[item.job].append(item)
+        return by_job
+
+    def of_job(self, job: tuple[Any, ...]) -> list[ChangedObject]:
+        """Return the changed objects of a job, given by its namespace and ID: its versions, allocations and so on."""
+        return self._by_job.get(job, [])
+
+    @property
+    def headline(self) -> str:
+        """The counts, such as `3 added, 1 removed, 2 changed; 17 routine updates hidden`."""
+        counts = Counter(item.change for item in self._objects)
+        shown = ", ".join(f"{counts[name]:,} {name}" for name in ("added", "removed", "changed") if counts[name])
+        hidden = len(self._all) - len(self._objects)
+        more = f"; {counted(hidden, 'routine update')} hidden" if hidden else ""
+        return (shown or "no differences") + more
+
+    def to_json(self) -> dict[str, Any]:
+        """Return all changes as plain data for `json.dump()`. The key `schema` is `snapkit.changes/1`."""
+        from snapkit.snapshot.export import records
+
+        return {
+            "schema": "snapkit.changes/1",
+            "a": _side(self.a),
+            "b": _side(self.b),
+            "same": not self._objects,
+            "findings": [
+                {"check": f.check, "severity": f.severity, "place": plain(f.place), "message": f.message}
+                for f in self.finding_list
+            ],
+            "summary": list(records(self.summary)),
+            "objects": list(records(self.objects)),
+            "fields": list(records(self._fields_frame)),
+            "sources": list(records(self.sources)),
+        }
+
+    def to_text(self) -> str:
+        """Return all changes as text for a terminal, with each object and its changed fields."""
+        return "".join(f"{line}\n" for line in self._lines())
+
+    def _lines(self) -> Iterator[str]:
+        yield plain(f"--- {_title(self.a)}")
+        yield plain(f"+++ {_title(self.b)}")
+        for finding in self.finding_list:
+            yield str(finding)
+        for item in self._objects:
+            sign = {"added": "+", "removed": "-", "changed": "~"}[item.change]
+            yield plain(f"{sign} {self.title_of(item, ' ')}")
+            for row in self._readable_rows(item, self._with_noise):
+                yield from field_lines(row)
+        yield self.headline
+
+    def _readable_rows(self, item: ChangedObject, with_noise: bool) -> Iterator[dict[str, Any]]:
+        """Yield a row for each changed field of an object, and one for the submitted source of a job."""
+        yield from _field_rows(item, self._mask, with_noise, readable=True)
+        if item.kind.table == "jobs" and (row := self._submitted.get(item.key)) is not None:
+            counts = f"{row['Added']} lines added, {row['Removed']} removed; shown if secrets are revealed"
+            path = f"submitted job file (version {row['Before']} to {row['After']})"
+            yield {"Path": path, "Change": "summary", "Before": "", "After": counts, "Diff": row["Diff"], "Noise": ""}
+
+    def to_html(self) -> str:
+        """Return a self-contained HTML page, for use without Jupyter."""
+        return page("snapkit diff", [self._html(None)])
+
+    def _repr_html_(self) -> str:
+        return self._html(MAX_OBJECTS)
+
+    def _html(self, limit: int | None) -> str:
+        """Return the changes as HTML, with at most `limit` objects."""
+        rows = list(islice(self.cells(), limit))
+        counts = self.summary.reset_index().to_numpy().tolist() if self._all else []
+        titles = _title(self.a), _title(self.b)
+        return render(
+            "changes.html", changes=self, titles=titles, counts=counts, rows=rows, count=len(self._objects), most=limit
+        )
+
+    def cells(self, most: int | None = None) -> Iterator[list[str]]:
+        """Yield a row of HTML cells for each changed object, with at most `most` fields and diff lines."""
+        for item in self._objects:
+            name = escaped(short_value(key_text(item.key)))
+            if readable_name := _readable_name(item, self._mask):
+                name += f"<br><small>{escaped(short_value(readable_name))}</small>"
+            rows = self._readable_rows(item, self._with_noise)
+            changed = "".join(field_html(row, most) for row in islice(rows, most))
+            if hidden_count := sum(1 for _ in rows):
+                changed += f"<div>and {hidden_count:,} more fields</div>"
+            yield [label(item.change, COLOURS[item.change]), label(item.kind.table), name, changed]
+
+
+_FIELDS = {"Path": "str", "Change": "str", "Before": "object", "After": "object", "Diff": "str", "Noise": "str"}
+_OBJECTS = {"Table": "str", "Key": "object", "Change": "str", "Name": "str", "Index": "UInt64", "Fields": "Int64"}
+_SOURCES = {
+    "Table": "str", "Key": "object", "Before": "UInt64", "After": "UInt64", "Added": "Int64", "Removed": "Int64",
+    "Diff": "str",
+}  # fmt: skip
+
+
+def _objects_frame(objects: Iterable[ChangedObject], mask: Mask) -> pd.DataFrame:
+    rows = []
+    for item in objects:
+        count = sum(not reason for reason in item.noise)
+        rows.append((item.kind.table, item.key, item.change, _readable_name(item, mask), item.index or None, count))
+    return typed_frame(_OBJECTS, rows)
+
+
+def _with_masked_events(item: ChangedObject, mask: Mask) -> ChangedObject:
+    if item.kind.table != "allocs":
+        return item
+    before, after = map(bytes, with_masked_events("allocs", [item.before or NIL, item.after or NIL], mask))
+    shown = replace(item, before=item.before and before, after=item.after and after)
+    return item if shown == item else shown
+
+
+def _readable_name(item: ChangedObject, mask: Mask) -> str:
+    """Return a readable name of an object whose key is only an ID; "" for the others."""
+    names = item.kind.description
+    if not names:
+        return ""
+    shown = to_json(pick(item.last, dict.fromkeys(names)), item.kind.type, mask)
+    return " ".join(str(shown[name]) for name in names if shown.get(name) not in (None, ""))
+
+
+def _shown_fields(item: ChangedObject, with_noise: bool) -> Iterator[tuple[FieldChange, str]]:
+    """Yield the changed fields, each with the reason why it is routine. Routine ones only if `with_noise`."""
+    fields = zip(item.fields, item.noise, strict=True)
+    return ((change, reason) for change, reason in fields if with_noise or not reason)
+
+
+def _times(change: FieldChange, mask: Mask) -> list[int | None]:
+    """Return both values of an integer time in nanoseconds. None for other fields, and for a time that is not set."""
+    if not change.time_unit:
+        return [None, None]
+    factor = 1 if change.time_unit == "ns" else 10**9
+    return [
+        value * factor if type(value) is int and 0 < value * factor < 2**63 else None for value in change.values(mask)
+    ]
+
+
+def _field_rows(
+    item: ChangedObject, mask: Mask, with_noise: bool, *, readable: bool = False
+) -> Iterator[dict[str, Any]]:
+    """Yield a row for each changed field, routine ones only if `with_noise`. `readable` formats times as strings."""
+    for change, reason in _shown_fields(item, with_noise):
+        if not (readable and change.is_shift):
+            before, after = change.values(mask)
+            diff = text_diff(before, after)
+            if readable:
+                before, after = (_readable_time(value, change.time_unit) for value in (before, after))
+            if readable and change.kind.kind == "duration":
+                before, after = (go_duration(value) if type(value) is int else value for value in (before, after))
+            row = {"Path": change.path, "Change": change.change, "Before": before, "After": after}
+            yield {"Table": item.kind.table, "Key": item.key} | row | {"Diff": diff, "Noise": reason}
+
+
+def _readable_time(value: Any, unit: str) -> Any:
+    """Return an integer time in readable form, and anything else unchanged."""
+    if not unit or not isinstance(value, int) or value == 0:  # 0 means not set
+        return value
+    if unit == "ns":
+        return str(GoTime(*divmod(value, 10**9)))
+    return str(GoTime(value, 0))
+
+
+def object_json(packed: bytes | None, kind: RecordType, mask: Mask) -> Any:
+    """Return a packed record as in Nomad's JSON; None for a missing one."""
+    if packed is None:
+        return None
+    return to_json(unpack(packed), kind.type, mask)
+
+
+def text_diff(before: Any, after: Any) -> str:
+    """Return a unified diff of multi-line strings; "" for anything else."""
+    if not isinstance(before, str) or not isinstance(after, str) or "\n" not in before + after:
+        return ""
+    lines = difflib.unified_diff(before.splitlines(), after.splitlines(), "before", "after", lineterm="", n=2)
+    return "\n".join(islice(lines, 2, None))  # skip the two header lines
+
+
+def _side(meta: Meta) -> dict[str, Any]:
+    created = meta.taken and meta.taken.isoformat()
+    details = {"id": meta.id, "index": meta.index, "created": created, "cluster_id": meta.cluster_id}
+    return {"source": plain(meta.source)} | details
+
+
+def _title(meta: Meta) -> str:
+    created = "time unknown" if meta.taken is None else f"{format_time(meta.taken)} UTC"
+    return f"{meta.source}: {created}, index {'unknown' if meta.index is None else meta.index}"
+
+
+def short_value(value: Any) -> str:
+    """Return a value as one line of at most `MAX_VALUE_LENGTH` characters, without control characters."""
+    if not isinstance(value, str):
+        value = json.dumps(value, ensure_ascii=False)
+    return brief(plain(value), MAX_VALUE_LENGTH)
+
+
+def field_lines(row: Mapping[str, Any]) -> Iterator[str]:
+    """Yield a changed field as lines of a diff."""
+    path, before, after = (short_value(row[name]) for name in ("Path", "Before", "After"))
+    if row["Diff"]:
+        yield plain(f"    {path}:")
+        yield from (f"      {plain(line)}" for line in row["Diff"].splitlines())
+        return
+    lines = {
+        "added": f"+ {path}: {after}",
+        "removed": f"- {path}: {before}",
+        "changed": f"{path}: {before} → {after}",
+        "moved": f"{path}: order {before} → {after}",
+        "summary": f"{path}: {after}",
+    }
+    yield plain(f"    {lines[row['Change']]}")
+
+
+def _value_html(row: Mapping[str, Any]) -> str:
+    """Return the line of `field_lines()` as HTML, with removed values in red and added values in green."""
+    if row["Change"] == "changed":
+        path, before, after = (escaped(short_value(row[name])) for name in ("Path", "Before", "After"))
+        return f'{path}: <span style="color:{RED}">{before}</span> → <span style="color:{GREEN}">{after}</span>'
+    [line] = field_lines(row)
+    colour = {"added": GREEN, "removed": RED}.get(row["Change"], "inherit")
+    return f'<span style="color:{colour}">{escaped(line.strip())}</span>'
+
+
+def field_html(row: Mapping[str, Any], limit: int | None = None) -> str:
+    """Return a changed field as HTML. With `limit`, a diff has at most that many lines, and each is truncated."""
+    if not row["Diff"]:
+        return f"<div>{_value_html(row)}</div>"
+    colours = {"+": GREEN, "-": RED, "@": BLUE}
+    lines_of_diff = row["Diff"].splitlines()
+    shown = lines_of_diff if limit is None else map(short_value, lines_of_diff[:limit])
+    lines = [f'<span style="color:{colours.get(line[:1], "inherit")}">{escaped(line)}</span>' for line in shown]
+    if len(lines_of_diff) > len(lines):
+        lines.append(f"and {len(lines_of_diff) - len(lines):,} more lines")
+    return f'<div>{escaped(short_value(row["Path"]))}:<pre style="margin:.2em 0">{"<br>".join(lines)}</pre></div>'

@@ -1,0 +1,431 @@
+"""Findings and reports of checks, as data, text, HTML and JUnit XML.
+
+Control characters become U+FFFD, so a hostile archive can't control a terminal, a page or an XML reader. The output
+does not depend on the clock.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
+from xml.etree import ElementTree as ET
+
+from snapkit._compat import with_old_arguments, with_old_attributes
+from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.display.html import page as html_page
+from snapkit._internal.display.html import plain, render
+from snapkit._internal.display.server_status import ServerStatus
+from snapkit._internal.display.text import counted
+from snapkit._internal.formats import REPORT, REPORTS
+from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.schema.types import format_version_range
+from snapkit.archive import Member
+from snapkit.errors import as_sentence
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+Severity: TypeAlias = Literal["error", "warning", "note"]
+SEVERITIES: tuple[Severity, ...] = ("error", "warning", "note")  # the worst first
+
+#: The location and the message of a finding. The check adds the rest.
+PlaceAndMessage: TypeAlias = tuple[str, str]
+
+LEVELS = ("archive", "framing", "records", "references")  # the levels of checks; each includes the earlier ones
+MAX_SHOWN = 20  # findings in a notebook's cell; to_html() has all
+TABLE = "table "  # the start of the location of a table or record, as in `table jobs, shop/web`
+COPY = "archive.copy"  # a note that every display shows, because it changes what `OK` means
+JOB_SETTING = "target.job-setting"  # a job to change before an upgrade, so every display names each one
+JOB_REJECTED = "rehearse.job-rejected"  # the same, according to a real server
+MORE_FINDINGS = "and so on"  # the location of a finding that counts a check's omitted findings
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+JOB_LOST = "check.job-lost"  # after a restore: the state is correct, but a job is not running
+JOB_FAILED = "check.job-failed"  # the same, and Nomad has detected it
+JOB_IDLE = "check.job-idle"  # the same, but it needs no restart
+JOB_DOWN = "check.job-down"  # the same, but it worked in the backup
+NODE_BLOCKED = "check.node-blocked"  # the state is correct, but Nomad places nothing on a node
+CLIENT_ASLEEP = "check.client-asleep"  # the state is correct, but a client may go on with removed tasks
+CLIENT_IGNORES = "check.client-ignores"  # the state is correct, but a client does not act on it
+UNREADABLE = "check.unreadable"  # after a restore: the state is unknown
+
+
+def at_or_above(severity: Severity, threshold: Severity) -> bool:
+    """Whether a severity is at least as bad as the threshold."""
+    return SEVERITIES.index(severity) <= SEVERITIES.index(threshold)
+
+
+FIELDS = ("check", "severity", "place", "message", "advice")  # of a finding
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """The result of a check: a problem, or an informational note.
+
+    Attributes:
+        check: The ID of the check, such as `refs.alloc-node`. It never changes. See docs/reference/checks.md.
+        severity: `error`: the snapshot would not restore, or data would be lost. `warning`: it would restore, but
+            possibly with unexpected results. `note`: informational.
+        place: The location: an archive member, an offset, a record, or a table and a key.
+        message: The problem, in one sentence.
+        advice: The recommended action, in one sentence.
+    """
+
+    check: str
+    severity: Severity
+    place: str
+    message: str
+    advice: str
+
+    @property
+    def located(self) -> str:
+        """The message, prefixed with the location unless that would repeat a name."""
+        name = self.place.removeprefix(TABLE)
+        if not name or re.search(rf"(?<![\w-]){re.escape(name)}(?![\w-])", self.message):
+            return self.message
+        return f"{self.place}: {self.message}"
+
+    def __str__(self) -> str:
+        """Return `<severity>: <check>: <place>: <message> <advice>` as one line."""
+        parts = ": ".join(part for part in (self.severity, self.check, self.located) if part)
+        return plain(f"{as_sentence(parts, capital=False)} {as_sentence(self.advice)}".strip())
+
+
+def findings_frame(findings: Iterable[Finding]) -> pd.DataFrame:
+    """Return findings as a table: Check, Severity, Place, Message, Advice (all str)."""
+    rows = [[getattr(f, name) for name in FIELDS] for f in findings]
+    return typed_frame([name.capitalize() for name in FIELDS], rows)
+
+
+def by_kind(findings: Iterable[Finding]) -> list[list[Finding]]:
+    """Group findings by severity and check."""
+    kinds: dict[tuple[str, str], list[Finding]] = {}
+    for finding in findings:
+        kinds.setdefault((finding.severity, finding.check), []).append(finding)
+    return list(kinds.values())
+
+
+def _first_of_each_kind(findings: Iterable[Finding]) -> Iterator[str]:
+    """Yield a line for each kind of finding: the first one, and how many more there are. Jobs are all named."""
+    for first, *others in by_kind(findings):
+        if first.check in (JOB_SETTING, JOB_REJECTED):
+            yield from map(str, (first, *others))
+            continue
+        if others:
+            more = f"{len(others):,} more"
+            if others[-1].place == MORE_FINDINGS:
+                # Of "found 5,000 times; the first 20 are listed", only the first half is true here.
+                more = others[-1].message.partition(";")[0]
+            first = replace(first, message=f"{first.message} ({more})")
+        yield str(first)
+
+
+class UnreadableSource(NamedTuple):
+    """A source that could not be read, and the reason."""
+
+    source: str
+    message: str
+
+
+@with_old_attributes
+@dataclass(frozen=True, slots=True)
+class Report:
+    """The result of checking one source.
+
+    Attributes:
+        source: A description of the source.
+        finding_list: The findings about the archive, then those about the state, each in the order of the checks.
+        target: The release of the cluster that the snapshot is for; "" for the release that wrote it.
+        snapshot_id: `<term>-<index>-<milliseconds>`; "" if that could not be read.
+        version_range: The releases that could have written the snapshot; "" if unknown.
+        members: The archive members that were read, with their hashes.
+        levels: The levels that were checked: some of `LEVELS`, with `preflight` for a report before a restore. Only
+            `check` for one after a restore.
+        checks: The IDs of all checks that ran, including those without findings; empty if unknown.
+        server: For a server's data directory, whether Nomad starts on it and what is lost. Otherwise None.
+    """
+
+    source: str
+    finding_list: tuple[Finding, ...]
+    target: str = ""
+    snapshot_id: str = ""
+    version_range: str = ""
+    members: tuple[Member, ...] = ()
+    levels: tuple[str, ...] = LEVELS
+    checks: tuple[str, ...] = ()
+    server: ServerStatus | None = None
+
+    @property
+    def ok(self) -> bool:
+        """Whether there is no finding of severity `error`."""
+        return not any(finding.severity == "error" for finding in self.finding_list)
+
+    @property
+    def state_ok(self) -> bool:
+        """Whether no error is about the state. After a restore, jobs can be down even if the state is correct."""
+        errors = {finding.check for finding in self.finding_list if finding.severity == "error"}
+        return errors <= {JOB_LOST, JOB_FAILED, JOB_DOWN, NODE_BLOCKED, CLIENT_ASLEEP, CLIENT_IGNORES}
+
+    @property
+    def worst(self) -> Severity | None:
+        """The worst severity of the findings; None without findings."""
+        return min((f.severity for f in self.finding_list), key=SEVERITIES.index, default=None)
+
+    @property
+    def findings(self) -> pd.DataFrame:
+        """The findings.
+
+        Returns:
+            Check, Severity, Place, Message, Advice (all str).
+        """
+        return findings_frame(self.finding_list)
+
+    @property
+    def summary(self) -> str:
+        """The verdict and the number of findings: `OK`, or `not OK; 1 error, 2 warnings`."""
+        verdict = "not OK"
+        if self.ok:
+            verdict = "OK"
+        if self.finding_list:
+            verdict += f"; {', '.join(counted(n, name) for name in SEVERITIES if (n := self._count(name)))}"
+        return verdict
+
+    @property
+    def verdict(self) -> str:
+        """Whether the snapshot would restore, a server would start, or the cluster is as expected after a restore."""
+        if self.server is not None:
+            return " ".join(self.server.lines())
+        warnings = ""
+        if self.worst == "warning":
+            warnings = ", but read the warnings"
+        if "check" in self.levels:  # after a restore
+            return self._cluster_verdict(warnings)
+        into = ""
+        if self.target:
+            into = f" into {self.target}"
+        if not self.ok:
+            stop = ", so the restore does not start" if "preflight" in self.levels else ""
+            return f"It would not restore{into}, or data would be lost{stop}."
+        if set(LEVELS) <= set(self.levels):
+            return f"It would restore{into}{warnings}."
+        return f"It would restore{into}{warnings}. Checked only: {', '.join(self.levels)}."
+
+    @property
+    def not_checked(self) -> str:
+        """What can break jobs on the target release without a finding. Empty unless jobs were checked for one."""
+        if not self.target or JOB_SETTING not in self.checks or "preflight" in self.levels:
+            return ""
+        text = "agent and driver configuration, and whether tasks and templates can authenticate to Consul and Vault"
+        if JOB_REJECTED in self.checks:
+            return text
+        return f"{text}. Jobs were only compared with known rules: `verify --rehearse` asks the new release's binary"
+
+    def _cluster_verdict(self, warnings: str) -> str:
+        if any(finding.check == UNREADABLE for finding in self.finding_list):
+            return "The state of the cluster can't be read, so the outcome is unknown."
+        if not self.state_ok:
+            return "The cluster is not in the expected state."
+        if self.ok:
+            return f"The state is correct{warnings}."
+        if ignoring := sum(finding.check == CLIENT_IGNORES for finding in self.finding_list):
+            return f"The state is correct, but the scheduler is ignored by {counted(ignoring, 'client')}."
+        errors = {finding.check for finding in self.finding_list if finding.severity == "error"}
+        if errors == {CLIENT_ASLEEP}:
+            return "The state is correct, but removed tasks may still be running."
+        if errors <= {CLIENT_ASLEEP, NODE_BLOCKED}:
+            return "The state is correct, but a client accepts no new allocations."
+        idle = sum(finding.check in (JOB_LOST, JOB_FAILED, JOB_DOWN) for finding in self.finding_list)
+        if idle == 1:
+            return "The state is correct, but 1 job is not running."
+        return f"The state is correct, but {idle:,} jobs are not running."
+
+    def __repr__(self) -> str:
+        return plain(f"<Report {self.source}: {self.summary}>")
+
+    def _count(self, severity: Severity) -> int:
+        return sum(finding.severity == severity for finding in self.finding_list)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the report as JSON-serializable data. Its `schema` is `snapkit.report/1`."""
+        return {
+            "schema": REPORT.schema,
+            "source": plain(self.source),
+            "ok": self.ok,
+            "worst": self.worst,
+            "counts": {name: self._count(name) for name in SEVERITIES},
+            "target": plain(self.target),
+            "snapshot_id": plain(self.snapshot_id),
+            "version_range": plain(self.version_range),
+            "levels": [plain(level) for level in self.levels],
+            "checks": [plain(check) for check in self.checks],
+            "members": [{"name": plain(m.name), "size": m.size, "sha256": m.sha256} for m in self.members],
+            "findings": [{name: plain(getattr(f, name)) for name in FIELDS} for f in self.finding_list],
+            **({"server": self.server.to_json()} if self.server else {}),
+        }
+
+    @with_old_arguments
+    @normalize_arguments
+    def to_text(self, *, details: bool = True, hint: str = "") -> str:
+        """Return the report for a terminal: the verdict, then the findings.
+
+        Args:
+            details: List facts about the snapshot and all findings. Otherwise only errors and warnings, a line for
+                each kind.
+            hint: How to list the notes, if they are omitted.
+        """
+        lines = [f"{self.source}: {self.summary}"]
+        if hint and not details and self._count("note"):
+            lines = [f"{self.source}: {self.summary} ({hint})"]
+        if details:
+            lines += [*(f"{name}: {value}" for name, value in self.facts()), *map(str, self.finding_list)]
+        else:
+            if set(self.levels) < set(LEVELS):
+                lines.append(f"checked only: {', '.join(self.levels)}")
+            shown = [finding for finding in self.finding_list if finding.severity != "note" or finding.check == COPY]
+            lines += _first_of_each_kind(shown)
+            if self.not_checked:
+                lines.append(f"not checked: {self.not_checked}")
+        if self.server is not None:
+            lines += self.server.lines()
+        return "\n".join(map(plain, lines)) + "\n"
+
+    def to_line(self) -> str:
+        """Return the verdict and the first error in one line, without a trailing newline."""
+        errors = [f"; {finding}" for finding in self.finding_list if finding.severity == "error"]
+        copies = [f"; {finding.message}" for finding in self.finding_list if finding.check == COPY]
+        first = next(iter(errors + copies), "")
+        server = f"; {self.server.verdict}" if self.server else ""
+        return plain(f"{self.source}: {self.summary}{server}{first}")
+
+    def to_junit(self, *, fail_on: Severity = "error", now: datetime | None = None) -> str:
+        """Return the report as JUnit XML with one suite. See `junit()`."""
+        return junit([self], fail_on=fail_on, now=now)
+
+    def to_html(self) -> str:
+        """Return the report as a complete HTML page."""
+        return page([self])
+
+    def _repr_html_(self) -> str:
+        return fragment(self, MAX_SHOWN)
+
+    def facts(self) -> Iterator[tuple[str, str]]:
+        """Yield names and values of facts about the snapshot and the checks."""
+        parts = [self.snapshot_id]
+        if self.version_range:
+            parts.append(f"written by a Nomad {format_version_range(self.version_range)}")
+        if any(parts):
+            yield "snapshot", ", ".join(filter(None, parts))
+        checked = ", ".join(self.levels)
+        if self.target:
+            checked += f"; for a restore into {self.target}"
+        yield "checked", checked
+        if self.not_checked:
+            yield "not checked", self.not_checked
+        if self.server is not None and self.server.peers:
+            yield "peers", ", ".join(f"{peer.id} at {peer.address}" for peer in self.server.peers)
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return `findings`."""
+        return self.findings
+
+
+# -- several reports
+
+
+def document(reports: Iterable[Report], unread: Iterable[UnreadableSource] = ()) -> dict[str, Any]:
+    """Return one or more reports as JSON-serializable data. Its `schema` is `snapkit.reports/1`."""
+    reports, unread = list(reports), list(unread)
+    return {
+        "schema": REPORTS.schema,
+        "ok": not unread and all(report.ok for report in reports),
+        "reports": [report.to_json() for report in reports],
+        "unread": [{"source": plain(u.source), "message": plain(u.message)} for u in unread],
+    }
+
+
+def junit(
+    reports: Iterable[Report],
+    unread: Iterable[UnreadableSource] = (),
+    *,
+    fail_on: Severity = "error",
+    now: datetime | None = None,
+) -> str:
+    """Return reports as ASCII JUnit XML that validates against the Ant and Jenkins schemas.
+
+    Each source is a suite, and each check is a case in it. A case fails if it has a finding at or above `fail_on`.
+    Other findings are in the suite's system-out. A source that can't be read is a case with an error.
+
+    Args:
+        reports: The reports, in the order of the suites.
+        unread: The sources that can't be read.
+        fail_on: The lowest severity that fails a case.
+        now: The time for the timestamps that the schemas require. The default is 1970.
+    """
+    timestamp = f"{(now or EPOCH).astimezone(UTC):%Y-%m-%dT%H:%M:%S}"
+    root = ET.Element("testsuites")
+    for report in reports:
+        _report_suite(root, report, fail_on, timestamp)
+    for source, message in unread:
+        suite = _suite(root, source, timestamp, tests=1, failures=0, errors=1)
+        ET.SubElement(suite, "properties")
+        case = ET.SubElement(suite, "testcase", name="source", classname="snapkit.verify", time="0")
+        ET.SubElement(case, "error", type="unread", message=plain(message)).text = plain(message)
+        _outputs(suite, [])
+    ET.indent(root)
+    body = ET.tostring(root, encoding="us-ascii").decode("ascii")  # non-ASCII becomes character references
+    return f'<?xml version="1.0" encoding="UTF-8"?>\n{body}\n'
+
+
+def _report_suite(root: ET.Element, report: Report, fail_on: Severity, timestamp: str) -> None:
+    failing: dict[str, list[Finding]] = {}
+    for finding in report.finding_list:
+        if at_or_above(finding.severity, fail_on):
+            failing.setdefault(_token(finding.check), []).append(finding)
+    names = list(dict.fromkeys(map(_token, [*report.checks, *(f.check for f in report.finding_list)]))) or ["verify"]
+    suite = _suite(root, report.source, timestamp, tests=len(names), failures=len(failing), errors=0)
+    properties = ET.SubElement(suite, "properties")
+    for name, value in (*report.facts(), *((f"sha256 {member.name}", member.sha256) for member in report.members)):
+        ET.SubElement(properties, "property", name=_token(name), value=plain(value))
+    for name in names:
+        case = ET.SubElement(suite, "testcase", name=name, classname="snapkit.verify", time="0")
+        if failed := failing.get(name):
+            message = plain(failed[0].located)
+            if len(failed) > 1:
+                message += f" (and {len(failed) - 1:,} more)"
+            failure = ET.SubElement(case, "failure", type=failed[0].severity, message=message)
+            failure.text = "\n".join(map(str, failed))
+    _outputs(suite, [str(f) for f in report.finding_list if not at_or_above(f.severity, fail_on)])
+
+
+def _suite(root: ET.Element, source: str, timestamp: str, *, tests: int, failures: int, errors: int) -> ET.Element:
+    counts = {"tests": str(tests), "failures": str(failures), "errors": str(errors), "time": "0"}
+    attributes = {"package": "snapkit.verify", "id": str(len(root)), "timestamp": timestamp, "hostname": "localhost"}
+    return ET.SubElement(root, "testsuite", {"name": _token(source)} | attributes | counts)
+
+
+def _token(text: str) -> str:
+    """Return a string as a token of XML Schema: not empty, and with only single spaces between words."""
+    return " ".join(plain(text).split()) or "unnamed"
+
+
+def _outputs(suite: ET.Element, lines: Sequence[str]) -> None:
+    ET.SubElement(suite, "system-out").text = "\n".join(lines)
+    ET.SubElement(suite, "system-err")
+
+
+def page(reports: Iterable[Report], unread: Iterable[UnreadableSource] = ()) -> str:
+    """Return one or more reports as an ASCII HTML page."""
+    parts = [fragment(report, None) for report in reports]
+    parts += [render("unread.html", source=each.source, message=each.message) for each in unread]
+    return html_page("snapkit verify", parts)
+
+
+def fragment(report: Report, limit: int | None) -> str:
+    """Return a report as HTML with at most `limit` findings, the worst first. None: all, in their order."""
+    known = [*report.facts(), *((m.name, f"{m.size:,} bytes, SHA-256 {m.sha256}") for m in report.members)]
+    findings: Sequence[Finding] = report.finding_list
+    if limit is not None:
+        findings = sorted(findings, key=lambda finding: SEVERITIES.index(finding.severity))
+    return render("report.html", report=report, known=known, findings=findings, limit=limit)

@@ -1,0 +1,266 @@
+"""Chooses what an investigation in a notebook examines: the backups, and the finding, job or token to follow."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import ExitStack
+from functools import cached_property
+from itertools import chain
+from typing import NamedTuple, Self, cast
+
+import pandas as pd
+
+from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.display.html import plain
+from snapkit._internal.display.text import counted, key_text
+from snapkit._internal.parameters import as_count, as_text, normalize_arguments
+from snapkit._internal.schema.types import BY_TABLE
+from snapkit.analysis.access.rotation import all_secrets
+from snapkit.analysis.access.scopes import MANAGEMENT
+from snapkit.analysis.access.who import who_could, who_could_write
+from snapkit.analysis.actions import Action, names_of_tokens, summary
+from snapkit.analysis.actions.ledger import ledger
+from snapkit.analysis.log import Log, LogSource, enter_log
+from snapkit.analysis.records.one_cluster import backups_of_one_cluster, require_one_cluster
+from snapkit.analysis.records.packed import Key
+from snapkit.analysis.timeline import timeline
+from snapkit.archive import describe
+from snapkit.errors import SnapshotError, SourceError
+from snapkit.investigate.report.handout import Handout, check_source, write_handout
+from snapkit.investigate.report.sections import ROWS, CheckedSource, SectionWriter
+from snapkit.investigate.triage import triage
+from snapkit.investigate.triage.findings import Triage, TriageFinding
+from snapkit.investigate.why import job_named
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.series import SeriesOpener
+from snapkit.snapshot.series_sources import OpenSeries, SnapshotFiles, list_names
+
+
+class Focus(NamedTuple):
+    """What an investigation follows."""
+
+    action: Action | None  #: The most urgent action
+    places: list[str]  #: The objects, for `history()`, the most urgent first
+    jobs: list[Key]  #: The namespace and ID of each suspicious job
+
+
+class Suspect(NamedTuple):
+    """A token to follow through a Raft log."""
+
+    accessor: str | None  #: Its AccessorID. None if the log records no token
+    places: list[str]  #: The objects that it wrote, for `history()`: those of findings first, then the latest
+
+
+class Backups(OpenSeries):
+    """The newest intact backups of one cluster. They stay open until `close()`.
+
+    Use it to ask several questions without reading the files again. It works like a list of snapshots::
+
+        backups = snapkit.Backups("backups/")
+        snapkit.why("shop/web", backups)
+        backups[-1].jobs  # of the newest
+
+    Attributes:
+        snapshots: The backups, oldest first.
+        files: The files that were read, oldest first. Index File; Verdict (`ok` or `damaged`), Examined (whether it
+            is among `snapshots`), SHA256.
+    """
+
+    @normalize_arguments
+    def __init__(self, source: SnapshotFiles, newest: object = 14) -> None:
+        """Verify and open the newest backups, and skip damaged ones.
+
+        Args:
+            source: A directory with its subdirectories, a pattern, a URL, or a list of these or of files.
+            newest: The number of backups to open.
+
+        Raises:
+            SnapshotError: No backup is intact, or the backups are from different clusters.
+        """
+        count = as_count("newest", newest)
+        self._checked: list[CheckedSource] = []
+        self._skipped: list[CheckedSource] = []  # the damaged files, oldest first
+        self.snapshots: list[Snapshot] = []
+        self._masked_triage: Triage | None = None  # for the report
+        self._notes: list[str] = []  # on the files that do not count as backups
+        self._series = SeriesOpener()
+        rows: list[tuple[str, str, bool, str]] = []
+        names = list_names(source)
+        listed = backups_of_one_cluster(names, self._notes.append)
+        self._file_count = len(listed)
+        with ExitStack() as stack:
+            for file in listed:
+                with ExitStack() as own:
+                    checked = check_source(own, file.address)
+                    snapshot = checked.snapshot if checked.report.ok and not checked.damage else None
+                    if snapshot is not None:
+                        self._add(checked, snapshot)
+                        stack.enter_context(own.pop_all())
+                    else:
+                        self._skipped.insert(0, checked._replace(snapshot=None))
+                is_intact = snapshot is not None
+                rows.insert(0, (file.file, "ok" if is_intact else "damaged", is_intact, checked.sha256))
+                if len(self.snapshots) == count:
+                    break
+            if not self.snapshots:
+                raise SourceError("No backup is intact.", describe(names[0]), "Run `snapkit verify` on them.")
+            self._stack = stack.pop_all()
+        self._addresses = [file.address for file in reversed(listed[: len(rows)])]
+        columns = {"File": "str", "Verdict": "str", "Examined": "boolean", "SHA256": "str"}
+        self.files = typed_frame(columns, rows).set_index("File")
+
+    def _add(self, checked: CheckedSource, snapshot: Snapshot) -> None:
+        """Add a backup that is older than the others."""
+        require_one_cluster([snapshot, *self.snapshots])  # the restore of a foreign backup keeps the servers
+        if self.snapshots:  # the newest is used most, and stays uncompressed
+            self._series.add(snapshot)
+        self._checked.insert(0, checked)
+        self.snapshots.insert(0, snapshot)
+
+    def __repr__(self) -> str:
+        first, last = self.snapshots[0].meta.source, self.snapshots[-1].meta.source
+        damaged = len(self.files) - len(self.snapshots)
+        older = self._file_count - len(self.files)
+        text = f"{counted(len(self.snapshots), 'backup')}, from {first} to {last}"
+        if damaged or older:
+            text += f". Not examined: {damaged:,} damaged, {older:,} older"
+        return plain(". ".join([text, *self._notes]))
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the backups."""
+        self._stack.close()
+
+    @normalize_arguments
+    def triage(self, *, reveal: bool = False) -> Triage:
+        """Return the result of `snapkit.triage()` for these backups. `reveal` shows secrets."""
+        found = triage(*self.snapshots, reveal=reveal)
+        if not reveal:
+            self._masked_triage = found
+        return found
+
+    @normalize_arguments
+    def focus(self, found: Triage, job: object = "", finding: object = "", *, only_urgent: bool = False) -> Focus:
+        """Return what to examine. By default, that is all findings, the most urgent first.
+
+        Args:
+            found: The result of `triage()` for these backups.
+            job: A job to follow instead, such as `shop/web`.
+            finding: The number of one finding to follow instead, starting at 1.
+            only_urgent: Without `job` and `finding`, follow the first finding if it is an error, and else nothing. The
+                first warning is often harmless.
+        """
+        if as_text(job) and as_text(finding):
+            raise SnapshotError("The parameters job and finding are both set.", "", "Set only one of them.")
+        if as_text(job):
+            return self._focus_on_job(found, as_text(job))
+        findings = found.finding_list
+        followed = [each for each in findings if each.severity != "note"]
+        if as_text(finding):
+            number = as_count("finding", finding)
+            if number > len(findings):
+                message = f"The parameter finding is {number}, but triage has {counted(len(findings), 'finding')}."
+                raise SnapshotError(message, "", "Set it to a number in the list of findings.")
+            findings = (findings[number - 1],)
+            followed = list(findings)
+        elif only_urgent:
+            findings = findings[:1] if found.worst == "error" else ()
+            followed = list(findings)
+        if not findings:
+            return Focus(None, [], [])
+        first = findings[0]
+        action = next((each for each in first.actions if each.between == first.between), None)
+        jobs = [each.key for each in _actions_of(followed) if each.table == "jobs"]
+        return Focus(action, [each.place for each in findings], jobs)
+
+    def _focus_on_job(self, found: Triage, name: str) -> Focus:
+        actions = [each for each in ledger(self.snapshots) if each.table == "jobs"]
+        key = job_named(name, [each.key for each in actions])
+        own = [each for each in actions if each.key == key]
+        flagged = [each for each in _actions_of(found.finding_list) if (each.table, each.key) == ("jobs", key)]
+        return Focus(flagged[0] if flagged else own[-1], [f"jobs/{key_text(key)}"], [key])
+
+    def since(self, action: Action | None) -> list[Snapshot]:
+        """Return the backups that were taken after an action, or the last one."""
+        later = [each for each in self.snapshots if action and (each.meta.index or 0) >= action.latest_index]
+        return later or self.snapshots[-1:]
+
+    def who_could(self, action: Action | None) -> pd.DataFrame:
+        """Return the tokens that could have performed an action. Without one, the management tokens."""
+        after = self.since(action)[0]
+        position = self.snapshots.index(after)
+        before = self.snapshots[position - 1] if position else None
+        kind = BY_TABLE.get(action.table) if action else None
+        if action is None or kind is None or not kind.write_right or len(action.key) != len(kind.key):
+            return who_could(after, MANAGEMENT, since=before)
+        return who_could_write(after, action.table, action.key, since=before)
+
+    def suspects(self, action: Action | None) -> pd.DataFrame:
+        """Return the token that Nomad recorded for an action, or else all that had the permission.
+
+        Returns:
+            Name, AccessorID, Why, Change (str). Change describes the action, because a name says nothing without it.
+        """
+        tokens = names_of_tokens(self.snapshots)
+        columns = ["Name", "AccessorID", "Why"]
+        if action is not None and action.accessor:
+            rows = [(tokens.get(action.accessor, ""), action.accessor, "Nomad recorded this token")]
+        else:
+            rows = list(self.who_could(action)[columns].itertuples(index=False, name=None))
+        change = "" if action is None else plain(summary(action, tokens))
+        return typed_frame([*columns, "Change"], [(*row, change) for row in rows])
+
+    def secrets_to_rotate(self, action: Action | None) -> pd.DataFrame:
+        """Return the secrets in all backups since an action, as `snapkit.secrets_to_rotate()` does."""
+        return all_secrets(self.since(action))
+
+    @cached_property
+    def timeline(self) -> pd.DataFrame:
+        """The events in all backups, as `snapkit.timeline()` returns them."""
+        return timeline(*self.snapshots)
+
+    def handout(self, found: Triage | None = None) -> Handout:
+        """Return the report on all backups. `found`: the result of `triage()` for them, with masked secrets."""
+        if found is None:
+            found = self._masked_triage
+        writer = SectionWriter(self._checked, None, None, ROWS, None, found, self.timeline)
+        return write_handout(writer, self._skipped)
+
+
+def follow_token(log: LogSource, accessor: object = "", found: Triage | None = None) -> Suspect:
+    """Return a token of a Raft log, with the objects that it wrote.
+
+    Args:
+        log: The path of a log, or the result of `open_log()`.
+        accessor: The token's name or AccessorID. Default: the token of the most urgent finding, or else the last one
+            that wrote something.
+        found: The result of `triage()` with this log.
+
+    Raises:
+        NotInSnapshotError: The log has no such token.
+    """
+    with ExitStack() as stack:
+        return _follow_token(enter_log(stack, log, ()), accessor, found)
+
+
+def _follow_token(log: Log, accessor: object, found: Triage | None) -> Suspect:
+    flagged = _actions_of(found.finding_list if found is not None else ())
+    writes = log.writes[::-1]
+    if as_text(accessor):
+        token: str | None = log.find_accessor(cast("str", accessor))  # it also takes an ID that became a number
+    else:
+        candidates = [action.accessor for action in flagged] + list(writes["Accessor"])
+        token = next(filter(None, candidates), None)
+    places = [key_text((action.table, *action.key)) for action in flagged if action.accessor == token and action.key]
+    written = writes[(writes["Accessor"] == token) & (writes["KeyText"] != "")]
+    places.extend(written["Table"] + "/" + written["KeyText"])
+    return Suspect(token, list(dict.fromkeys(places)))
+
+
+def _actions_of(findings: Iterable[TriageFinding]) -> list[Action]:
+    return list(chain.from_iterable(finding.actions for finding in findings))

@@ -1,0 +1,288 @@
+"""Writes case files: the objects and notes that an analyst collects, with the hashes of the snapshots.
+
+Each entry is a line of JSON with the SHA-256 of the line before it, as in `snapkit.checks.evidence`. The file is never
+in the directory of a snapshot, because that directory may be evidence.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, NamedTuple, TypedDict
+
+import msgspec
+
+from snapkit import archive
+from snapkit._internal.display.html import brief, page, plain, render
+from snapkit._internal.display.text import counted, format_time
+from snapkit._internal.files import atomic
+from snapkit._internal.formats import CASE
+from snapkit._internal.hash_chain import Chain, ChainWriter, read_chain, whoami
+from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.schema.codec import maps
+from snapkit._internal.schema.types import Field, fields, table_type
+from snapkit.archive.backup_search import backups_in
+from snapkit.checks.evidence import describe_file, refuse_folder_of
+from snapkit.errors import SnapshotError
+from snapkit.investigate.overview.health_tables import failure_reason
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.ids import split_object
+
+DEFAULT = "case.jsonl"
+TIMEOUT = 5.0  # seconds to wait for another writer
+MAX_FACT_LENGTH = 2_000  # characters. Notes are not truncated
+TASK_FIELDS = ("Driver", "User", "Config", "Env", "Artifacts")  # they define what a task runs
+
+
+class Examined(NamedTuple):
+    """A snapshot that an entry refers to: its path or URL, and the ID in its metadata. Empty ID: unknown."""
+
+    source: str
+    id: str
+
+
+class Mark(NamedTuple):
+    """An item for a case file."""
+
+    title: str  # its name, such as `acl_tokens svc-backup`
+    facts: Mapping[str, str]  # names and values. Secrets are masked
+    snapshots: Sequence[Examined] = ()  # the snapshots that show it
+    code: str = ""  # Python code that reproduces it, if any
+
+
+class _File(TypedDict):
+    """A snapshot in an entry. Its path and hash are empty for a URL or a live cluster."""
+
+    source: str
+    id: str
+    taken: str
+    path: str
+    sha256: str
+
+
+class _Entry(TypedDict):
+    """A line of a case file. It also has the number of the entry and the hash of the line before it."""
+
+    time: str
+    who: str
+    title: str
+    note: str
+    facts: list[tuple[str, str]]
+    snapshots: list[_File]
+    code: str
+
+
+class Case:
+    """A case file. It is created with the first entry.
+
+    Attributes:
+        path: The file.
+    """
+
+    @normalize_arguments
+    def __init__(self, path: str | os.PathLike[str] = DEFAULT) -> None:
+        self.path = Path(path)
+
+    @property
+    def entries(self) -> list[dict[str, Any]]:
+        """The entries, the oldest first.
+
+        Raises:
+            ChainError: The file was altered.
+            SnapshotError: The last entry is incomplete.
+            SourceError: The file can't be read.
+        """
+        return self._chain.lines
+
+    @property
+    def _chain(self) -> Chain:
+        if not self.path.exists():
+            return Chain([], [], [], None)  # no entries, and no error
+        chain = read_chain(self.path, CASE)
+        if chain.error is not None:
+            raise chain.error
+        if chain.incomplete:
+            message = "The last entry is incomplete: the file is truncated, or a write was interrupted."
+            raise SnapshotError(
+                message, str(self.path), "Copy the file again. Or add a note, which replaces the entry."
+            )
+        if chain.lines and chain.lines[0]["number"] > 1:
+            message = f"The entries before number {chain.lines[0]['number']} are missing."
+            raise SnapshotError(message, str(self.path), "Copy the file again.")
+        try:
+            msgspec.convert(chain.lines, list[_Entry])
+        except msgspec.ValidationError:
+            message = "The file has entries that snapkit did not write."
+            raise SnapshotError(message, str(self.path), "Specify another file.") from None
+        return chain
+
+    def note(self, text: str) -> None:
+        """Add a note."""
+        self.mark(Mark("Note", {}), text)
+
+    def add(self, snapshot: Snapshot, table: str, *key: Any, note: str = "") -> None:
+        """Add an object of a snapshot, such as `case.add(snap, "jobs", "shop", "web")`. See `Snapshot.find()`."""
+        table, parts = split_object(table, key)
+        self.mark(mark_object(snapshot, table, snapshot.find(table, *parts)), note)
+
+    def mark(self, mark: Mark, note: str = "") -> None:
+        """Add an item, with a note.
+
+        Raises:
+            ChainError: The case file was altered.
+            SnapshotError: It would be in the directory of a snapshot, or a snapshot changed since it was opened.
+            SourceError: The case file can't be written.
+        """
+        for snapshot in mark.snapshots:
+            refuse_folder_of(Path(snapshot.source), self.path)
+        if not mark.snapshots and not self.path.exists():  # a note has no snapshot, but the directory may
+            for evidence in backups_in(self.path.absolute().parent, with_copies=True):
+                refuse_folder_of(evidence, self.path)
+        files = [_describe(snapshot) for snapshot in mark.snapshots]
+        with ChainWriter(self.path, CASE, timeout=TIMEOUT) as writer:
+            entry = _Entry(
+                time=f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}",
+                who=whoami(),
+                title=brief(mark.title),
+                note=note.strip(),
+                facts=[(name, brief(value, MAX_FACT_LENGTH)) for name, value in mark.facts.items()],
+                snapshots=files,
+                code=mark.code,
+            )
+            writer.append({**entry})
+
+    def __repr__(self) -> str:
+        return plain(f"<Case {self.path}: {counted(len(self.entries), 'entry')}>")
+
+    def to_text(self, entries: Sequence[Mapping[str, Any]] | None = None) -> str:
+        """Return entries for a terminal. Default: all."""
+        lines = []
+        for entry in self.entries if entries is None else entries:
+            lines.append(f"{entry['number']}. {entry['time']} {entry['title']}")
+            lines += [f"   {text}" for text in (entry["note"], *(f["source"] for f in entry["snapshots"])) if text]
+        return "".join(f"{plain(line)}\n" for line in lines)
+
+    def altered(self) -> list[str]:
+        """Return the snapshots whose files are missing, or changed since they were examined."""
+        return [name for name, file in self._files().items() if _state(file) not in ("unchanged", "not a file")]
+
+    def to_html(self) -> str:
+        """Return a self-contained HTML page with the entries and the hashes of the snapshots."""
+        return page(f"Case file {self.path.name}", [self._repr_html_()])
+
+    def _repr_html_(self) -> str:
+        chain = self._chain
+        files = [(name, file, _state(file)) for name, file in self._files().items()]
+        return render("case.html", entries=chain.lines, files=files, newest="".join(chain.hashes[-1:]))
+
+    @normalize_arguments
+    def save(self, path: str | os.PathLike[str], *, overwrite: bool = False) -> None:
+        """Write the page to a file, which can't be in the directory of a snapshot either.
+
+        Raises:
+            SnapshotError: The case file was altered, or the page would be in the directory of a snapshot.
+            TargetExistsError: The file exists and `overwrite` is false.
+        """
+        for name in self._files():
+            refuse_folder_of(Path(name), Path(path))
+        with atomic(path, overwrite) as file:
+            file.write(self.to_html().encode("ascii"))
+
+    def _files(self) -> dict[str, dict[str, Any]]:
+        """Return the fields of each snapshot in the newest entry that has it, by path."""
+        return {file["path"] or file["source"]: file for entry in self.entries for file in entry["snapshots"]}
+
+
+def mark_object(snapshot: Snapshot, table: str, key: Sequence[str], position: int | None = None) -> Mark:
+    """Return an object for a case file. `position` is its row, if its table has no key or has duplicate keys."""
+    value = snapshot.get(table, *key) if position is None else snapshot.at(table, position)
+    facts = facts_of(table, value)
+    if table == "allocs" and (reason := failure_reason(value)):
+        facts = {"Why it failed": reason, **facts}
+    kind = table_type(table)
+    names = [str(value.get(name) or "") for name in kind.description] if kind is not None else []
+    title = " ".join(part for part in (table, *names, "/".join(key)) if part)
+    call = f"get({', '.join(map(repr, (table, *key)))})" if key else f"at({table!r}, {position})"
+    return Mark(title, facts, [examined(snapshot)], f"import snapkit\nsnapkit.open({source_code(snapshot)}).{call}\n")
+
+
+def source_code(snapshot: Snapshot) -> str:
+    """Return the source of a snapshot as a Python literal. A path is made absolute, so that it works anywhere."""
+    source = snapshot.meta.source
+    if Path(source).exists():
+        source = str(Path(source).absolute())
+    return repr(source)
+
+
+def facts_of(table: str, value: Any) -> dict[str, str]:
+    """Return the fields of a record of a table that are set and not nested, and the tasks of a job, as text."""
+    if not isinstance(value, dict):
+        return {"Value": str(value)}
+    kind = table_type(table)
+    known = {}
+    if kind is not None and kind.struct:
+        known = {field.json: field for field in fields(kind.struct).values()}
+    facts = {key: _fact(each, known.get(key)) for key, each in value.items() if key != "Hash"}
+    return {key: text for key, text in facts.items() if text} | dict(_tasks(value))
+
+
+def _tasks(job: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield the name of each task, and what it runs."""
+    for group in maps(job, "TaskGroups"):
+        for task in maps(group, "Tasks"):
+            settings = []
+            for name in TASK_FIELDS:
+                if value := task.get(name):
+                    text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, default=str)
+                    settings.append(f"{name}: {text}")
+            yield f"Task {group.get('Name')}/{task.get('Name')}", "; ".join(settings)
+
+
+def examined(snapshot: Snapshot) -> Examined:
+    """Return how a case file identifies a snapshot."""
+    return Examined(snapshot.meta.source, snapshot.meta.id)
+
+
+def _fact(value: Any, field: Field | None) -> str:
+    """Return the value of a field as text. Empty: it is not set, or nested."""
+    if isinstance(value, list) and all(isinstance(each, str) for each in value):
+        return ", ".join(value)
+    if not value or isinstance(value, dict | list):
+        return ""
+    if field is not None and field.time_unit and isinstance(value, int):
+        with suppress(ValueError, OverflowError, OSError):  # not a valid timestamp
+            seconds = value // 10**9 if field.time_unit == "ns" else value
+            return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%SZ}"
+    return str(value)
+
+
+def _describe(snapshot: Examined) -> _File:
+    """Return the fields of a snapshot for an entry."""
+    path, id = Path(snapshot.source), snapshot.id
+    file = {"path": "", "sha256": ""}
+    if path.exists():  # otherwise it is a URL, a live cluster or bytes in memory
+        with suppress(SnapshotError):  # a damaged or encrypted file is identified only by its hash
+            id = archive.read(path, survey=True).meta.get("ID", "")  # survey tolerates minor damage
+        if snapshot.id not in ("", id):
+            raise SnapshotError("The file changed since it was opened.", snapshot.source, "Open it again.")
+        file |= describe_file(archive.find_raft_snapshot(path)[0] / archive.STATE if path.is_dir() else path)
+    created = archive.created_time(id)
+    taken = "unknown" if created is None else format_time(created)
+    return _File(source=snapshot.source, id=id, taken=taken, path=file["path"], sha256=file["sha256"])
+
+
+def _state(file: Mapping[str, Any]) -> str:
+    """Return whether a snapshot's file is still the one that was examined."""
+    path = Path(file["path"])
+    if not file["path"]:
+        return "not a file"
+    if not path.is_file():  # a case file from an untrusted source may name a device, which would be read forever
+        return "missing"
+    try:
+        return "unchanged" if describe_file(path)["sha256"] == file["sha256"] else "ALTERED"
+    except (OSError, SnapshotError):
+        return "unreadable"

@@ -1,0 +1,119 @@
+"""Adds a plot with a time axis to a canvas, and marks snapshots on it. Times are Unix nanoseconds, shown in UTC."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import numpy as np
+
+from snapkit.investigate.charts.canvas import GAP, PAINT, POINT, RIGHT, SMALL, Canvas
+
+SECOND, DAY = 10**9, 86_400 * 10**9
+STEPS_IN_SECONDS = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200)
+STEPS_IN_DAYS = (1, 2, 4, 7, 14, 30, 61, 91, 182, 365, 730, 1461, 3652, 7305, 18262, 36524, 73048)
+STEPS = (*(step * SECOND for step in STEPS_IN_SECONDS), *(step * DAY for step in STEPS_IN_DAYS))
+MIN_SPAN = 4 * SECOND  # so that a single moment has several ticks
+MAX_INTERVALS = 6  # between ticks
+MARGIN = 0.02  # of the span, on each side
+AXIS_HEIGHT = 38  # pixels below a plot, for the labels of its ticks
+NAMES_HEIGHT = 20  # pixels above a plot, for the names of snapshots
+DOT_SLOT = 14  # pixels within which events share a dot
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+class TimePlot:
+    """Axes whose x coordinate is a date, so that a user can mark a time of their own."""
+
+    def __init__(self, canvas: Canvas, area: tuple[float, float, float, float], first: int, last: int) -> None:
+        self._canvas = canvas
+        self.left, self.right, self.top, self.bottom = area
+        self.axes = canvas.plot(*area)
+        span = max(last - first, MIN_SPAN)
+        margin = int(span * MARGIN)
+        self.start = last - span - margin
+        self.end = last + margin
+        labels = ticks(self.start, self.end)
+        self.axes.xaxis_date()
+        self.axes.set_xticks(days(list(labels)), list(labels.values()))
+        self.axes.set_xlim(*days([self.start, self.end]))
+        self.axes.spines["bottom"].set_visible(True)
+        self.axes.spines["bottom"].set_color(PAINT["rule"])
+
+    def x(self, time: int) -> float:
+        """Return the position of a time on the canvas."""
+        return self.left + (self.right - self.left) * (time - self.start) / (self.end - self.start)
+
+    def mark_snapshots(self, snapshots: Sequence[tuple[int, str]]) -> None:
+        """Draw a line at the time of each snapshot. Its name is above it, unless a later name needs the space."""
+        free_until = float(RIGHT + GAP)
+        for time, name in sorted(snapshots, reverse=True):
+            if not self.start <= time <= self.end:
+                continue
+            x = self.x(time)
+            self._canvas.rule((x, self.top - 2), (x, self.bottom), "faint")
+            label = SMALL.fit(name, 170)
+            half = SMALL.width(label) / 2
+            middle = min(x, self.right + 20 - half, RIGHT - half)
+            if middle + half + 6 <= free_until:
+                self._canvas.text(middle, self.top - 11, label, "ink", SMALL, "center")
+                free_until = middle - half
+
+    def periods(self, y: float, periods: Sequence[tuple[int, int]], colour: str) -> None:
+        """Draw a line for each period. Lines that overlap are merged, so that the image stays small."""
+        pixel = (self.end - self.start) // int(self.right - self.left)
+        merged: list[list[int]] = []
+        for earliest, latest in sorted(periods):
+            start = max(earliest, self.start)
+            end = min(max(latest, start + 4 * pixel), self.end)  # a short period stays visible
+            if merged and start <= merged[-1][1] + pixel:
+                merged[-1][1] = max(merged[-1][1], end)
+            else:
+                merged.append([start, end])
+        if merged:
+            starts, ends = days(merged).T
+            self.axes.hlines([y] * len(merged), starts, ends, color=PAINT[colour], linewidth=3 * POINT)
+
+    def dots(self, y: float, times: Sequence[int], colour: str, *, is_filled: bool = True) -> None:
+        """Draw a dot for each time. Times that are a few pixels apart share a larger dot."""
+        if not times:
+            return
+        positions = np.sort(days(times))
+        start, end = self.axes.get_xlim()
+        slots = ((positions - start) / (end - start) * (self.right - self.left)) // DOT_SLOT
+        _, firsts, counts = np.unique(slots, return_index=True, return_counts=True)
+        medians = positions[firsts + counts // 2]
+        diameters = np.minimum(9 + 1.1 * np.log2(counts), 20) * POINT
+        style: dict[str, Any] = {"color": PAINT[colour], "edgecolor": PAINT["paper"], "linewidth": POINT}
+        if not is_filled:
+            style = {"color": PAINT["paper"], "edgecolor": PAINT[colour], "linewidth": 1.5 * POINT}
+        self.axes.scatter(medians, [y] * len(medians), diameters**2, zorder=3, clip_on=False, **style)
+
+
+def days(times: Any) -> Any:
+    """Return times as matplotlib's dates."""
+    from matplotlib.dates import date2num
+
+    epoch = date2num(EPOCH)  # type: ignore[no-untyped-call]
+    return epoch + np.asarray(times, dtype=float) / DAY
+
+
+def ticks(start: int, end: int) -> dict[int, str]:
+    """Return round times with their labels. The first tick of each day has the date."""
+    fitting = (step for step in STEPS if (end - start) / step <= MAX_INTERVALS)
+    step = next(fitting, STEPS[-1])
+    first = start + -start % step
+    labels = {}
+    previous_date = ""
+    for time in range(first, end + 1, step):
+        moment = EPOCH + timedelta(seconds=time // SECOND)
+        date = f"{moment:%Y-%m-%d}"
+        label = f"{moment:%H:%M:%S}" if step < 60 * SECOND else f"{moment:%H:%M}"
+        if step >= DAY:
+            label = date if previous_date else f"{date}\nUTC"
+        elif date != previous_date:
+            label += f"\n{date}" if previous_date else f"\n{date} UTC"
+        labels[time] = label
+        previous_date = date
+    return labels

@@ -1,0 +1,311 @@
+"""Formats the result of the nightly check as a text report, JSON, JUnit XML or Prometheus metrics."""
+
+from __future__ import annotations
+
+import json
+import os
+import textwrap
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from itertools import groupby
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from snapkit._compat import with_old_attributes
+from snapkit._internal import formats
+from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.display.html import plain
+from snapkit._internal.display.text import (
+    aligned,
+    counted,
+    duration_text,
+    format_time,
+    listed,
+    shortened,
+    size_text,
+    wrapped,
+)
+from snapkit._internal.files import atomic
+from snapkit._internal.formats import FLEET_CHECK
+from snapkit._internal.remedies import remedy
+from snapkit.errors import as_sentence, requires
+from snapkit.findings import Finding, Report, junit
+from snapkit.investigate.fleet.backup import VERDICTS, Backup, created_at
+from snapkit.investigate.fleet.cluster_backups import Cluster, Decision
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+WIDTH = 100  # columns of the text report
+LISTED = 5  # problems that the text report lists per kind and cluster
+REPORTED = "reported.json"  # in the store: the problems that earlier checks reported
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    """A problem that requires action."""
+
+    kind: str  # gone, too-old, missing, damaged, finding, keys, wrong-folder, clock or index
+    cluster: str
+    message: str  # a description, as a sentence
+    advice: str = ""
+    file: str = ""  # empty if it is about the cluster
+    lasting: bool = False  # whether it counts each night, also if it was reported before
+    period: str = ""  # for missing backups: the times of the backups around them
+
+    def __str__(self) -> str:
+        sentences = " ".join(as_sentence(text) for text in (self.message, self.advice) if text)
+        return plain(f"{self.cluster}: {sentences}")
+
+    @property
+    def key(self) -> str:
+        """An identifier that stays the same for as long as the problem lasts."""
+        return f"{self.kind} {self.cluster} {self.file or self.period}"
+
+
+@with_old_attributes
+@dataclass(frozen=True)
+class FleetCheck:
+    """The result of a check."""
+
+    now: datetime
+    clusters: Sequence[Cluster]
+    problems: Sequence[Problem]
+    errors: Sequence[str]  # the operations that failed
+    notes: Sequence[str]
+    decisions: Sequence[Decision]  # the decisions of the retention rule
+    pruned: frozenset[str]  # paths of the backups that were removed
+    read: int  # the number of backups that this check read
+    known: frozenset[str]  # keys of problems that don't count, since an earlier check reported them
+    folder: Path  # the directory of the store
+    without_keys: Sequence[str] = ()  # clusters whose newest good backup needs root keys that were not found
+    age_not_checked: Sequence[str] = ()  # clusters without a schedule, if no age limit was given
+    would_remove: Sequence[Backup] = ()  # if pruning was not asked for: the backups that it would delete
+    only_new: bool = False  # whether only new problems count. Then the text does not list `would_remove`
+
+    def __repr__(self) -> str:
+        counts = f"{counted(len(self.problems), 'problem')}, {counted(len(self.errors), 'error')}"
+        return f"<FleetCheck of {counted(len(self.clusters), 'cluster')}: {counts}>"
+
+    @property
+    def status(self) -> int:
+        """The exit status: 2 if the check is incomplete, 1 if a problem requires action, else 0."""
+        if self.errors:
+            return 2
+        return int(any(p.lasting or p.key not in self.known for p in self.problems))
+
+    def remember(self) -> None:
+        """Record that these problems were reported, so that `only_new` does not count them again."""
+        path = self.folder / REPORTED
+        keys = [problem.key for problem in self.problems]
+        if self.errors:  # an incomplete check does not show that the other problems have ended
+            earlier = reported_problems(path)
+            if earlier.issuperset(keys):
+                return
+            keys = sorted(earlier.union(keys))
+        with atomic(path, overwrite=True) as file:
+            document = {"schema": formats.REPORTED.schema, "problems": keys}
+            file.write(json.dumps(document).encode())
+
+    def to_text(self) -> str:
+        """Return the text report: a row for each cluster, then the problems, in 100 columns."""
+        lines = list(self._verdict())
+        if self.clusters:
+            lines += ["", *_table(self.clusters)]
+        sections = {"Errors": self.errors, "Problems": list(self._problem_messages()), "Notes": self.notes}
+        for title in (title for title in sections if sections[title]):
+            lines += ["", f"{title}:", *(line for text in sections[title] for line in wrapped(plain(text)))]
+        if self.would_remove and not self.only_new:
+            lines += ["", f"{remedy('prune')} would remove:", *self._preview()]
+        return "\n".join([*lines, "", *wrapped(plain(self._counts()))]) + "\n"
+
+    def _preview(self) -> list[str]:
+        """Return a line for each backup that pruning would delete."""
+        rows = []
+        for backup in self.would_remove:
+            taken = format_time(created_at(backup), seconds=False)
+            remark = "" if backup.verdict == "ok" else f" ({backup.verdict})"
+            rows.append((taken, size_text(backup.size or 0), plain(backup.file) + remark))
+        return [f"  {line.rstrip()}" for line in aligned(rows, right=[1])]
+
+    def _verdict(self) -> Iterator[str]:
+        """Return the first lines of the report: the most urgent first."""
+        urgent = {problem.cluster for problem in self.problems if problem.lasting}
+        others = {problem.cluster for problem in self.problems} - urgent
+        if self.errors and self.clusters:
+            yield "The check is incomplete."
+        elif self.errors:
+            yield "No backup could be checked."
+        elif not urgent and self.without_keys:
+            yield "Each cluster has an intact backup, but not all variables can be read from it."
+        elif not urgent and self.age_not_checked:
+            yield "Each cluster has an intact backup, but the age was not checked."
+        elif not urgent:
+            yield "Each cluster has a good backup."
+        titles = {
+            "No recent good backup": urgent,
+            "Root keys not found": self.without_keys,
+            "Age not checked": self.age_not_checked,
+            "Other problems": others,
+        }
+        for title, names in titles.items():
+            if names:
+                yield textwrap.shorten(plain(f"{title}: {', '.join(sorted(names))}"), WIDTH)
+
+    def _problem_messages(self) -> Iterator[str]:
+        for (cluster, kind), group in groupby(self.problems, key=lambda problem: (problem.cluster, problem.kind)):
+            problems = list(group)
+            for number, problem in enumerate(problems[:LISTED], 1):
+                if any(later.advice == problem.advice for later in problems[number:LISTED]):
+                    problem = replace(problem, advice="")
+                yield str(problem)
+            if len(problems) > LISTED:
+                yield f"{cluster}: {len(problems) - LISTED:,} more of this kind ({kind}). {remedy('json')} lists them."
+
+    def _counts(self) -> str:
+        total = sum(len(cluster.listed) for cluster in self.clusters)
+        text = f"{counted(total, 'backup')}, {self.read:,} read in this run."
+        removed = [decision.backup for decision in self.decisions if decision.backup.path in self.pruned]
+        if removed:
+            files = listed([backup.file for backup in removed], LISTED)
+            return f"{text} Retention: {total:,} kept, {len(removed):,} removed: {files}."
+        if self.would_remove:
+            count = len(self.would_remove)
+            size = size_text(sum(backup.size or 0 for backup in self.would_remove))
+            outcome = f"{count:,} ({size}) would be removed by {remedy('prune')}"
+            return f"{text} Retention: {total - count:,} kept, {outcome}."
+        return text
+
+    def to_json(self) -> dict[str, Any]:
+        """Return JSON-serializable data."""
+        names = ("kind", "cluster", "file", "message", "advice")
+        problems = [{name: plain(getattr(problem, name)) for name in names} for problem in self.problems]
+        return {
+            "schema": FLEET_CHECK.schema,
+            "status": self.status,
+            "now": self.now.isoformat(),
+            "clusters": [_summary(cluster) for cluster in self.clusters],
+            "problems": problems,
+            "errors": list(map(plain, self.errors)),
+            "without_keys": list(map(plain, self.without_keys)),
+            "age_not_checked": list(map(plain, self.age_not_checked)),
+            "notes": list(map(plain, self.notes)),
+            "retention": [
+                {"file": plain(backup.file), "keep": keep, "reason": reason, "removed": backup.path in self.pruned}
+                for backup, keep, reason in self.decisions
+            ],
+        }
+
+    def to_junit(self) -> str:
+        """Return JUnit XML: a suite for each cluster, with a case for the cluster and one for each backup."""
+        reports = []
+        for cluster in self.clusters:
+            problems = [problem for problem in self.problems if problem.cluster == cluster.name]
+            findings = [Finding(p.file or "cluster", "error", p.kind, p.message, p.advice) for p in problems]
+            cases = ("cluster", *(backup.file for backup in cluster.listed))
+            reports.append(Report(cluster.name, tuple(findings), levels=(), checks=cases))
+        if self.errors:
+            findings = [Finding("check", "error", "not done", error, "") for error in self.errors]
+            reports.append(Report("snapkit fleet check", tuple(findings), levels=()))
+        return junit(reports, now=self.now)
+
+    def to_prometheus(self) -> bytes:
+        """Return gauges in Prometheus' text format."""
+        with requires("An export of metrics", "prometheus-client"):
+            from prometheus_client import CollectorRegistry, Gauge, generate_latest
+        registry = CollectorRegistry()
+
+        def gauge(name: str, help_: str, *labels: str) -> Gauge:
+            return Gauge(f"snapkit_fleet_{name}", help_, labels, registry=registry)
+
+        gauge("check_timestamp_seconds", "When the check ran.").set(self.now.timestamp())
+        status = replace(
+            self, known=frozenset()
+        ).status  # --only-new affects only notifications: a known problem still counts
+        gauge("check_status", "Exit status of the check: 0 success, 1 problems found, 2 incomplete.").set(status)
+        newest = gauge("newest_good_timestamp_seconds", "When the newest good backup was taken.", "cluster")
+        counts = gauge("backups", "Backups by verdict.", "cluster", "verdict")
+        missing = gauge("missing_backups", "Number of expected backups that are missing.", "cluster")
+        size = gauge("backup_bytes", "Bytes of all backups.", "cluster")
+        tables = gauge("table_bytes", "Bytes of state by table in the newest good backup.", "cluster", "table")
+        for cluster in self.clusters:
+            for verdict in VERDICTS:
+                counts.labels(cluster.name, verdict).set(sum(backup.verdict == verdict for backup in cluster.listed))
+            missing.labels(cluster.name).set(cluster.missing)
+            size.labels(cluster.name).set(sum(backup.size or 0 for backup in cluster.listed))
+            if (good := cluster.newest_good) is not None:  # also if all backups were deleted, so that age alerts fire
+                newest.labels(cluster.name).set(created_at(good).timestamp())
+                for table in good.tables:
+                    tables.labels(cluster.name, table.name).set(table.bytes)
+        return bytes(generate_latest(registry))
+
+    def write_prometheus(self, path: str | os.PathLike[str], *, overwrite: bool = False) -> None:
+        """Write the metrics for node_exporter, which reads them as another user."""
+        data = self.to_prometheus()
+        with atomic(path, overwrite) as file:
+            file.write(data)
+            os.fchmod(file.fileno(), 0o644)
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return the problems: Cluster, Kind, File, Message and Advice (all str)."""
+        return typed_frame(
+            ("Cluster", "Kind", "File", "Message", "Advice"),
+            [(p.cluster, p.kind, p.file, p.message, p.advice) for p in self.problems],
+        )
+
+
+def _summary(cluster: Cluster) -> dict[str, Any]:
+    """Return the row of a cluster in the JSON."""
+    summary: dict[str, Any] = {
+        "name": plain(cluster.name),
+        "newest_good": None,
+        "created": None,
+        "age_seconds": None,
+        "backups": len(cluster.listed),
+        "missing": cluster.missing,
+        "damaged": sum(backup.verdict == "damaged" for backup in cluster.listed),
+        "state_bytes": None,
+        "weekly_growth": cluster.weekly_growth,
+    }
+    good, age = cluster.newest_good, cluster.age
+    if good is not None and age is not None:
+        summary |= {"newest_good": plain(good.file), "created": created_at(good).isoformat()}
+        summary |= {"age_seconds": round(age.total_seconds()), "state_bytes": good.state_bytes}
+    return summary
+
+
+def _table(clusters: Iterable[Cluster]) -> list[str]:
+    rows = [("CLUSTER", "NEWEST GOOD BACKUP", "AGE", "MISSING", "DAMAGED", "STATE", "PER WEEK")]
+    for cluster in clusters:
+        damaged = sum(backup.verdict == "damaged" for backup in cluster.listed)
+        file, age, state, change = "none", "", "", ""
+        if any(backup.verdict == "unread" for backup in cluster.listed):
+            file = "not read"
+        if (good := cluster.newest_good) is not None and cluster.age is not None:
+            label = ""
+            if good.gone:
+                label = "gone: "
+            file = label + shortened(plain(good.name), 30 - len(label), 0)  # names end with the date
+            age, state = duration_text(cluster.age), size_text(good.state_bytes or 0)
+        if (growth := cluster.weekly_growth) is not None:
+            change = size_text(growth)
+            if growth > 0:
+                change = f"+{change}"
+        numbers = [f"{number:,}" if number else "-" for number in (cluster.missing, damaged)]
+        rows.append((shortened(plain(cluster.name), 20), file, age, numbers[0], numbers[1], state, change))
+    return [line.rstrip() for line in aligned(rows, right=range(2, 7))]
+
+
+def reported_problems(path: Path) -> frozenset[str]:
+    """Return the keys of the problems that earlier checks reported. Without a valid file, all problems count as new."""
+    try:
+        document = json.loads(path.read_bytes())
+        number: int | None = 1
+        if not isinstance(document, list):
+            number = formats.REPORTED.number_of(document["schema"])
+        if number is None:
+            return frozenset()
+        return frozenset(formats.REPORTED.upgrade(document, number, str(path))["problems"])
+    except (OSError, ValueError, KeyError, TypeError, RecursionError):
+        return frozenset()

@@ -1,0 +1,107 @@
+"""Computes the flat tables of a backup while it is read. The store keeps each distinct row once, like a record."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cache
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+
+from snapkit._internal.schema.types import BY_BYTE, TYPES
+from snapkit.analysis.sizes.parts import job_field
+from snapkit.errors import SnapshotError
+from snapkit.snapshot.arrow_frames import from_frame
+from snapkit.snapshot.decoder import Own, Selection
+from snapkit.snapshot.extract import Ids, is_in
+from snapkit.snapshot.flat_tables import FLAT_TABLES, FlatReader, FlatTable
+from snapkit.snapshot.secrets import masker
+
+#: The tables whose records belong to a job, and the field with its ID.
+JOB_TABLES = {kind.table: field for kind in TYPES if (field := job_field(kind))}
+#: The sizes of jobs, for a temporary store. They need two fields of each record, instead of all `JOB_TABLES`.
+JOB_SIZES = "job_sizes"
+BATCH = 20_000  # rows that the store inserts at once
+
+
+def _job_sizes(*tables: pd.DataFrame) -> pd.DataFrame:
+    by_job = pd.concat(tables).groupby(["Namespace", "JobID"], as_index=False)
+    return by_job.agg(record_bytes=("Bytes", "sum"), records=("Bytes", "count"))
+
+
+_SIZES = tuple(
+    Selection.of(table, Namespace="Namespace", JobID=field, Bytes=Own.SIZE) for table, field in JOB_TABLES.items()
+)
+#: All tables of a store that are computed from records.
+COMPUTED = {**FLAT_TABLES, JOB_SIZES: FlatTable("a job", _SIZES, _job_sizes)}
+
+
+class FlatExtractor:
+    """Receives the records of a state, as `Extractor` does, and returns the rows that the store does not have."""
+
+    def __init__(self, key: bytes, tables: Iterable[str], known: Mapping[str, Ids]) -> None:
+        self._key = key
+        self._known = known
+        self._tables = {name: COMPUTED[name] for name in tables if name in COMPUTED}
+        self._reader = FlatReader(self._tables.values(), masker(key))
+        self._sources: set[str] = set()  # the stored tables that have records
+        self._error: SnapshotError | None = None
+
+    def take(self, byte: int, records: Sequence[memoryview]) -> None:
+        """Decode some records of one type. An error is deferred to `finish()`."""
+        if byte in BY_BYTE and self._error is None:
+            self._sources.add(BY_BYTE[byte].table)
+            try:
+                self._reader.take(BY_BYTE[byte].table, records)
+            except SnapshotError as error:
+                self._error = error
+
+    def finish(self) -> tuple[dict[str, Ids], dict[str, bytes]]:
+        """Return the IDs of all rows, and the new rows as Arrow streams. Both are by table."""
+        if self._error is not None:
+            raise self._error
+        all_ids: dict[str, Ids] = {}
+        streams = {}
+        for name, table in self._tables.items():
+            if self._sources.isdisjoint(table.sources):  # even without rows, pandas would take tens of milliseconds
+                all_ids[name] = np.zeros(0, "u8")
+                continue
+            frame = self._reader.frame(table)
+            ids = _row_ids(frame, self._key)
+            is_new = ~is_in(ids, self._known.get(name))
+            rows = from_frame(frame[is_new].assign(record_id=ids[is_new]))
+            all_ids[name] = np.unique(ids)
+            streams[name] = _stream(rows.cast(row_schema(name)))
+        return all_ids, streams
+
+
+def _row_ids(frame: pd.DataFrame, key: bytes) -> Ids:
+    """Return a keyed hash of each row. Equal rows are numbered, so that each has its own ID."""
+    hash_key = hashlib.sha256(key).hexdigest()[:16]
+    hashes = pd.util.hash_pandas_object(frame, index=False, hash_key=hash_key)
+    occurrences = hashes.groupby(hashes).cumcount()
+    return np.asarray(hashes, np.uint64) + np.asarray(occurrences, np.uint64)
+
+
+def _stream(rows: pa.Table) -> bytes:
+    sink = pa.BufferOutputStream()
+    options = pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)
+    with pa.ipc.new_stream(sink, rows.schema, options=options) as writer:
+        writer.write_table(rows, BATCH)
+    return bytes(sink.getvalue())
+
+
+@cache
+def column_types(table: str) -> pa.Schema:
+    """Return the columns of a computed table."""
+    return from_frame(COMPUTED[table].frame(lambda _: (), None)).schema
+
+
+def row_schema(table: str) -> pa.Schema:
+    """Return the columns of a computed table in the store. Times are nanoseconds, as in records."""
+    columns = [
+        (each.name, pa.int64() if pa.types.is_temporal(each.type) else each.type) for each in column_types(table)
+    ]
+    return pa.schema([*columns, ("record_id", pa.uint64())])

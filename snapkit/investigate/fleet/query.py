@@ -1,0 +1,68 @@
+"""Runs SQL on the records of many snapshots."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import pandas as pd
+import pyarrow as pa
+
+from snapkit._internal.schema.credentials import Mask
+from snapkit._internal.schema.types import BY_TABLE
+from snapkit.errors import SnapshotError, suggest
+from snapkit.investigate.fleet.masked_values import with_masked_literals
+from snapkit.investigate.fleet.schema import SNAPSHOT_COLUMNS, flat_view, view
+from snapkit.snapshot.arrow_frames import to_frame, with_snapshot_types
+from snapkit.snapshot.extract import EXTRACTED
+from snapkit.snapshot.flat_tables import FLAT_TABLES
+
+if TYPE_CHECKING:
+    from duckdb import DuckDBPyConnection as Connection
+
+EXTRA_COLUMNS = ("ClusterID", "Snapshot")  # the last columns of each view. Snapshot is a deprecated name of File
+
+
+def tables_in(query: str) -> list[str]:
+    """Return the tables that a query may read: those whose names are among its words."""
+    words = set(re.findall(r"\w+", query.lower()))
+    return [table for table in (*BY_TABLE, *FLAT_TABLES) if table in words and table != "time_table"]
+
+
+def run_query(connection: Connection, query: str, tables: Sequence[str], mask: Mask) -> pd.DataFrame:
+    """Run one SELECT on the snapshots in the table `selected`: see `select_snapshots()`.
+
+    It can read nothing but the store, and write nothing.
+    """
+    import duckdb
+
+    for table in tables:
+        if table in FLAT_TABLES:
+            select = flat_view(table, "selected", EXTRA_COLUMNS)
+        else:
+            select = view(BY_TABLE[table], "selected", EXTRA_COLUMNS)
+        connection.execute(f'CREATE TEMP VIEW "{table}" AS {select}')
+    columns = ", ".join(f'"{name}"' for name in (*SNAPSHOT_COLUMNS, *EXTRA_COLUMNS))
+    connection.execute(f"CREATE TEMP VIEW snapshots AS SELECT {columns} FROM selected")
+    connection.execute("SET search_path = 'main'; SET enable_external_access = false; SET lock_configuration = true")
+    try:
+        query.encode()  # DuckDB raises a TypeError for lone surrogates
+        statements = connection.extract_statements(query)
+        if [statement.type for statement in statements] != [duckdb.StatementType.SELECT]:
+            raise SnapshotError(
+                "The query must be a single SELECT statement",
+                "",
+                'Example: "SELECT File, count(*) FROM jobs GROUP BY ALL"',
+            )
+        query = with_masked_literals(connection, query, tables, mask)
+        return to_frame(with_snapshot_types(connection.sql(query).to_arrow_table()))
+    except UnicodeEncodeError as error:
+        raise SnapshotError("The query is not valid UTF-8", "", "Encode it as UTF-8") from error
+    except (duckdb.Error, pa.ArrowException, OverflowError) as error:
+        reason = " ".join(str(error).split())
+        message, advice = f"DuckDB can't run the query ({reason:.500})", "`DESCRIBE jobs` lists the columns of jobs"
+        if missing := re.search(r"Table with name (\S+) does not exist", reason):
+            message = f"There is no table {missing[1]}"
+            advice = suggest(missing[1], ["snapshots", *EXTRACTED, *FLAT_TABLES])
+        raise SnapshotError(message, "", advice) from error

@@ -1,0 +1,102 @@
+"""Finds the backups that no retention rule may delete.
+
+`docs/fleet.md` lists the same rules for operators.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from itertools import chain
+
+from snapkit.investigate.fleet.backup import Backup, by_time, from_future
+from snapkit.snapshot.lineages import Lineage, Moment, generations, lineages, proof_of_overlap
+
+LAST_OF_SERVERS = "newest good of its servers"
+PROOF = "it shows that two clusters ran at the same time"
+
+
+@dataclass(frozen=True, slots=True)
+class Safeguards:
+    """The paths of the backups that stay, whatever the retention rule is."""
+
+    twins: frozenset[str] = frozenset()  # good files with one snapshot ID and different states
+    misdated: frozenset[str] = frozenset()  # files whose time contradicts their Raft index
+    needed: Mapping[str, str] = field(default_factory=dict)  # ordinary backups, with the reason
+    set_aside: Mapping[str, str] = field(default_factory=dict)  # files outside the schedule, with the reason
+
+
+def find_safeguards(
+    backups: Collection[Backup], names: Mapping[str, str], chosen: Collection[str], now: datetime
+) -> Safeguards:
+    """Return the safeguards. `names` has the name of each ClusterID, and `chosen` the paths that can be pruned."""
+    good = {backup.path: backup for backup in backups if backup.verdict == "ok" and backup.path in chosen}
+    by_name: dict[str, list[Lineage]] = defaultdict(list)  # clusters of one name are told apart by time too
+    for lineage in lineages(moments_of(backups, now)):
+        cluster_id = lineage[0].moments[0].cluster_id
+        by_name[names.get(cluster_id, cluster_id)].append(lineage)
+    misdated: set[str] = set()
+    needed: dict[str, str] = {}
+    for group in by_name.values():
+        needed |= dict.fromkeys(proof_of_overlap(group), PROOF)
+        for generation in chain.from_iterable(group):
+            misdated.update(moment.path for moment in generation.misdated)
+            if members := [good[moment.path] for moment in generation.moments if moment.path in good]:
+                needed[max(members, key=by_time).path] = LAST_OF_SERVERS
+    return Safeguards(_twins(backups), frozenset(misdated), needed)
+
+
+def _twins(backups: Iterable[Backup]) -> frozenset[str]:
+    """Return the paths of the good files that have the snapshot ID of another one, but not its state."""
+    by_id = defaultdict(list)
+    for backup in backups:
+        if backup.verdict == "ok" and backup.created and not backup.gone:
+            by_id[backup.snapshot].append(backup)
+    paths: set[str] = set()
+    for files in by_id.values():
+        contents = {file.state_sha256 for file in files}
+        if "" in contents:  # an older snapkit has read one
+            contents = {file.sha256 for file in files}
+        if len(contents) > 1:
+            paths.update(file.path for file in files)
+    return frozenset(paths)
+
+
+def _real_servers(backups: Collection[Backup], twins: Collection[str]) -> frozenset[str]:
+    """Return the servers that are not made up. Of twins with unknown servers, the file written first is believed."""
+    known = frozenset[str]().union(*(backup.server_ids for backup in backups if backup.path not in twins))
+    files = sorted((backup for backup in backups if backup.path in twins), key=by_time)
+    placed = {file.snapshot for file in files if file.server_ids & known}
+    written_first = {file.snapshot: file for file in files if file.snapshot not in placed}
+    return known.union(*(file.server_ids for file in written_first.values()))
+
+
+def moments_of(backups: Collection[Backup], now: datetime | None = None) -> list[Moment]:
+    """Return the moments of the backups whose time and cluster are known.
+
+    If no backup of a ClusterID names its servers, as with Raft protocol 2, the ClusterID stands for them.
+    """
+    twins = _twins(backups)
+    named = {backup.cluster_id for backup in backups if backup.servers}
+    real_servers = _real_servers(backups, twins)
+    moments = []
+    for backup in backups:
+        servers = backup.server_ids if backup.cluster_id in named else frozenset([backup.cluster_id])
+        if backup.path in twins and servers.isdisjoint(real_servers):  # `redact` may have made up its servers
+            continue
+        if backup.cluster_id and servers and backup.created and not (now and from_future(backup, now)):
+            moment = Moment(backup.path, backup.cluster_id, servers, backup.created, backup.index or 0, backup.region)
+            moments.append(replace(moment, founder=backup.founder, since=backup.since))
+    return moments
+
+
+def with_generations(backups: Collection[Backup]) -> Iterator[Backup]:
+    """Yield the backups with `founder` and `since`, so that a generation stays whole when some of them are deleted."""
+    by_path = {backup.path: backup for backup in backups if backup.servers and not backup.copy}
+    for generation in generations(moments_of(by_path.values())):
+        first = generation.moments[0]
+        founder = first.founder or min(first.servers)
+        for path in generation.paths:
+            yield replace(by_path[path], founder=founder, since=generation.start)

@@ -1,0 +1,177 @@
+"""Migrates the stores of earlier releases, so that their backups need not be read again.
+
+A DuckDB file of format 1 is copied with new masks. The first release had Parquet files:
+
+| file | rows |
+| --- | --- |
+| `catalog.parquet` | the backups |
+| `dataset/records/table=jobs/cluster=…/1.parquet` | records, each with its hash and the ID that members name |
+| `dataset/members/cluster=…/2.parquet` | members: which snapshots have a record |
+| `dataset/snapshots.json` | the snapshots, and the files of records and members, under the key `pieces` |
+
+Example of `snapshots.json`, with the pieces above:
+
+    {"snapshots": {"…-96-40f5": {"tables": {"jobs": 9}}, "…-200-17ea": {"tables": {"jobs": 10}}},
+     "pieces": [{"table": "jobs", "cluster": "…", "number": 1, "snapshots": []},
+                {"table": "", "cluster": "…", "number": 2, "snapshots": ["…-96-40f5", "…-200-17ea"]}]}
+
+A piece of members has no table. Its members name snapshots by their position in its own list `snapshots`: a record with
+`first` 0 and `last` 1 is in both.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from snapkit._internal.schema.credentials import Mask
+from snapkit._internal.schema.types import BY_TABLE
+from snapkit.findings import Finding
+from snapkit.investigate.fleet.backup import Backup, TableSize
+from snapkit.investigate.fleet.backup_reader import Reading
+from snapkit.investigate.fleet.old_masks import remask
+from snapkit.investigate.fleet.schema import load, run_with
+from snapkit.snapshot.extract import Ids, record_schema
+
+if TYPE_CHECKING:
+    from duckdb import DuckDBPyConnection as Connection
+
+    from snapkit.investigate.fleet.writer import Writer
+
+_UNCHANGED_FIELDS = (
+    "size",
+    "modified",
+    "etag",
+    "cluster_id",
+    "created",
+    "index",
+    "version",
+    "state_bytes",
+    "error",
+    "sha256",
+)
+BATCH = 10_000  # records that are masked at once
+CATALOG, RECORDS = "catalog.parquet", "dataset"  # the backups, and the directory with their records
+
+
+def copy_masked(old: Connection, writer: Writer, mask: Mask) -> None:
+    """Copy a store of format 1 into an empty one. Changing it in place would leave unmasked values in the file."""
+    known = load(old)
+    writer.known.backups.update(known.backups)
+    writer.known.names.update(known.names)
+    for table in ("snapshots", "spans"):
+        rows = old.sql(f"FROM internal.{table}").to_arrow_table()
+        run_with(writer.connection, rows, f"INSERT INTO internal.{table} BY NAME FROM new")
+    for (table,) in old.execute("SELECT table_name FROM duckdb_tables() WHERE schema_name = 'records'").fetchall():
+        outdated: set[int] = set()
+        for batch in old.sql(f'FROM records."{table}"').to_arrow_reader(BATCH) if table in BY_TABLE else ():
+            outdated |= _add_masked(writer, table, pa.Table.from_batches([batch]), mask)
+        if outdated:
+            writer.forget_records(table, outdated)
+
+
+def remove(directory: Path) -> None:
+    """Delete the Parquet files."""
+    (directory / CATALOG).unlink(missing_ok=True)
+    shutil.rmtree(directory / RECORDS, ignore_errors=True)
+
+
+def convert(directory: Path, writer: Writer, mask: Mask) -> bool:
+    """Import the Parquet files of an old store. Return False if there are none, or if they can't be read."""
+    if not (directory / CATALOG).exists():
+        return False
+    try:
+        backups = _backups(pq.read_table(directory / CATALOG))
+        writer.known.backups.update({backup.path: backup for backup in backups})
+        if (directory / RECORDS / "snapshots.json").exists():
+            _add_snapshots(directory / RECORDS, backups, writer, mask)
+    except (pa.ArrowException, OSError, KeyError, TypeError, ValueError):  # such as a damaged or missing file
+        return False  # backups whose records are not in the new store are read again
+    return True
+
+
+def _backups(catalog: pa.Table) -> list[Backup]:
+    """Return the backups that were verified."""
+    target = (catalog.schema.metadata or {}).get(b"target", b"").decode()
+    return [
+        Backup(
+            path=row["location"],
+            file=row["source"],
+            **{name: row[name] for name in _UNCHANGED_FIELDS},
+            verdict="ok" if row["verdict"] == "ok" else "damaged",
+            tables=tuple(TableSize(**table) for table in row["tables"]),
+            findings=tuple(Finding(**finding) for finding in row["found"]),
+            target=target,
+            snapkit=row.get("snapkit") or "0.1.0",
+            copy=None,
+        )
+        for row in catalog.to_pylist()
+        if row["level"] == "verify" and row["verdict"] in ("ok", "error")
+    ]
+
+
+def _add_snapshots(directory: Path, backups: list[Backup], writer: Writer, mask: Mask) -> None:
+    """Add the records, and their membership in snapshots."""
+    manifest = json.loads((directory / "snapshots.json").read_bytes())
+    pieces_of_records = [piece for piece in manifest["pieces"] if piece["table"]]
+    pieces_of_members = [piece for piece in manifest["pieces"] if not piece["table"]]
+
+    def rows(kind: str, piece: Mapping[str, Any]) -> pa.Table:
+        path = directory / kind / f"cluster={piece['cluster']}" / f"{piece['number']}.parquet"
+        return pq.read_table(path, partitioning=None)
+
+    new_ids: dict[str, dict[int, int]] = defaultdict(dict)  # by table and old ID, which no two clusters share
+    outdated: dict[str, set[int]] = defaultdict(set)
+    for piece in pieces_of_records:
+        table = piece["table"]
+        records, by_old_id = _with_new_ids(table, rows(f"records/table={table}", piece))
+        new_ids[table] |= by_old_id
+        outdated[table] |= _add_masked(writer, table, records, mask)
+    ids: dict[tuple[str, str], list[Ids]] = defaultdict(lambda: [np.zeros(0, "u8")])  # by snapshot and table
+    for piece in pieces_of_members:
+        for name, table, members in _members(rows("members", piece), piece["snapshots"], new_ids):
+            ids[name, table].append(members)
+    by_hash = {backup.sha256[:16]: backup for backup in backups}
+    for name, snapshot in sorted(manifest["snapshots"].items()):
+        # The name ends with a prefix of the hash: `20261123T220836Z-96-40f53b075d5573fb`
+        if backup := by_hash.get(name.rpartition("-")[2]):
+            ids_by_table = {table: np.unique(np.concatenate(ids[name, table])) for table in snapshot["tables"]}
+            writer.add(Reading(backup, ids_by_table))
+    for table, record_ids in outdated.items():
+        if record_ids:
+            writer.forget_records(table, record_ids)
+
+
+def _add_masked(writer: Writer, table: str, records: pa.Table, mask: Mask) -> set[int]:
+    """Add records with the current masks. Return the IDs of those that have to be read again."""
+    records, outdated = remask(BY_TABLE[table], records, mask)
+    writer.add_records(table, records)
+    return outdated
+
+
+def _with_new_ids(table: str, rows: pa.Table) -> tuple[pa.Table, dict[int, int]]:
+    """Return the records of a piece with the current columns and IDs, and the new ID of each by its old one."""
+    halves = np.frombuffer(b"".join(rows["record_hash"].to_pylist()), "<u8")
+    new = halves[::2]  # the first 8 of the 16 bytes of each hash: as `Extractor` computes IDs
+    schema = pa.schema([field for field in record_schema(BY_TABLE[table]) if field.name in rows.column_names])
+    records = rows.set_column(rows.column_names.index("record_id"), "record_id", pa.array(new))
+    by_old_id = dict(zip(rows["record_id"].to_pylist(), new.tolist(), strict=True))
+    return records.select(schema.names).cast(schema), by_old_id
+
+
+def _members(rows: pa.Table, snapshots: list[str], ids: dict[str, dict[int, int]]) -> Iterator[tuple[str, str, Ids]]:
+    """Yield each snapshot of a piece with each table, and the new IDs of its records."""
+    for table in rows["table"].unique().to_pylist():
+        table_rows = rows.filter(pa.compute.equal(rows["table"], table))
+        new = np.array([ids[table][old] for old in table_rows["record_id"].to_pylist()], "u8")
+        first, last = table_rows["first"].to_numpy(), table_rows["last"].to_numpy()
+        for position, name in enumerate(snapshots):
+            yield name, table, new[(first <= position) & (position <= last)]

@@ -1,0 +1,1 @@
+"""The overview of one snapshot, as `snapkit FILE` prints it."""

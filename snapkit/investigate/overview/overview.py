@@ -1,0 +1,420 @@
+"""Builds the cluster overview: job and node health, recent failures, and the holders of management access.
+
+`snapkit FILE`, `browse()`, the JupyterLab viewer and `snapkit report` start with it. It renders as text, HTML or JSON.
+"""
+
+from __future__ import annotations
+
+import html
+import json
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Any, NamedTuple
+
+import pandas as pd
+
+from snapkit._internal.display.health_summary import cluster_headline
+from snapkit._internal.display.html import AMBER, RED, brief, plain, render
+from snapkit._internal.display.text import aligned, counted, duration_text, format_time, listed
+from snapkit._internal.display.theme import SIZES, text_colour, tone_of
+from snapkit._internal.formats import OVERVIEW
+from snapkit._internal.schema.types import format_version_range
+from snapkit.analysis.access.acl import ANONYMOUS
+from snapkit.analysis.access.permissions import Access
+from snapkit.analysis.access.possible_actors import PossibleActor, possible_actors, possible_anonymous
+from snapkit.analysis.access.scopes import MANAGEMENT, SECRET_READS, explain, required_right
+from snapkit.analysis.health.cluster_health import NOT_FINE, ClusterHealth, headline, ranked
+from snapkit.analysis.health.job_health import JobHealth
+from snapkit.analysis.health.record_index import JobKey
+from snapkit.errors import SnapshotError
+from snapkit.investigate.overview.health_tables import LEGACY_STATES, TONES, Tone, failed_allocs, why_failed
+from snapkit.snapshot import Snapshot, opens_snapshots
+
+ROWS = 12  # rows of each table
+JOB_ROWS = 20  # rows of the table of jobs, which matters most
+MAX_CELL_LENGTH = 200  # characters of a cell in HTML
+MAX_WIDTH = 60  # characters of a column in text
+#: The theme's variables, and their substitutes for an output without a style sheet.
+COLOURS: dict[Tone, str] = {
+    "bad": f"var(--sk-down,{RED})",
+    "warn": f"var(--sk-impaired-text,{AMBER})",
+    "good": f"var(--sk-on-healthy,{text_colour('on-healthy')})",
+    "quiet": "",
+}
+
+#: A task's failure reason -> its usual meaning.
+MEANINGS = {
+    "exit code 126": "command is not executable",
+    "exit code 127": "command not found",
+    "exit code 137": "probably SIGKILL; Nomad reported no OOM kill",
+    "exit code 139": "segmentation fault",
+    "exit code 143": "terminated by SIGTERM",
+}
+
+#: The permissions that make a token privileged, as scope and capability. The first includes all others.
+PRIVILEGES = (
+    (MANAGEMENT, "all"),
+    ("namespace", "submit-job"),
+    ("namespace", "alloc-exec"),
+    ("node", "write"),
+    ("operator", "write"),
+    ("agent", "write"),
+)
+
+
+EVERYTHING = explain(MANAGEMENT, "all")  # the description of management access
+#: The type of a holder that is not a management token -> how it gets one.
+_INDIRECT_MANAGEMENT = {"client": "token that may save a snapshot", "workload": "workload that may save a snapshot"}
+MANAGEMENT_TITLE = "Management rights"  # scripts select the part by this title. See `OverviewPart.heading`
+
+
+@dataclass(frozen=True, slots=True)
+class OverviewRow:
+    state: str  # such as `failed`. For a job, the legacy state from `LEGACY_STATES`
+    cells: tuple[str, ...]  # the other cells. Programs rely on their positions, so a new one goes at the end
+    link: tuple[str, ...] = ()  # the table and key of the object that the first cell names. Empty: none
+    health: str = ""  # the state of a job as in `snapkit.health()`. Empty: it is not a job
+    is_critical: bool = False  # whether a job has failed, or is a service with nothing running
+    is_down: bool = False  # as the column Down of `snapkit.health()`
+
+    @property
+    def word(self) -> str:
+        return self.health or self.state
+
+    @property
+    def shown_word(self) -> str:
+        """The word that people see. Programs read `word`."""
+        return tone_of(self.word, self.is_down)[1]
+
+    @property
+    def colour(self) -> str:
+        return COLOURS["bad" if self.is_critical else TONES.get(self.word, "quiet")]
+
+
+@dataclass(frozen=True, slots=True)
+class OverviewPart:
+    title: str  # stable across releases
+    headline: str  # a one-line summary
+    columns: tuple[str, ...] = ()  # the headers of `state` and the cells
+    rows: tuple[OverviewRow, ...] = ()  # the rows, the worst first, no more than `ROWS` or `JOB_ROWS`
+    count: int = 0  # the total number of objects
+    link: str = ""  # the table that has all rows
+    caption: str = ""  # shown instead of `headline`, if it is not empty
+
+    def __repr__(self) -> str:
+        return plain(f"<OverviewPart {self.heading}: {self.caption or self.headline}>")
+
+    @property
+    def heading(self) -> str:
+        """The title for display."""
+        return "Management access" if self.title == MANAGEMENT_TITLE else self.title
+
+    def to_json(self) -> dict[str, Any]:
+        """Return JSON-serializable data. In each row, `fields` has the values by column name."""
+        document = asdict(self)
+        for row, data in zip(self.rows, document["rows"], strict=True):
+            data["fields"] = dict(zip(self.columns, (row.word, *row.cells), strict=True))
+        return document
+
+
+@dataclass(frozen=True, slots=True)
+class Overview:
+    """The status of a cluster when the snapshot was taken."""
+
+    source: str  # the snapshot
+    created: datetime | None  # when it was taken. None: unknown
+    facts: tuple[tuple[str, str], ...]  # names and values, such as the cluster's ID
+    parts: tuple[OverviewPart, ...]  # jobs, nodes, failures and management access
+    alerts: tuple[str, ...] = ()  # the critical facts, as sentences
+    headline: str = ""  # how many jobs and nodes are down, as one sentence
+    open_access: str = ""  # the alert that anyone can change the cluster or read secrets, if that is so
+
+    def __repr__(self) -> str:
+        headlines = "; ".join(f"{part.heading}: {part.caption or part.headline}" for part in self.parts)
+        return plain(f"<Overview {self.source}. {headlines}>")
+
+    def to_text(self, now: datetime | None = None) -> str:
+        """Return the overview as text. `now` adds the age of the snapshot."""
+        lines = [*filter(None, (self.open_access, self.headline)), "", self.source]
+        lines += [f"{name}: {value}" for name, value in self._facts(now)]
+        for part in self.parts:
+            lines += ["", f"{part.heading}: {part.caption or part.headline}"]
+            if part.rows:
+                rows = [part.columns, *((row.shown_word, *row.cells) for row in part.rows)]
+                cells = [[*(brief(cell, MAX_WIDTH) for cell in row[:-1]), row[-1]] for row in rows]
+                lines += [f"  {line}" for line in aligned(cells)]
+            if part.count > len(part.rows):
+                lines.append(f"  and {part.count - len(part.rows):,} more")
+        return "".join(f"{plain(line).rstrip()}\n" for line in lines)
+
+    def to_html(self, now: datetime | None = None, *, links: bool = False) -> str:
+        """Return an HTML fragment, with the headline first. With `links`, names are buttons for the viewer."""
+        return self.alerts_html() + self.tables_html(now, links=links)
+
+    def alerts_html(self) -> str:
+        """Return only the headline, and the alert about open access."""
+        return render("alerts.html", overview=self, sizes=SIZES, red=COLOURS["bad"])
+
+    def tables_html(self, now: datetime | None = None, *, links: bool = False) -> str:
+        """Return everything except the headline."""
+        facts = dict(self._facts(now))
+        if links and now is not None and self.created is not None:  # the viewer's heading has the time and the release
+            facts["Taken"] = _age(self.created, now)
+            facts.pop("Nomad", None)
+        target = links and _target
+        return render("overview.html", facts=facts.items(), parts=self.parts, longest=MAX_CELL_LENGTH, target=target)
+
+    def _repr_html_(self) -> str:
+        return self.to_html()
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the overview as JSON-serializable data."""
+        return {
+            "schema": OVERVIEW.schema,
+            "source": self.source,
+            "created": self.created and self.created.isoformat(),
+            "headline": self.headline,
+            "facts": dict(self.facts),
+            "parts": [part.to_json() for part in self.parts],
+        }
+
+    def _facts(self, now: datetime | None) -> Iterator[tuple[str, str]]:
+        taken = "unknown"
+        if self.created is not None:
+            taken = f"{format_time(self.created)} UTC"
+            if now is not None:
+                taken += f", {_age(self.created, now)}"
+        yield "Taken", taken
+        yield from self.facts
+
+
+@opens_snapshots
+def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: ClusterHealth | None = None) -> Overview:
+    """Return the cluster overview: jobs by health, nodes, recent failures, and the holders of management access."""
+    meta = snapshot.meta
+    facts = [
+        ("Nomad", format_version_range(meta.version_range) or "unknown"),
+        ("Cluster", meta.cluster_id or "unknown"),
+        ("Servers", f"{len(meta.servers):,}"),
+    ]
+    if snapshot.salvage is not None:
+        facts.append(("DAMAGED, and some records are missing", str(snapshot.salvage)))
+    workload = workload or ClusterHealth(snapshot)
+    with suppress(SnapshotError):  # The part about jobs reports damaged records.
+        if workload.backlog:
+            facts.append(("Pending evaluations", workload.backlog))
+    parts = (
+        _part("Jobs", lambda: _jobs(workload)),
+        _part("Nodes", lambda: _nodes(workload)),
+        _part("Recent failures", lambda: _failures(workload)),
+        _part(MANAGEMENT_TITLE, lambda: _managers(snapshot, now)),
+    )
+    jobs, nodes, _, managers = parts
+    alerts = (
+        list(_open_access(snapshot, managers)) if snapshot.salvage is None else []
+    )  # salvage may have lost the tokens
+    open_access = "".join(alerts)
+    if nodes.rows:  # else there are none, or their records are damaged
+        down = [node.name or id for id, node in workload.nodes.items() if TONES.get(node.state) == "bad"]
+        alerts += _alert(sorted(down), "node", "down or disconnected")
+    if jobs.rows:
+        critical = {key: job for key, job in workload.jobs.items() if job.is_critical}
+        state = "down or failed" if any(job.state != "failed" for job in critical.values()) else "failed"
+        alerts += _alert(["/".join(key) for key, _ in ranked(critical)], "job", state)
+    return Overview(meta.source, meta.created, tuple(facts), parts, tuple(alerts), _headline(workload), open_access)
+
+
+def _headline(workload: ClusterHealth) -> str:
+    try:
+        text = cluster_headline(workload.jobs.values(), workload.nodes.values())
+    except SnapshotError:  # the part about jobs or nodes reports the error
+        return "The health of the cluster is unknown, because a record is damaged."
+    if workload.snapshot.salvage is not None:
+        return f"{text}, as far as the intact records show."
+    return f"{text}."
+
+
+def _open_access(snapshot: Snapshot, managers: OverviewPart) -> Iterator[str]:
+    """Yield a sentence if requests without a token can change the cluster, or read secrets."""
+    for row in managers.rows[:1]:
+        if row.state == "warning":
+            cause = f"The policy anonymous lets anyone {row.cells[1]}."
+            if not row.link:
+                cause = "ACLs are disabled, or were never bootstrapped."
+            can_change = _anonymous_access(Access(snapshot, None)).can_change
+            yield f"Anyone can {'change this cluster' if can_change else 'read secrets'} without a token. {cause}"
+
+
+def _alert(names: Sequence[str], noun: str, state: str) -> Iterator[str]:
+    """Yield a sentence such as `2 nodes down: a, b.` if there are names."""
+    if names:
+        yield f"{counted(len(names), noun)} {state}: {listed([brief(name, MAX_WIDTH) for name in names], 4)}."
+
+
+def _part(title: str, build: Callable[[], OverviewPart]) -> OverviewPart:
+    """Return a part of the overview. If a damaged record prevents that, the part reports the error."""
+    try:
+        return build()
+    except SnapshotError as error:
+        return OverviewPart(title, f"unknown. {error}")
+
+
+def _jobs(workload: ClusterHealth) -> OverviewPart:
+    jobs = workload.jobs
+    # Finished child jobs are counted in their parent's row.
+    shown = {key: job for key, job in jobs.items() if not (job.parent and job.state in ("finished", "stopped"))}
+    rows = []
+    for key, job in ranked(shown)[:JOB_ROWS]:
+        cells = ("/".join(key), job.type, job.why)
+        state = LEGACY_STATES[job.state]
+        rows.append(OverviewRow(state, cells, ("jobs", *key), job.state, job.is_critical, job.is_down))
+    summary = headline(job.state for job in jobs.values())
+    columns = ("Health", "Job", "Type", "Why")
+    return OverviewPart("Jobs", summary, columns, tuple(rows), len(jobs), "jobs", _jobs_caption(jobs))
+
+
+def _jobs_caption(jobs: Mapping[JobKey, JobHealth]) -> str:
+    """Return how many jobs are in each state, counted as in the headline. Empty if none needs attention."""
+    if not any(job.state in NOT_FINE for job in jobs.values()):
+        return ""
+    words: Counter[str] = Counter()
+    for _, job in ranked(jobs):
+        if not job.parent:
+            words[tone_of(job.state, job.is_down)[1]] += 1
+    parts = [f"{count:,} {word}" for word, count in words.items()]
+    if runs := len(jobs) - words.total():
+        parts.append(f"{counted(runs, 'run')} of periodic or dispatched jobs")
+    return ", ".join(parts)
+
+
+def _nodes(workload: ClusterHealth) -> OverviewPart:
+    tones = ("bad", "warn", "good", "quiet")  # the order of the rows. A state without a tone is bad
+    nodes = sorted(
+        workload.nodes.items(), key=lambda item: (tones.index(TONES.get(item[1].state, "bad")), item[1].name)
+    )
+    rows = tuple(
+        OverviewRow(node.state, (node.name or id, f"{node.running:,} running", node.why), ("nodes", id))
+        for id, node in nodes[:ROWS]
+    )
+    counts = Counter(node.state for node in workload.nodes.values())
+    summary = ", ".join(f"{count:,} {state}" for state, count in counts.most_common()) or "none"
+    return OverviewPart("Nodes", summary, ("State", "Node", "Allocations", "Meaning"), rows, len(nodes), "nodes")
+
+
+def _failures(workload: ClusterHealth) -> OverviewPart:
+    failed = failed_allocs(workload)
+    rows = []
+    for alloc in failed[:ROWS]:
+        why = why_failed(workload, alloc)
+        if why in MEANINGS:
+            why += f": {MEANINGS[why]}"
+        changed = format_time(pd.Timestamp(alloc.ModifyTime, unit="ns")) if alloc.ModifyTime else ""
+        cells = (f"{alloc.Namespace}/{alloc.JobID} {alloc.TaskGroup}", changed, why)
+        rows.append(OverviewRow("failed", cells, ("allocs", alloc.ID)))
+    summary = counted(len(failed), "allocation") if failed else "none"
+    columns = ("State", "Allocation of", "Last change", "Why")
+    return OverviewPart("Recent failures", summary, columns, tuple(rows), len(failed), "allocs")
+
+
+class _AnonymousAccess(NamedTuple):
+    permissions: list[str]  # the descriptions of its `PRIVILEGES` and `SECRET_READS`
+    can_change: bool
+
+
+def _anonymous_access(access: Access) -> _AnonymousAccess:
+    if not access.holders.tokens:
+        return _AnonymousAccess([EVERYTHING], can_change=True)
+    changes = []
+    for scope, capability in PRIVILEGES[1:]:
+        actors = possible_anonymous(access, required_right(capability, None, None, scope, None))
+        changes += [_described(actor, scope, capability) for actor in actors]
+    acl = access.acl([ANONYMOUS])
+    reads = []
+    for scope, capability in SECRET_READS:
+        if any(capability in granted for granted in acl.grants[scope].by_name.values()):
+            reads.append(explain(scope, capability))
+    # A snapshot has the management tokens.
+    return _AnonymousAccess([*changes, *reads], bool(changes) or acl.allow_operator("snapshot-save"))
+
+
+def _managers(snapshot: Snapshot, now: datetime | None) -> OverviewPart:
+    access = Access(snapshot, now)
+    rows: list[OverviewRow] = []
+    for actor in possible_actors(access, required_right(MANAGEMENT, None, None, None, None)):
+        if actor.Type == ANONYMOUS or actor.Could != "yes" or actor.Valid != "yes":
+            continue
+        link = ("acl_tokens", actor.AccessorID) if actor.AccessorID else ()
+        how = _INDIRECT_MANAGEMENT.get(actor.Type, "token")
+        rows.append(OverviewRow("valid", (actor.Name or "(no name)", EVERYTHING, how), link))
+    rows = list(dict.fromkeys(rows))  # An auth method can have several binding rules.
+    summary, caption = "none", ""
+    if rows:
+        summary = f"{len(rows):,} with full access"
+        caption = f"{summary}, if ACLs are enabled"  # a snapshot does not record whether ACLs were switched off
+    anonymous = _anonymous_access(access)
+    if anonymous.permissions:
+        reason = (
+            "granted by the `anonymous` policy" if access.holders.tokens else "ACLs are disabled or not bootstrapped"
+        )
+        link = ("acl_policies", ANONYMOUS) if access.holders.tokens else ()
+        cells = ("everybody", ", ".join(anonymous.permissions), f"no token required: {reason}")
+        rows.insert(0, OverviewRow("warning", cells, link))
+        summary = "ANYONE can change the cluster" if anonymous.can_change else "ANYONE can read secrets"
+        caption = ""
+    columns = ("State", "Who", "May", "How")
+    return OverviewPart(MANAGEMENT_TITLE, summary, columns, tuple(rows[:ROWS]), len(rows), "acl_tokens", caption)
+
+
+class PrivilegedHolder(NamedTuple):
+    """A token, a workload or the anonymous user with any of the `PRIVILEGES`."""
+
+    kind: str  # `token`, `workload`, or `anonymous`
+    id: str  # the AccessorID of a token, or the name of a workload
+    name: str
+    valid: str  # `yes`, or why the token can't be used
+    expires: pd.Timestamp | None
+    permissions: list[str]  # their descriptions
+
+    @property
+    def is_management(self) -> bool:
+        return EVERYTHING in self.permissions
+
+
+def privileged_holders(snapshot: Snapshot, now: datetime | None) -> list[PrivilegedHolder]:
+    """Return all holders of `PRIVILEGES`."""
+    access = Access(snapshot, now)
+    holders: dict[tuple[str, str, str], PrivilegedHolder] = {}
+    for scope, capability in PRIVILEGES:
+        for actor in possible_actors(access, required_right(capability, None, None, scope, None)):
+            kind, id = actor.Type, ""
+            if kind == "workload":
+                id = actor.Name
+            elif kind != ANONYMOUS:
+                kind, id = "token", actor.AccessorID or ""
+            new = PrivilegedHolder(kind, id, actor.Name, actor.Valid, actor.ExpirationTime, [])
+            holder = holders.setdefault((kind, id, actor.Name), new)
+            if not holder.is_management:  # management comes first, and includes all other permissions
+                holder.permissions.append(_described(actor, scope, capability))
+    return list(holders.values())
+
+
+def _described(actor: PossibleActor, scope: str, capability: str) -> str:
+    permission = explain(scope, capability)
+    if actor.Could == "yes":
+        return permission
+    doubt = actor.Why if scope == MANAGEMENT else "its rules can't be parsed"
+    return f"maybe {permission} ({doubt})"
+
+
+def _target(link: Sequence[str]) -> str:
+    """Return a link as an HTML attribute value."""
+    return html.escape(json.dumps([plain(part) for part in link]))
+
+
+def _age(created: datetime, now: datetime) -> str:
+    """Return the age of a snapshot such as `3 days ago`."""
+    age = now.astimezone(UTC) - created
+    return f"{duration_text(age)} ago" if age >= timedelta(0) else "IN THE FUTURE: check the clocks"

@@ -1,0 +1,113 @@
+"""Finds the values that the task events of an allocation quote from the replaced fields of its job."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from functools import lru_cache
+from typing import Any
+
+from snapkit._internal.schema.codec import Buffer, maps, pack, text, unpack
+from snapkit._internal.schema.task_events import MAX_JOBS, parts_of
+from snapkit._internal.schema.types import SENSITIVE, Type
+from snapkit.errors import RecordError
+from snapkit.investigate.redact.keywords import DEFAULTS
+from snapkit.investigate.redact.known_secrets import SHORTEST, KnownSecrets
+from snapkit.investigate.redact.letters import looks_replaced
+from snapkit.investigate.redact.profiles import Profile
+from snapkit.investigate.redact.scanner import Plan, Scanner
+
+MIN_LENGTH = 4  # of a value that is not like the words of Nomad's messages
+_PROSE = re.compile(rb"[A-Z]?[a-z]+|[A-Z]+|[\d.]+")
+_WORD = re.compile(rb"[\w+-]+(?:\.[\w+-]+)*")
+_JOB = Type("struct", struct="Job")
+
+
+class EventRedactor:
+    """Replaces quoted values in task events."""
+
+    def __init__(self, profile: Profile) -> None:
+        def classify(plan: Plan, value: bytes) -> tuple[tuple[bool, bytes], ...]:
+            """Return whether the profile replaces a string of a job, and the string."""
+            if plan.type.kind in ("time", "bytes"):
+                return ()
+            is_name = profile != "share" and SENSITIVE.get(plan.field) == "identifies"
+            return ((plan.secret or is_name, value),)
+
+        self._scanner = Scanner(classify)
+        self._values_of = lru_cache(MAX_JOBS)(self._collect)
+
+    def _collect(self, job: bytes) -> KnownSecrets:
+        """Return the replaced values of a packed job, and their distinctive words. Those that it also keeps stay."""
+        strings = [match for _, match in self._scanner.scan_record(job, _JOB)]
+        kept = b"\n".join(value for is_replaced, value in strings if not is_replaced).lower()
+        kept_values = {*kept.split(b"\n"), *_WORD.findall(kept)}
+        values = set()
+        for value in {value for is_replaced, value in strings if is_replaced}:
+            values.add(value)
+            values.update(word for word in _WORD.findall(value) if len(word) >= SHORTEST and not _PROSE.fullmatch(word))
+        return KnownSecrets(value for value in values if len(value) >= MIN_LENGTH and value.lower() not in kept_values)
+
+    def quoted(self, alloc: Buffer) -> set[bytes]:
+        """Return the values that the events of a packed allocation quote."""
+        values = set()
+
+        def collect(value: bytes) -> bytes:
+            values.add(value)
+            return value
+
+        self.record(alloc, collect)
+        return values
+
+    def record(self, alloc: Buffer, replacement: Callable[[bytes], bytes]) -> Buffer:
+        """Return a packed allocation with the quoted values replaced. Its reader reports any damage."""
+        try:
+            parts = parts_of(alloc)
+            states = bytes(parts.TaskStates)
+            if b"Events" not in states:
+                return alloc
+            values = self._values_of(bytes(parts.Job))
+            if not values.find(states):
+                return alloc
+            tasks = unpack(states)
+        except RecordError:
+            return alloc
+        is_changed = False
+        for part, name in _messages(tasks):
+            message = _replaced(part[name], values, replacement)
+            is_changed |= message != part[name]
+            part[name] = message
+        return bytes(alloc).replace(states, pack(tasks)) if is_changed else alloc
+
+
+def _messages(tasks: object) -> Iterator[tuple[Any, Any]]:
+    """Yield each event or map of details in unpacked task states, with each key that has a message."""
+    for state in tasks.values() if isinstance(tasks, dict) else ():
+        for event in maps(state, b"Events") if isinstance(state, dict) else ():
+            for part in (event, event.get(b"Details")):
+                for name, value in part.items() if isinstance(part, dict) else ():
+                    if isinstance(value, bytes) and name not in (b"Type", b"FailedSibling", b"TaskSignal"):
+                        yield part, name
+
+
+def _replaced(message: bytes, values: KnownSecrets, replacement: Callable[[bytes], bytes]) -> bytes:
+    for start, end in reversed(quotes(message, values)):  # from the end, so that the other offsets stay valid
+        message = message[:start] + replacement(message[start:end]) + message[end:]
+    return message
+
+
+def quotes(message: bytes, values: KnownSecrets) -> list[tuple[int, int]]:
+    """Return the start and the end of each of some values in a message."""
+    return [(start, end) for _, start, end in values.find(message) if _is_quote(message, start, end)]
+
+
+def _is_quote(message: bytes, start: int, end: int) -> bool:
+    """Whether a part of a message that equals a value comes from the job, and is not Nomad's own text by chance."""
+    value, before, after = message[start:end], message[max(start - 1, 0) : start], message[end : end + 1]
+    if DEFAULTS.fullmatch(text(value)) or looks_replaced(text(value)):
+        return False
+    if not _PROSE.fullmatch(value):
+        return len(value) >= SHORTEST or not (before.isalnum() or after.isalnum())
+    if before.isalnum() or after.isalnum():
+        return False
+    return len(value) >= SHORTEST or before == after == b'"'

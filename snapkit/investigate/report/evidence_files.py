@@ -1,0 +1,54 @@
+"""Lists the files of a report, and chooses those on which its first screen rests."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from datetime import datetime
+from pathlib import PurePosixPath
+from typing import Literal, NamedTuple
+
+from snapkit.investigate.report.sections import CheckedSource
+from snapkit.snapshot import Snapshot
+
+
+class EvidenceFile(NamedTuple):
+    """A source of the report. Only those that are `intact` or have `errors` are used for the first screen."""
+
+    name: str
+    source: str
+    verdict: Literal["intact", "errors", "damaged", "foreign"]
+    taken: datetime | None
+    raft_index: int | None
+    sha256: str  # empty for a directory
+    argument: str  # the source, quoted for a shell
+
+
+def usable_snapshots(checked: Sequence[CheckedSource]) -> list[Snapshot]:
+    """Return the snapshots that were opened completely and are from one cluster, the oldest first."""
+    whole = [source.snapshot for source in checked if source.snapshot is not None and not source.damage]
+    counts = Counter(snapshot.meta.cluster_id for snapshot in reversed(whole) if snapshot.meta.cluster_id is not None)
+    if counts:
+        [(cluster_id, _)] = counts.most_common(1)  # In a tie, that of the last snapshot wins.
+        whole = [snapshot for snapshot in whole if snapshot.meta.cluster_id in (None, cluster_id)]
+    return sorted(whole, key=lambda snapshot: snapshot.meta.index or 0)
+
+
+def evidence_files(
+    checked: Sequence[CheckedSource], used: Sequence[Snapshot], skipped: Sequence[CheckedSource]
+) -> list[EvidenceFile]:
+    """Return each source with its verdict, the used ones first and in order. See `usable_snapshots()`."""
+    sources = [*checked, *skipped]
+    names = [PurePosixPath(source.report.source).name for source in sources]
+    if len(set(names)) < len(names):
+        names = [source.report.source for source in sources]
+    files = []
+    for name, source in zip(names, sources, strict=True):
+        file = EvidenceFile(name, source.report.source, "damaged", None, None, source.sha256, source.argument)
+        snapshot = source.snapshot
+        if snapshot is not None and not source.damage:
+            file = file._replace(verdict="foreign", taken=snapshot.meta.taken, raft_index=snapshot.meta.index)
+            if any(snapshot is other for other in used):
+                file = file._replace(verdict="intact" if source.report.ok else "errors")
+        files.append(file)
+    return sorted(files, key=lambda file: (file.verdict in ("damaged", "foreign"), file.raft_index or 0))

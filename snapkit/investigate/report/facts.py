@@ -1,0 +1,358 @@
+"""Gathers what the first screen of the report tells: the jobs in each snapshot, their causes, and the findings.
+
+Only snapshots that were opened completely count. In a salvaged one, a lost record would look like an outage.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cache, cached_property
+from typing import NamedTuple
+
+from snapkit._internal.display.incident_picture import Axis, Column, State, short_job_name
+from snapkit._internal.display.text import key_text
+from snapkit._internal.display.theme import tone_of
+from snapkit._internal.progress import phase
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit.analysis.actions import Action
+from snapkit.analysis.actions.ledger import ledger
+from snapkit.analysis.health.cluster_health import ClusterHealth, ranked
+from snapkit.analysis.health.job_health import JobHealth
+from snapkit.analysis.health.record_index import JobKey
+from snapkit.analysis.health.records import Job, read
+from snapkit.analysis.log import Log
+from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.analysis.records.packed import has_tokens
+from snapkit.errors import SnapshotError
+from snapkit.investigate.triage import triage
+from snapkit.investigate.triage.display import log_columns
+from snapkit.investigate.triage.findings import Triage, TriageFinding
+from snapkit.investigate.triage.lines import Line
+from snapkit.investigate.why import explain
+from snapkit.investigate.why.explanation import Explanation
+from snapkit.investigate.why.series import SnapshotSeries
+from snapkit.snapshot import Snapshot
+
+MAX_EXPLAINED = 18  # jobs in trouble; as many fit on the first screen
+MAX_DETAILED = 6  # jobs in trouble. If there are more, each gets one line
+#: Batch jobs that are followed through all snapshots, the worst first. A batch job is never down, and its runs are
+#: most of the work.
+MAX_BATCH_JOBS = 50
+_SERVICES = ("service", "system")
+ABSENT = State("absent", "absent")
+DOWN = State("down", "down")
+
+
+class Ending(NamedTuple):
+    """The action that stopped or purged a job."""
+
+    action: Action
+    window: tuple[int | None, int | None]  # the earliest and the latest time, in Unix nanoseconds
+    token: str  # empty unless Nomad recorded it
+
+
+@dataclass
+class JobStory:
+    """A job in all snapshots. A periodic or parameterized job stands for its runs."""
+
+    key: JobKey
+    states: list[State]
+    is_service: bool = False  # whether it should run all the time
+    reason: str = ""  # for its state in the last snapshot
+    last_down: int | None = None  # the position of the last snapshot in which it was down
+    reason_when_down: str = ""
+    explanation: Explanation | None = None  # of its present trouble, or else of its last outage. None: not examined
+    ending: Ending | None = None
+    is_followed: bool = True  # False: only its last state is known, so it is counted, but gets no row
+
+    @property
+    def name(self) -> str:
+        return short_job_name(key_text(self.key))
+
+    @property
+    def place(self) -> str:
+        """The job as `place` of a finding."""
+        return f"jobs/{key_text(self.key)}"
+
+    @property
+    def now(self) -> State:
+        return self.states[-1]
+
+    @property
+    def is_in_trouble(self) -> bool:
+        return self.now.tone in ("down", "impaired")
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether it was active in an earlier snapshot, and is now stopped or gone."""
+        was_active = any(state.tone not in ("idle", "absent") for state in self.states)
+        return was_active and self.now.word in ("absent", "stopped", "scaled down")
+
+    @property
+    def duration(self) -> int:
+        """The number of snapshots for which it has had its present tone."""
+        count = 0
+        for state in reversed(self.states):
+            if state.tone != self.now.tone:
+                break
+            count += 1
+        return count
+
+
+@dataclass
+class Story:
+    """What happened in a cluster, according to its intact snapshots."""
+
+    snapshots: Sequence[Snapshot]  # the oldest first. Empty if none is intact
+    log: Log | None = None
+    triage: Triage | None = None  # None: it failed
+    triage_problem: str = ""
+    jobs: list[JobStory] = field(default_factory=list)  # the worst first
+    jobs_problem: str = ""  # why the health of the jobs is unknown
+    workload: ClusterHealth | None = None  # of the last snapshot
+    node_count: int = 0
+    lost_nodes: list[str] = field(default_factory=list)  # the names of those that are down or disconnected
+    has_tokens: bool = True  # False: no snapshot has an ACL token, so there is none to name or to revoke
+
+    @cached_property
+    def axis(self) -> Axis:
+        columns = []
+        for snapshot in self.snapshots:
+            columns.append(Column(snapshot.meta.source, snapshot.meta.taken, snapshot.meta.index or 0))
+        return Axis([*columns, *log_columns(self.findings)])
+
+    @property
+    def findings(self) -> Sequence[TriageFinding]:
+        return () if self.triage is None else self.triage.finding_list
+
+    @property
+    def to_review(self) -> dict[int, TriageFinding]:
+        """The findings that are more than a note, including the urgent ones, by their numbers in triage."""
+        return {number: finding for number, finding in enumerate(self.findings, 1) if finding.severity != "note"}
+
+    @cached_property
+    def flagged(self) -> dict[str, list[int]]:
+        """The numbers of the findings to review, by the place of each object. One finding can be about several."""
+        numbers: dict[str, list[int]] = {}
+        for number, finding in self.to_review.items():
+            places = {key_text((action.table, *action.key)) for action in finding.actions}
+            for place in places | {finding.place}:
+                numbers.setdefault(place, []).append(number)
+        return numbers
+
+    @cached_property
+    def flagged_causes(self) -> dict[JobKey, int]:
+        """For each job whose cause is also a finding to review: the number of that finding."""
+        numbers: dict[tuple[str, int], int] = {}
+        for number, finding in self.to_review.items():
+            for action in finding.actions:
+                place = key_text((action.table, *action.key))
+                numbers.setdefault((place, action.latest_index), number)
+        flagged = {}
+        for job in self.jobs:
+            cause = job.explanation.cause if job.explanation else None
+            if cause is not None and (cause.place, cause.raft_index) in numbers:
+                flagged[job.key] = numbers[cause.place, cause.raft_index]
+        return flagged
+
+    @property
+    def unflagged(self) -> list[Line]:
+        """A line for each object with changes that are not routine, and that no finding describes."""
+        if self.triage is None:
+            return []
+        # A finding about many objects gives most of them lines of their own.
+        in_findings = {action for finding in self.findings for action in finding.actions}
+        return [line for line in self.triage.lines if not in_findings.issuperset(line.actions)]
+
+    @property
+    def urgent(self) -> list[TriageFinding]:
+        return [finding for finding in self.findings if finding.severity == "error"]
+
+    @property
+    def present(self) -> list[JobStory]:
+        return [job for job in self.jobs if job.now != ABSENT]
+
+    @property
+    def in_trouble(self) -> list[JobStory]:
+        """The jobs that are down, failed or impaired in the last snapshot."""
+        return [job for job in self.jobs if job.is_in_trouble]
+
+    @property
+    def down(self) -> list[JobStory]:
+        return [job for job in self.jobs if job.now == DOWN]
+
+    @property
+    def failed(self) -> list[JobStory]:
+        """The jobs that have failed, but are not down, such as batch jobs."""
+        return [job for job in self.jobs if job.now.tone == "down" and job.now != DOWN]
+
+    @property
+    def impaired(self) -> list[JobStory]:
+        return [job for job in self.jobs if job.now.tone == "impaired"]
+
+    @property
+    def down_earlier(self) -> list[JobStory]:
+        """The jobs that were down in an earlier snapshot, and are in no trouble in the last one."""
+        return [job for job in self.jobs if job.last_down is not None and not job.is_in_trouble]
+
+    @property
+    def ended(self) -> list[JobStory]:
+        """The services that no longer run. It is normal that a batch job disappears."""
+        return [job for job in self.jobs if job.is_service and job.has_ended]
+
+    @property
+    def is_dense(self) -> bool:
+        """Whether there are too many outages for more than a line each."""
+        return len(self.in_trouble) + len(self.down_earlier) > MAX_DETAILED
+
+    @property
+    def leads_with_jobs(self) -> bool:
+        """Whether the jobs matter more than the findings."""
+        if self.urgent:
+            return False
+        has_new_outage = any(not self.was_so_throughout(job) for job in (*self.down, *self.failed))
+        return not self.to_review or has_new_outage or bool(self.down_earlier)
+
+    def was_so_throughout(self, job: JobStory) -> bool:
+        """Whether several snapshots all show a job in the same tone, so that this is no news."""
+        return job.duration == len(self.snapshots) > 1
+
+
+@phase("Writing the report: What happened")
+def tell(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None, max_rows: int | None = None) -> Story:
+    """Return the story of intact snapshots, the oldest first.
+
+    `found` is the result of triage, if it is known. `max_rows` limits the folded rows of jobs.
+    """
+    story = Story(snapshots)
+    if not snapshots:
+        return story
+    story.has_tokens = has_tokens(snapshots)
+    try:
+        require_one_cluster(snapshots, log)
+        story.log = log
+        story.triage = triage(*snapshots, log=log) if found is None else found
+    except SnapshotError as error:
+        story.triage_problem = str(error)
+    _add_jobs(story, SnapshotSeries(snapshots, story.log, reveal=False, whole_ledger=True), max_rows)
+    return story
+
+
+def _add_jobs(story: Story, series: SnapshotSeries, max_rows: int | None) -> None:
+    """Add the jobs and the nodes to a story, and explain the worst outages."""
+    story.workload = series.latest
+    try:
+        story.jobs = _job_stories(series, {finding.place for finding in story.to_review.values()}, max_rows)
+        nodes = series.latest.nodes
+    except SnapshotError as error:
+        story.jobs, story.jobs_problem = [], str(error)
+        return
+    story.node_count = len(nodes)
+    story.lost_nodes = [node.name or id for id, node in nodes.items() if node.state in ("down", "disconnected")]
+    examined = {job.key for job in story.in_trouble[:MAX_EXPLAINED]}
+    _explain(story.in_trouble[:MAX_EXPLAINED], series)
+    # The longest outage comes first, so that the picture is a staircase.
+    story.jobs.sort(key=lambda job: _order(job) if job.key in examined else (3, 0))
+    if not story.is_dense:
+        _explain_earlier_outages(story)
+    with suppress(SnapshotError):  # Triage reads the same actions, and reports the error.
+        # A batch job that had finished does not count as ended, but a finding can be about its purge.
+        ended = [job for job in story.jobs if job.has_ended or (job.now == ABSENT and job.place in story.flagged)]
+        _add_endings(ended, series, story.log)
+
+
+def _job_stories(series: SnapshotSeries, flagged: Container[str], max_rows: int | None) -> list[JobStory]:
+    """Return the jobs of all snapshots, the worst in the last snapshot first. `flagged`: the places of findings."""
+    count = len(series.snapshots)
+    jobs: dict[JobKey, JobStory] = {}
+    batch_jobs = 0
+    for key, health in ranked(_without_runs(series.latest.jobs)):
+        job = jobs[key] = JobStory(key, [ABSENT] * count, health.type in _SERVICES, health.why)
+        job.states[-1] = _state(health.state, health.is_down)
+        batch_jobs += not job.is_service
+        job.is_followed = job.is_service or batch_jobs <= MAX_BATCH_JOBS or job.place in flagged
+    unfollowed = {key for key, job in jobs.items() if not job.is_followed}
+    only_if_down = _without_row(list(jobs.values()), max_rows)
+    to_explain = [key for key, job in jobs.items() if job.is_in_trouble]
+    for position, cluster in enumerate(series.observe_all(to_explain[:MAX_EXPLAINED])):
+        healths = cluster.jobs if cluster is series.latest else _health_without(cluster, unfollowed, only_if_down)
+        for key, health in _without_runs(healths).items():
+            if key not in jobs:
+                jobs[key] = JobStory(key, [ABSENT] * count)
+            job = jobs[key]
+            job.states[position] = _state(health.state, health.is_down)
+            job.is_service |= health.type in _SERVICES
+            if health.is_down:
+                job.last_down, job.reason_when_down = position, health.why
+    return list(jobs.values())
+
+
+def _without_row(jobs: Sequence[JobStory], max_rows: int | None) -> set[JobKey]:
+    """Return the healthy services, if jobs in trouble fill all rows. The page then only counts their outages."""
+    in_trouble = sum(job.is_followed and job.is_in_trouble for job in jobs)
+    if max_rows is None or in_trouble <= MAX_EXPLAINED + max_rows:
+        return set()
+    return {job.key for job in jobs if job.is_service and job.now.tone == "healthy"}
+
+
+def _health_without(
+    cluster: ClusterHealth, left_out: Container[JobKey], only_if_down: Container[JobKey]
+) -> dict[JobKey, JobHealth]:
+    """Return the health of all jobs except some, and except their runs."""
+    jobs = []
+    for job in read(cluster.snapshot, "jobs", Job):
+        if (job.Namespace, job.ParentID or job.ID) in left_out:
+            continue
+        if job.key not in only_if_down or not cluster.has_running_allocation(job):
+            jobs.append(job)
+    return cluster.health_of(jobs)
+
+
+def _without_runs(jobs: Mapping[JobKey, JobHealth]) -> dict[JobKey, JobHealth]:
+    return {key: job for key, job in jobs.items() if not job.parent}
+
+
+@cache  # A large cluster has many jobs, but few states.
+def _state(state: str, is_down: bool) -> State:
+    return State(*tone_of(state, is_down))
+
+
+def _order(job: JobStory) -> tuple[int, int]:
+    if job.now == DOWN:
+        return 0, -job.duration
+    return 1 if job.now.tone == "down" else 2, -job.duration
+
+
+def _explain(jobs: Iterable[JobStory], series: SnapshotSeries) -> None:
+    for job in jobs:
+        with suppress(SnapshotError):  # The page counts the job as not examined.
+            job.explanation = explain(series, job.key)
+
+
+def _explain_earlier_outages(story: Story) -> None:
+    """Explain each outage that is over, from the snapshots up to its end."""
+    by_end: dict[int, list[JobStory]] = {}
+    for job in story.down_earlier:
+        by_end.setdefault(job.last_down or 0, []).append(job)
+    for end, jobs in by_end.items():
+        _explain(jobs, SnapshotSeries(story.snapshots[: end + 1], story.log, reveal=False))
+
+
+def _add_endings(jobs: Sequence[JobStory], series: SnapshotSeries, log: Log | None) -> None:
+    """Add the action with which each job stopped running."""
+    if not jobs:
+        return
+    by_key = {job.key: job for job in jobs}
+    last_index = series.snapshots[-1].meta.index or 0
+    actions: dict[JobKey, Action] = {}
+    for action in ledger(series.snapshots, log, between=True):
+        if action.table != "jobs" or action.key not in by_key or action.latest_index > last_index:
+            continue
+        if action.action in (Verb.STOPPED, Verb.PURGED) and not action.is_unclear and not action.doubt:
+            actions[action.key[0], action.key[1]] = action
+    windows = series.times.windows(list(actions.values()))
+    for (key, action), window in zip(actions.items(), windows, strict=True):
+        token = series.tokens.get(action.accessor) or action.accessor[:8]
+        by_key[key].ending = Ending(action, window, token)

@@ -1,0 +1,37 @@
+"""Finds the jobs that a finding flags, and that can still run. A job outlives the token of its author."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from snapkit._internal.display.incident_picture import short_job_name
+from snapkit._internal.display.text import key_text
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit.analysis.records.packed import Key
+from snapkit.investigate.report.facts import ABSENT, Story
+from snapkit.investigate.triage.action_index import is_first_version
+
+
+class FlaggedJob(NamedTuple):
+    name: str
+    number: int  # of its finding
+    is_new: bool  # whether it has no earlier version to go back to
+
+
+def flagged_jobs(story: Story) -> list[FlaggedJob]:
+    """Return the jobs with a flagged version or run that nobody has undone, in the order of the findings."""
+    active: set[Key] = {job.key for job in story.present if job.now.word != "stopped"}
+    added: set[Key] = {job.key for job in story.present if job.is_followed and job.states[0] == ABSENT}
+    last_index = story.snapshots[-1].meta.index or 0
+    jobs: dict[Key, FlaggedJob] = {}
+    for number, finding in story.to_review.items():
+        if finding.is_history or finding.outcome == "undone":
+            continue
+        for action in finding.actions:
+            if action.table != "jobs" or action.action not in (Verb.REGISTERED, Verb.DISPATCHED):
+                continue
+            is_only_in_log = action.latest_index > last_index  # So no snapshot shows whether the job runs.
+            if action.key in active or is_only_in_log:
+                is_new = action.key in added or is_first_version(action)
+                jobs.setdefault(action.key, FlaggedJob(short_job_name(key_text(action.key)), number, is_new))
+    return list(jobs.values())

@@ -1,0 +1,232 @@
+"""Builds the report: an HTML page about one or more snapshots, for readers without Jupyter.
+
+The page is self-contained, has no scripts, is printable, and masks secrets. `facts.py` gathers what its first screen
+tells, `sections.py` writes its folded sections, and `first_screen.py` puts both on the page.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import asdict, dataclass, replace
+from datetime import datetime
+from typing import Any
+
+from snapkit._compat import with_old_arguments
+from snapkit._internal.display.html import brief, plain
+from snapkit._internal.files import atomic
+from snapkit._internal.memory import gc_relaxed
+from snapkit._internal.parameters import check_arguments, normalize_arguments
+from snapkit.analysis.log import Log, LogSource, enter_log
+from snapkit.archive import DEFAULT_LIMITS, Limits, Progress, RereadableSource, Source, created_milliseconds
+from snapkit.archive.age import Identity
+from snapkit.checks import verify
+from snapkit.errors import SnapshotError
+from snapkit.findings import Report
+from snapkit.investigate.report.evidence_files import evidence_files, usable_snapshots
+from snapkit.investigate.report.facts import tell
+from snapkit.investigate.report.first_screen import page_html
+from snapkit.investigate.report.sections import ROWS, CheckedSource, Section, SectionWriter
+from snapkit.snapshot import Snapshot, open_snapshot
+from snapkit.snapshot.secrets import masker
+from snapkit.snapshot.series import SeriesOpener
+from snapkit.snapshot.series_sources import SnapshotFiles, list_files
+
+
+@dataclass(frozen=True, slots=True)
+class Handout:
+    """The HTML report, with a summary of its content.
+
+    Attributes:
+        title: A name for the report, with its sources.
+        reports: The result of verify for each snapshot.
+        damage: For each snapshot, why it could not be opened completely. Empty if it could.
+        sections: The sections, in order.
+    """
+
+    title: str
+    reports: tuple[Report, ...]
+    damage: tuple[str, ...]
+    sections: tuple[Section, ...]
+    _html: str
+
+    @property
+    def ok(self) -> bool:
+        """Whether all snapshots are intact, and no section is missing."""
+        return all(report.ok for report in self.reports) and not any(self.damage) and not self.problems
+
+    @property
+    def problems(self) -> tuple[str, ...]:
+        """The missing sections, each with the reason."""
+        return tuple(f"{section.title}: {section.problem}" for section in self.sections if section.problem)
+
+    @property
+    def headline(self) -> str:
+        """The source and the result of each snapshot, in one line."""
+        results = (
+            f"{report.source}: {'DAMAGED; ' * bool(damage)}{report.summary}"
+            for report, damage in zip(self.reports, self.damage, strict=True)
+        )
+        return plain(" | ".join(results))
+
+    def __repr__(self) -> str:
+        return f"<Handout {self.headline}>"
+
+    def to_html(self) -> str:
+        """Return the page, in ASCII."""
+        return self._html
+
+    def to_json(self) -> dict[str, Any]:
+        """Return a summary of the page as JSON-serializable data. Its `schema` is `snapkit.handout/1`."""
+        return {
+            "schema": "snapkit.handout/1",
+            "title": plain(self.title),
+            "ok": self.ok,
+            "snapshots": [
+                {
+                    "source": plain(report.source),
+                    "snapshot_id": plain(report.snapshot_id),
+                    "ok": report.ok,
+                    "summary": report.summary,
+                    "damage": plain(damage),
+                }
+                for report, damage in zip(self.reports, self.damage, strict=True)
+            ],
+            "sections": [asdict(section) | {"problem": plain(section.problem)} for section in self.sections],
+            "bytes": len(self._html),
+        }
+
+    @normalize_arguments
+    def save(self, path: str | os.PathLike[str], *, overwrite: bool = False) -> None:
+        """Write the page to a file, atomically, with permissions 0600.
+
+        Raises:
+            TargetExistsError: The file exists, and `overwrite` is false.
+            SourceError: The directory is not writable.
+        """
+        with atomic(path, overwrite) as file:
+            file.write(self._html.encode("ascii"))
+
+
+@with_old_arguments
+@normalize_arguments
+def handout(
+    a: SnapshotFiles,
+    *later: SnapshotFiles | None,
+    log: LogSource | None = None,
+    now: datetime | None = None,
+    key: bytes | str | None = None,
+    rows: int | None = ROWS,
+    limits: Limits = DEFAULT_LIMITS,
+    progress: Progress | None = None,
+    identity: Identity | None = None,
+) -> Handout:
+    """Return a page about one snapshot, or about several and the changes between them.
+
+    The first screen says what happened: the jobs that were down with their causes, and the suspicious changes. The
+    next steps and the SHA-256 of each file follow. Folded sections have the findings of verify and triage, the sizes of
+    tables and jobs, the timeline, and the privileged tokens. For several snapshots, they also have the user actions,
+    the changed objects, the growth and the changed permissions.
+
+    The first screen leaves out a damaged snapshot. The sections use its records that are known to be intact, with a
+    notice. The same sources, `now` and `key` produce identical output.
+
+    Args:
+        a: A directory, a pattern, a list or a `Backups`. Or one file, the earliest of several.
+        later: The later snapshots. Three or more snapshots can be in any order. None is ignored.
+        log: The Raft log of a server, as a path or from `snapkit.open_log()`. It adds exact times and authors.
+        now: The reference time for token expiry and snapshot age. Default: the time of each snapshot.
+        key: The key for masking secrets. Default: a random key per process.
+        rows: The maximum number of rows per table; None for all.
+        limits: Resource limits for untrusted input.
+        progress: Called with (bytes read, total bytes) for each pass over a source.
+        identity: The age identity that decrypts the sources: the path of an identity file, or its text.
+
+    Raises:
+        SourceError: A source can't be read, or it is encrypted and the identity does not decrypt it.
+        SnapshotError: An argument is not valid.
+    """
+    if rows is not None and rows < 1:
+        raise SnapshotError(f"The number of rows is {rows}.", "", "Use 1 or more, or None for all.")
+    masker(key)  # raises if the key is not valid, which would look like damage below
+    arguments = [each for each in (a, *later) if each is not None] or [a]
+    sources = list_files(arguments, identity)
+    with ExitStack() as stack:
+        options: dict[str, Any] = {"key": key, "limits": limits, "progress": progress, "identity": identity}
+        series = SeriesOpener()
+        checked = []
+        for source in sources:
+            checked.append(check_source(stack, source, now, **options))
+            if checked[-1].snapshot is not None:
+                series.add(checked[-1].snapshot)
+        if len(sources) > len(arguments):  # Separate arguments keep their order, to compare backwards.
+            checked.sort(key=lambda source: created_milliseconds(source.report.snapshot_id))
+        return write_handout(SectionWriter(checked, now, key, rows, _entered_log(stack, log, checked)))
+
+
+def _entered_log(stack: ExitStack, log: LogSource | None, checked: Sequence[CheckedSource]) -> Log | None:
+    try:
+        return enter_log(stack, log, usable_snapshots(checked))
+    except SnapshotError:
+        if isinstance(log, Log):  # It is from another cluster, which the sections that need it report.
+            return log
+        raise
+
+
+@check_arguments(open_snapshot)
+def check_source(
+    stack: ExitStack, source: Source, now: datetime | None = None, *, key: bytes | str | None = None, **options: Any
+) -> CheckedSource:
+    """Verify a source and open it until the stack closes, in one pass if it is intact. A damaged one is salvaged.
+
+    `options` are those that `verify()` and `open_snapshot()` share.
+    """
+    copy = stack.enter_context(RereadableSource(source, options.get("limits", DEFAULT_LIMITS)))
+    opened: list[Snapshot] = []
+
+    def keep(snapshot: Snapshot) -> None:
+        snapshot._mask = masker(key)  # `verify()` takes no key, and nothing has used this snapshot yet
+        opened.append(stack.enter_context(snapshot))
+
+    report = verify(copy.source, now=now, state_only=True, on_snapshot=keep, **options)
+    snapshot, damage = (opened[0], "") if opened and report.ok else _opened(copy.source, stack, key=key, **options)
+    return CheckedSource(report, snapshot, copy.sha256, damage)
+
+
+def write_handout(writer: SectionWriter, skipped: Sequence[CheckedSource] = ()) -> Handout:
+    """Return the page about sources that are open. `skipped`: damaged files that the page only names."""
+    checked = writer.checked
+    names = [source.report.source for source in checked]
+    title = f"Nomad snapshot{'s' * (len(names) > 1)} {' and '.join(map(brief, names))}"
+    snapshots = usable_snapshots(checked)
+    uses_all = len(snapshots) == sum(source.snapshot is not None for source in checked)
+    with gc_relaxed():
+        timeline = writer.write_timeline()
+        story = tell(snapshots, writer.log, writer.found if uses_all else None, writer.max_rows)
+        writer = replace(writer, found=story.triage if uses_all else writer.found, workload=story.workload)
+        written = list(writer.write(timeline))
+        html = page_html(story, evidence_files(checked, snapshots, skipped), written, writer.max_rows)
+    return Handout(
+        plain(title),
+        tuple(source.report for source in checked),
+        tuple(source.damage for source in checked),
+        tuple(section for section, _ in written),
+        html,
+    )
+
+
+def _opened(
+    source: Any, stack: ExitStack, progress: Progress | None = None, **options: Any
+) -> tuple[Snapshot | None, str]:
+    """Return a snapshot and its damage. A damaged snapshot is salvaged.
+
+    `options` are passed to `open_snapshot()`.
+    """
+    try:
+        return stack.enter_context(open_snapshot(source, progress=progress, **options)), ""
+    except SnapshotError as error:  # the file can be read, because verify() did
+        damage = str(error)
+    with suppress(SnapshotError):  # `damage` has the reason already
+        return stack.enter_context(open_snapshot(source, salvage=True, **options)), damage
+    return None, damage

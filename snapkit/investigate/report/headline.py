@@ -1,0 +1,249 @@
+"""Words the top of the report: a headline of at most two facts, and three answers that each state their limit."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from snapkit._internal.display.incident_picture import capitalized
+from snapkit._internal.display.text import counted, listed
+from snapkit.investigate.report.evidence_files import EvidenceFile
+from snapkit.investigate.report.facts import JobStory, Story
+from snapkit.investigate.triage.findings import TriageFinding
+
+MAX_NAMES = 3  # of jobs in a sentence
+MAX_NAMES_LENGTH = 40  # characters of those names together
+MAX_CLAUSE = 70  # characters. A longer clause is dropped or replaced, and never cut
+
+
+class Answer(NamedTuple):
+    """One of the three tiles below the headline."""
+
+    question: str
+    answer: str
+    limit: str  # how sure the answer is
+    colour: str = "rule"  # a name in the palette
+
+
+def headline(story: Story, files: Sequence[EvidenceFile]) -> str:
+    """Return what happened. A flaw in the evidence is always added."""
+    if not story.snapshots:
+        subject = "No file is intact" if len(files) > 1 else "The file is damaged"
+        return f"{subject}, so the state of the cluster is unknown."
+    facts = _facts(story)[:2]
+    verdicts = Counter(file.verdict for file in files)
+    if damaged := verdicts["damaged"]:
+        facts.append(f"{counted(damaged, 'snapshot file')} {'is' if damaged == 1 else 'are'} damaged")
+    if verdicts["errors"]:
+        facts.append(f"{counted(verdicts['errors'], 'file')} failed verification")
+    if verdicts["foreign"]:
+        facts.append("The files are from different clusters")
+    return ". ".join(facts) + "."
+
+
+def _facts(story: Story) -> list[str]:
+    """Return the facts that could be in the headline, the most important first."""
+    by_rule: dict[str, str] = {}
+    # What is new, and still there in the last snapshot, comes first.
+    for finding in sorted(story.urgent, key=lambda finding: (finding.is_standing, finding.outcome == "undone")):
+        by_rule.setdefault(finding.check, _title(finding))
+    titles = list(by_rule.values())
+    trouble = _trouble(story)
+    if titles:
+        return [titles[0], trouble] if story.down else titles
+    if story.triage_problem:
+        return [trouble or _calm(story), "The changes could not be examined"]
+    if count := len(story.to_review):
+        review = f"{counted(count, 'change')} {'needs' if count == 1 else 'need'} review"
+        if story.down and not story.leads_with_jobs:
+            return [review, trouble]
+        return [trouble or _calm(story), review]
+    if trouble:
+        return [trouble]
+    return [_calm(story), "No change was flagged for review"]
+
+
+def _title(finding: TriageFinding) -> str:
+    if finding.is_exposure and finding.token_made:  # This tells a breach from a bad habit.
+        return f"An exposed management token made {counted(len(finding.token_made), 'flagged change')}"
+    return finding.named_title if 0 < len(finding.named_title) <= MAX_CLAUSE else finding.title
+
+
+def _calm(story: Story) -> str:
+    if not story.present:
+        return f"The cluster had no job {moment(story)}"
+    return f"No job was down {moment(story)}"
+
+
+def _trouble(story: Story) -> str:
+    """Return the worst fact about the jobs and the nodes. Empty if there is none."""
+    if story.jobs_problem:
+        return "The health of the jobs is unknown"
+    if story.down:
+        when = "in every snapshot" if all(map(story.was_so_throughout, story.down)) else moment(story)
+        predicate = f"{_was(story.down)} down {when}"
+        if story.urgent:  # The finding takes most of the line.
+            return f"{counted(len(story.down), 'job')} {predicate}"
+        return f"{_subject(story.down, len(story.present))} {predicate}{_shared_cause(story.down)}"
+    if story.down_earlier:
+        return _earlier_outage(story)
+    if story.failed:
+        return f"{_calm(story)}, but {named_jobs(story.failed)} had failed"
+    if story.ended:
+        return f"{_calm(story)}, but {named_jobs(story.ended)} had been {how_ended(story.ended)}"
+    if story.impaired:
+        return f"{_calm(story)}, but {named_jobs(story.impaired)} did not fully work"
+    if story.lost_nodes:
+        return f"{_calm(story)}, but {counted(len(story.lost_nodes), 'node')} {_was(story.lost_nodes)} unreachable"
+    return ""
+
+
+def _earlier_outage(story: Story) -> str:
+    jobs = story.down_earlier
+    ends = {job.last_down or 0 for job in jobs}
+    when = moment(story, min(ends)) if len(ends) == 1 else "in earlier snapshots"
+    fact = f"{capitalized(named_jobs(jobs))} {_was(jobs)} down {when}"
+    if all(job.now.tone == "healthy" for job in jobs):
+        return f"{fact}, and {_was(jobs)} back by the last snapshot"
+    return f"{fact}. No job was down in the last snapshot"
+
+
+def _shared_cause(jobs: Sequence[JobStory]) -> str:
+    """Return `, because ...` if one change explains all of these jobs."""
+    causes = [job.explanation.cause if job.explanation else None for job in jobs]
+    first = causes[0]
+    if first is None or len(first.headline) > MAX_CLAUSE:
+        return ""
+    word = "because"
+    for cause in causes:
+        if cause is None or (cause.place, cause.headline, cause.when) != (first.place, first.headline, first.when):
+            return ""
+        if cause.role != "cause":
+            word = "probably because"
+    if first.difference and all(cause and cause.difference == first.difference for cause in causes):
+        return f", {word} {first.headline} ({first.difference})"
+    return f", {word} {first.headline}"
+
+
+def _subject(jobs: Sequence[JobStory], total: int) -> str:
+    if _are_nameable(jobs):
+        return capitalized(named_jobs(jobs))
+    return f"{len(jobs):,} of {counted(total, 'job')}"
+
+
+def _are_nameable(jobs: Sequence[JobStory]) -> bool:
+    return len(jobs) <= MAX_NAMES and sum(len(job.name) for job in jobs) <= MAX_NAMES_LENGTH
+
+
+def named_jobs(jobs: Sequence[JobStory]) -> str:
+    """Return `job web`, `jobs web and db`, or `12 jobs`."""
+    if not _are_nameable(jobs):
+        return counted(len(jobs), "job")
+    *others, last = [job.name for job in jobs]
+    return f"jobs {', '.join(others)} and {last}" if others else f"job {last}"
+
+
+def _was(subjects: Sequence[object]) -> str:
+    return "was" if len(subjects) == 1 else "were"
+
+
+def how_ended(jobs: Sequence[JobStory]) -> str:
+    """Return `stopped`, or `removed or stopped`."""
+    *others, last = sorted({_ending_word(job) for job in jobs})
+    return f"{', '.join(others)} or {last}" if others else last
+
+
+def _ending_word(job: JobStory) -> str:
+    return "removed" if job.now.tone == "absent" else job.now.word
+
+
+def moment(story: Story, position: int = -1) -> str:
+    """Return when a snapshot was taken: `at 07:20`, or `on 26 Dec at 07:20` if the snapshots span several days."""
+    taken = story.snapshots[position].meta.taken
+    if taken is None:
+        return "in the last snapshot" if position == -1 else f"in snapshot {position + 1}"
+    if story.axis.is_one_day:
+        return f"at {taken:%H:%M}"
+    return f"on {taken.day} {taken:%b} at {taken:%H:%M}"
+
+
+# -- the three answers
+
+
+def answers(story: Story, files: Sequence[EvidenceFile]) -> list[Answer]:
+    """Return the answers about the jobs, the changes and the evidence, in the order of the picture."""
+    if not story.snapshots:
+        limit = "It takes an intact snapshot to tell."
+        return [_evidence(files), Answer("Jobs", "Unknown", limit), Answer("Suspicious changes", "Unknown", limit)]
+    if story.leads_with_jobs:
+        return [_jobs(story), _changes(story), _evidence(files)]
+    return [_changes(story), _jobs(story), _evidence(files)]
+
+
+def _jobs(story: Story) -> Answer:
+    if story.jobs_problem:
+        return Answer("Jobs", "Unknown", "A record can't be read.", "impaired")
+    question = f"{counted(len(story.present), 'job')}, in the last snapshot"
+    counts = {"failed": len(story.failed), "impaired": len(story.impaired)}
+    answer = f"{len(story.down):,} down" if story.down else "None down"
+    answer = ", ".join([answer, *_counted_words(counts)])
+    if story.in_trouble:
+        colour = "down" if story.down or story.failed else "impaired"
+        return Answer(question, answer, _certainty(story.in_trouble), colour)
+    # Alone, "None down" would hide that a service is gone.
+    endings = Counter(map(_ending_word, story.ended))
+    answer = ", ".join([answer, *_counted_words(endings)])
+    if story.down_earlier:
+        return Answer(question, answer, f"Earlier: {len(story.down_earlier):,} down.", "impaired")
+    if endings:
+        return Answer(question, answer, "A job that was turned off does not count as down.")
+    return Answer(question, answer, "A snapshot has no results of health checks.")
+
+
+def _certainty(jobs: Sequence[JobStory]) -> str:
+    counts = dict.fromkeys(("with a cause", "with a likely cause", "not traced", "not examined"), 0)
+    for job in jobs:
+        if job.explanation is None:
+            counts["not examined"] += 1
+        elif job.explanation.cause is None:
+            counts["not traced"] += 1
+        else:
+            counts[f"with a {job.explanation.cause.role}"] += 1
+    return ", ".join(_counted_words(counts)) + "."
+
+
+def _changes(story: Story) -> Answer:
+    question = "Suspicious changes"
+    if story.triage_problem:
+        return Answer(question, "Unknown", "They could not be examined.", "impaired")
+    if story.to_review:
+        others = "more to review" if story.urgent else "to review"
+        counts = {"urgent": len(story.urgent), others: len(story.to_review) - len(story.urgent)}
+        limit = "Flagged by rules, and each may be benign."
+        return Answer(question, ", ".join(_counted_words(counts)), limit, "change")
+    limit = "Rules miss some attacks, and undone changes."
+    if story.log is not None:
+        limit = "Rules miss an attack that looks like ordinary work."
+    elif len(story.snapshots) == 1:
+        limit = "One snapshot shows little history."
+    return Answer(question, "None to review", limit)
+
+
+def _evidence(files: Sequence[EvidenceFile]) -> Answer:
+    for verdict, words, limit in (
+        ("damaged", "damaged", "Left out of the answers"),
+        ("foreign", "from another cluster", "Left out of the answers"),
+        ("errors", "with errors", "Readable, but verify found errors"),
+    ):
+        names = [file.name for file in files if file.verdict == verdict]
+        if names:
+            share = f"{len(names):,} of {len(files):,} files" if len(files) > 1 else "1 file"
+            answer = f"{share} {words}"
+            return Answer("Evidence", answer, f"{limit}: {listed(names, 2)}.", "down")
+    subject = {1: "The file is", 2: "Both files are"}.get(len(files), f"All {len(files):,} files are")
+    return Answer("Evidence", f"{subject} intact", "Checksums rule out damage, but not forgery.")
+
+
+def _counted_words(counts: dict[str, int]) -> list[str]:
+    return [f"{count:,} {words}" for words, count in counts.items() if count]

@@ -1,0 +1,104 @@
+"""Chooses the jobs for the picture of the report, and the text and the lane of each."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from snapkit._internal.display.incident_picture import Cell, Mark
+from snapkit._internal.display.text import counted
+from snapkit.investigate.report.facts import MAX_EXPLAINED, JobStory, Story
+from snapkit.investigate.report.headline import how_ended, moment
+from snapkit.investigate.why.display import leading_changes, marks_of
+from snapkit.investigate.why.explanation import Change
+
+SCREEN_LINES = 16  # that the picture fills, if there are enough jobs
+
+
+class JobRow(NamedTuple):
+    """A job in the picture."""
+
+    job: JobStory
+    lane: list[Cell]
+    is_outage: bool  # whether the job is in trouble, or was down earlier
+    text: str  # its symptom, or how it ended
+    changes: Sequence[Change]  # the cause and the triggers
+    cause_finding: int | None  # the number of the finding that is its cause
+    findings: Sequence[int]  # the numbers of the other findings about this job
+
+
+class JobRows(NamedTuple):
+    shown: list[JobRow]
+    folded: list[JobRow]
+    fold_title: str
+
+
+def job_rows(story: Story, lines_used: int, limit: int | None) -> JobRows:
+    """Return the outages, and as many other jobs as fit on the first screen. `limit`: the rows of the fold."""
+
+    def interest(job: JobStory) -> tuple[bool, ...]:
+        was_in_trouble = any(state.tone in ("down", "impaired") for state in job.states)
+        was_taken_out = job.has_ended and (job.is_service or job.ending is not None)
+        return not was_taken_out, job.place not in story.flagged, not was_in_trouble, job.now.tone == "absent"
+
+    outages = [*story.in_trouble, *story.down_earlier]
+    others = sorted((job for job in story.jobs if not _is_outage(job)), key=interest)
+    room_for_outages = MAX_EXPLAINED - lines_used
+    lines_used += len(outages) * (1 if story.is_dense else 3)
+    count = min(len(outages), room_for_outages) + max(SCREEN_LINES - lines_used, 0)
+    jobs = [job for job in (*outages, *others) if job.is_followed]
+    unlisted = [job for job in story.jobs if not job.is_followed]
+    if len(jobs) == count + 1 and not unlisted:  # A fold would take the room of this job.
+        count += 1
+    shown = [_row(story, job) for job in jobs[:count]]
+    folded = [_row(story, job) for job in jobs[count:][:limit]]
+    return JobRows(shown, folded, _fold_title(jobs[count:] + unlisted, len(folded), is_first=not shown))
+
+
+def _is_outage(job: JobStory) -> bool:
+    return job.is_in_trouble or job.last_down is not None
+
+
+def _fold_title(jobs: Sequence[JobStory], listed: int, *, is_first: bool) -> str:
+    title = counted(len(jobs), "job" if is_first else "more job")
+    in_trouble = sum(job.is_in_trouble for job in jobs)
+    ended = [job for job in jobs if job.is_service and job.has_ended]
+    if in_trouble:
+        title += f", {in_trouble:,} of them down, failed or impaired"
+    if ended:
+        title += f", {len(ended):,} of them {how_ended(ended)}"
+    if not in_trouble and not ended:
+        title += ", none down or impaired in the last snapshot"
+    if listed < len(jobs):
+        title += f" ({listed:,} are listed)"
+    return title
+
+
+def _row(story: Story, job: JobStory) -> JobRow:
+    changes: Sequence[Change] = ()
+    marks = []
+    if job.explanation is not None:
+        changes, marks = leading_changes(job.explanation), marks_of(job.explanation)
+    if job.ending is not None:
+        action = job.ending.action
+        marks.append(Mark(story.axis.position(action.latest_index), action.action.value, is_open=bool(marks)))
+    lane = story.axis.job_lane(job.states, marks)
+    cause_finding = story.flagged_causes.get(job.key)
+    others = [number for number in story.flagged.get(job.place, ()) if number != cause_finding]
+    return JobRow(job, lane, _is_outage(job), _text(story, job), changes, cause_finding, others)
+
+
+def _text(story: Story, job: JobStory) -> str:
+    if job.last_down is not None and not job.is_in_trouble:
+        return f"was down {moment(story, job.last_down)}: {job.reason_when_down}"
+    if job.ending is None:
+        return job.reason or "not in the last snapshot"
+    earliest, latest = job.ending.window
+    if latest is not None and latest != earliest:
+        latest += 10**9 - 1  # round up, because the action may have happened within this second
+    return f"{job.ending.action.action.value} · {story.axis.when(_time(earliest), _time(latest))}"
+
+
+def _time(nanoseconds: int | None) -> datetime | None:
+    return None if nanoseconds is None else datetime.fromtimestamp(nanoseconds // 10**9, UTC)

@@ -1,0 +1,199 @@
+"""Lists the ACL objects that a person must review after a leak: what is new or differs, and what needs no token."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from typing import Any
+
+import pandas as pd
+
+from snapkit._internal.display.text import key_text
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import pick, to_json, unpack
+from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.schema.types import BY_TABLE
+from snapkit.analysis.access.acl import ANONYMOUS
+from snapkit.analysis.access.holders import field_of
+from snapkit.analysis.access.rotation import delete_command
+from snapkit.analysis.access.scopes import explain_acl
+from snapkit.analysis.actions import ActionTimes, find_actions, mask_of, names_of_tokens
+from snapkit.analysis.actions.objects import Action, capabilities_of
+from snapkit.analysis.actions.selection import Selection
+from snapkit.analysis.log import Log
+from snapkit.analysis.records.changed_fields import content_of, describe_changes
+from snapkit.analysis.records.packed import Key, index_of, time_of
+from snapkit.investigate.triage.deciding_values import binding_of, permission_changes
+from snapkit.investigate.triage.lock_out import RotationRow
+from snapkit.investigate.triage.permissions import acl_of, workload_of
+from snapkit.snapshot import Snapshot
+
+_KINDS = {
+    "acl_tokens": "token",
+    "acl_auth_methods": "auth method",
+    "acl_binding_rules": "binding rule",
+    "acl_policies": "policy",
+    "acl_roles": "role",
+}
+_NEW_TOKEN = "Create a new one only if you know its owner, and who asked for it."
+
+
+class AclReview:
+    """The ACL objects of one cluster. `given`: the user's snapshots. `states`: these and those of the log, in order."""
+
+    def __init__(
+        self, given: Sequence[Snapshot], states: Sequence[Snapshot], log: Log | None, now: datetime | None
+    ) -> None:
+        self._given = given
+        self._states = states
+        self._log = log
+        self._now = now
+        self._baseline = min(given, key=lambda snapshot: snapshot.meta.index or 0) if len(given) > 1 else None
+        self._tokens = names_of_tokens(states, log)
+        self._times = ActionTimes(states)
+        self._mask = mask_of(states, reveal=False)
+
+    def rows(self, *, with_unchanged: bool) -> Iterator[RotationRow]:
+        """Yield the objects that differ from the baseline. `with_unchanged` adds all other ways in without a token."""
+        for table in _KINDS:
+            written = self._writes(table)
+            current = [writes for writes in written.values() if writes and self._is_valid(writes[-1])]
+            times = self._times.describe([writes[-1] for writes in current])
+            for writes, when in zip(current, times, strict=True):
+                key, record = writes[-1].key, writes[-1].after or b""
+                differs = content_of(self._in_baseline(table, key)) != content_of(record)
+                if differs or table == "acl_tokens" or _is_way_in(table, key, record):
+                    yield self._row(table, key, record, when, self._written_by(writes))
+            if with_unchanged and self._states:
+                for key, stored in self._states[-1].records(table).items():
+                    if key not in written and _is_way_in(table, key, bytes(stored)):
+                        yield self._row(table, key, bytes(stored), "", "no change seen, but a way back in")
+
+    def _writes(self, table: str) -> dict[Key, list[Action]]:
+        """Return the writes of each object in the period, the oldest first. An object that was deleted has none."""
+        by_key: dict[Key, list[Action]] = defaultdict(list)
+        for action in find_actions(self._given, self._log, between=True, routine=True, selection=Selection(table)):
+            if action.after is not None:
+                by_key[action.key].append(action)
+            elif not action.doubt:
+                by_key[action.key] = []
+        if self._baseline is not None:
+            for action in _restored(table, self._states):
+                by_key[action.key] = by_key[action.key] or [action]
+        return by_key
+
+    def _is_valid(self, write: Action) -> bool:
+        return _exists(write, self._states) and not _has_expired(write, self._now)
+
+    def _in_baseline(self, table: str, key: Key) -> bytes | None:
+        record = None if self._baseline is None else self._baseline.records(table).get(key)
+        return None if record is None else bytes(record)
+
+    def _written_by(self, writes: Sequence[Action]) -> str:
+        verbs = " and ".join(dict.fromkeys(write.action.value for write in writes))
+        names = [self._tokens.get(write.accessor) or write.accessor or write.sender for write in writes]
+        authors = ", ".join(dict.fromkeys(filter(None, names)))
+        return f"{verbs} by {authors}" if authors else verbs
+
+    def _row(self, table: str, key: Key, record: bytes, when: str, why: str) -> RotationRow:
+        kind = _KINDS[table]
+        own_name = self._decoded(table, record).get("Name")
+        name = key_text(key)
+        instruction = f"Unless you know who wrote it and why, revert the change, or delete the {kind}."
+        how = f"{instruction} To revert it: snapkit recover BASELINE {table}/NAME --overwrite"
+        command = ""
+        if kind == "token":
+            instruction = f"Delete the token. {_NEW_TOKEN}"
+            how = f"Delete the token: nomad acl token delete ACCESSOR. {_NEW_TOKEN}"
+            command = delete_command(name)
+        label = own_name or name[:8]
+        if own_name not in (None, name):
+            name = f"{own_name} ({name})"
+        what = mask_credentials(self._difference(table, key, record), self._mask)
+        return RotationRow("review", kind, name, what, when, why, how, instruction, command, label)
+
+    def _decoded(self, table: str, record: bytes) -> Any:
+        return to_json(unpack(record), BY_TABLE[table].type, self._mask)
+
+    def _difference(self, table: str, key: Key, record: bytes) -> str:
+        """Describe the access that an object grants, and how that differs from the baseline."""
+        grant = self._grant(table, key, record)
+        earlier = self._in_baseline(table, key)
+        if earlier is None:
+            return grant
+        if content_of(earlier) == content_of(record):
+            return f"{grant} (as in the first snapshot)"
+        earlier_grant = self._grant(table, key, earlier)
+        if grant == earlier_grant:
+            return f"{grant} ({describe_changes(table, earlier, record, self._mask)})"
+        if table == "acl_policies" and workload_of(earlier) == workload_of(record):
+            lost, gained = permission_changes(earlier, record)
+            if not gained:
+                return f"{_holders(key, record)} may no longer {lost}"
+            if not lost:
+                return f"{_holders(key, record)} may now also {gained}"
+            return f"{_holders(key, record)} may now {gained} (before: {lost})"
+        return f"{grant} (before: {earlier_grant})"
+
+    def _grant(self, table: str, key: Key, record: bytes) -> str:
+        if table == "acl_policies":
+            return f"{_holders(key, record)} may {capabilities_of(record, explain_acl) or 'do nothing'}"
+        return _grant_of_fields(table, self._decoded(table, record))
+
+
+def _is_way_in(table: str, key: Key, record: bytes) -> bool:
+    """Whether an object gives access without a token, or to the secrets of new tokens."""
+    if table == "acl_policies":
+        return key == (ANONYMOUS,) or bool(workload_of(record)) or acl_of(record).allow_operator("snapshot-save")
+    return table in ("acl_auth_methods", "acl_binding_rules")
+
+
+def _holders(key: Key, policy: bytes) -> str:
+    if key == (ANONYMOUS,):
+        return "everybody, even without a token,"
+    return workload_of(policy) or "its tokens"
+
+
+def _restored(table: str, states: Sequence[Snapshot]) -> Iterator[Action]:
+    """Yield the objects that a restore brought back. They differ from the oldest snapshot, but have no newer index."""
+    oldest, newest = states[0], states[-1]
+    period = (oldest.meta.index or 0, newest.meta.index or 0)
+    earlier = oldest.records(table)
+    for key, record in newest.records(table).items():
+        is_same = key in earlier and index_of(earlier[key]) == index_of(record)
+        if not is_same and index_of(record) <= period[0]:
+            yield Action(Verb.RESTORED, table, key, period, after=bytes(record))
+
+
+def _exists(write: Action, states: Sequence[Snapshot]) -> bool:
+    """Whether an object is in the newest snapshot, or newer. Deleting an auth method also deletes its binding rules."""
+    if not states or write.latest_index > (states[-1].meta.index or 0):
+        return True
+    return write.key in states[-1].records(write.table)
+
+
+def _has_expired(write: Action, now: datetime | None) -> bool:
+    if write.after is None or now is None:
+        return False
+    expires = time_of(pick(write.after, {"ExpirationTime": None}), "ExpirationTime")
+    return expires is not None and expires <= pd.to_datetime(now, utc=True).value
+
+
+def _grant_of_fields(table: str, record: dict[str, Any]) -> str:
+    """Describe the access that an ACL object other than a policy grants."""
+    if table == "acl_auth_methods":
+        config = field_of(record, "Config", dict)
+        issuer = config.get("OIDCDiscoveryURL") or config.get("JWKSURL") or "its own public keys"
+        return f"{record.get('Type')} logins, verified with {issuer}"
+    if table == "acl_binding_rules":
+        return binding_of(record)
+    if record.get("Type") == "management":
+        return "management token"
+    grants = []
+    for field in ("Policies", "Roles"):
+        links = field_of(record, field, list)
+        names = [(link.get("Name") or link.get("ID")) if isinstance(link, dict) else link for link in links]
+        if names:
+            grants.append(f"{field.lower()} {', '.join(map(str, names))}")
+    return "; ".join(grants)

@@ -1,0 +1,151 @@
+"""Indexes the actions in a cluster by object and by token.
+
+`new_content`, `job_indicators` and `object_indicators` use it to compare an action with the rest of the cluster.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import cache, cached_property
+from typing import TYPE_CHECKING
+
+from snapkit._internal.display.text import told_apart
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import EMPTY_MAP, Buffer, pick
+from snapkit.analysis.actions import BY_NOMAD, SAME_CONTENT, Action, find_actions, mask_of, names_of_tokens
+from snapkit.analysis.actions.jobs import ALREADY_COLLECTED
+from snapkit.analysis.records.packed import Key
+from snapkit.investigate.triage.changed_values import is_tuning
+from snapkit.investigate.triage.routines import Routines
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.keyring import VariableReader
+
+if TYPE_CHECKING:
+    from snapkit.analysis.log import Log
+
+
+class ClusterActions:
+    """The snapshots of a cluster, and the actions derived from them."""
+
+    def __init__(self, snapshots: Sequence[Snapshot], log: Log | None, reveal: bool) -> None:
+        self.snapshots = snapshots  # the earliest first
+        self.log = log
+        self.tokens: Mapping[str, str] = names_of_tokens(snapshots, log)  # by AccessorID
+        self.distinct_names = told_apart(self.tokens)  # An intruder can give a token the name of another.
+        self.mask = mask_of(snapshots, reveal)
+        self._variables = VariableReader(snapshots)
+        #: Returns the records of a table in the last snapshot.
+        self.remaining = cache(snapshots[-1].records)
+        #: The Raft index of the first snapshot. 0 if there is no later snapshot to compare with it.
+        self.baseline = (snapshots[0].meta.index or 0) if len(snapshots) > 1 else 0
+        #: User and system actions, in order. Secrets are always masked, so that `reveal` does not affect the rules.
+        self.all_actions = find_actions(snapshots, log, routine=True)
+        self._revealed: Mapping[Action, str] = {}  # the details of the same actions with secrets, if requested
+        if reveal:
+            revealed = find_actions(snapshots, log, routine=True, reveal=True)
+            self._revealed = {each: same.detail for each, same in zip(self.all_actions, revealed, strict=True)}
+        #: User actions, in order, including those up to the baseline.
+        self.user_actions = list(self._find_user_actions())
+        #: User actions after the baseline, in order.
+        self.actions = list(filter(self.is_recent, self.user_actions))
+
+    def is_recent(self, action: Action) -> bool:
+        """Whether an action came after the baseline."""
+        return action.latest_index > self.baseline
+
+    def _find_user_actions(self) -> Iterator[Action]:
+        for action in self.all_actions:
+            if action.action == Verb.TOUCHED and self._may_hide_a_change(action):
+                # Drop the records: they contain no change.
+                yield replace(action, action=Verb.CHANGED, detail=SAME_CONTENT, before=None, after=None)
+            elif action.action not in BY_NOMAD and not action.is_routine:
+                yield action
+
+    def _may_hide_a_change(self, action: Action) -> bool:
+        """Whether a variable that was rewritten with the same items may have had different items in between.
+
+        Variables with only numbers and flags are ignored, because users often experiment with these.
+        """
+        fields = {"ModifyTime": None, "Lock": None}
+        was, now = (pick(record or EMPTY_MAP, fields) for record in (action.before, action.after))
+        if was.get(b"Lock") or now.get(b"Lock") or was.get(b"ModifyTime") == now.get(b"ModifyTime"):
+            return False  # acquiring or releasing its lock also writes a variable
+        return not all(is_tuning(*item) for item in self.items(action.after).items())
+
+    def detail(self, action: Action) -> str:
+        """Return the details of an action, unmasked if `reveal` is set."""
+        return self._revealed.get(action, action.detail)
+
+    def items(self, variable: Buffer | None) -> Mapping[str, str]:
+        """Return the items of a packed variable; empty if they can't be decrypted."""
+        return self._variables.items(variable) or {}
+
+    def newest(self, table: str) -> Mapping[Key, Buffer]:
+        """Return the latest version of each object in a table, across all snapshots."""
+        return {key: record for snapshot in self.snapshots for key, record in snapshot.records(table).items()}
+
+    # -- the history of an object
+
+    @cached_property
+    def history(self) -> Mapping[tuple[str, Key], Sequence[Action]]:
+        """The user actions on each object, in order, by table and key."""
+        actions = defaultdict(list)
+        for action in self.user_actions:
+            actions[action.table, action.key].append(action)
+        return actions
+
+    def undone_by(self, revert: Action) -> Action | None:
+        """Return the last action before a revert that changed one of the same fields."""
+        paths = {change.path for change in revert.changes}
+        earlier = (
+            each for each in reversed(self.history[revert.table, revert.key]) if each.latest_index < revert.latest_index
+        )
+        candidates = (each for each in earlier if each.action == revert.action)
+        if revert.table == "jobs":
+            candidates = (each for each in candidates if any(change.path in paths for change in each.changes))
+        return next(candidates, None)
+
+    @cached_property
+    def created(self) -> Mapping[tuple[str, Key], Action]:
+        """The action that created each object after the baseline, by table and key."""
+        return {
+            (each.table, each.key): each
+            for each in self.actions
+            if each.action in (Verb.CREATED, Verb.BOOTSTRAPPED, Verb.ADDED) or is_first_version(each)
+        }
+
+    @cached_property
+    def deletions(self) -> Mapping[tuple[str, Key], Action]:
+        """The last action that deleted an object, by table and key."""
+        deletions = [each for each in self.actions if each.action in (Verb.DELETED, Verb.PURGED)]
+        return {(each.table, each.key): each for each in deletions if each.detail != ALREADY_COLLECTED}
+
+    def deletion_after(self, action: Action, table: str, key: Key) -> Action | None:
+        """Return the action that deleted an object after another action; None if there is none."""
+        deletion = self.deletions.get((table, key))
+        return deletion if deletion and deletion.latest_index > action.latest_index else None
+
+    # -- tokens
+
+    @cached_property
+    def management(self) -> set[str]:
+        """The AccessorIDs of all management tokens."""
+        tokens = self.newest("acl_tokens").items()
+        return {str(id) for (id,), token in tokens if pick(token, {"Type": None}).get(b"Type") == b"management"}
+
+    @cached_property
+    def idle(self) -> set[str]:
+        """The AccessorIDs of dormant management tokens: unused up to the baseline, and rarely used later."""
+        active = {action.accessor for action in self.all_actions if not self.is_recent(action)} - {""}
+        if not active:
+            return set()  # no action has a known token
+        routine = Routines((action.accessor, action.between[0]) for action in self.actions)
+        unused = {str(key[0]) for key in self.snapshots[0].records("acl_tokens")} & self.management - active
+        return {accessor for accessor in unused if accessor not in routine}
+
+
+def is_first_version(action: Action) -> bool:
+    """Whether an action registered a new job."""
+    return action.action == Verb.REGISTERED and action.version == 0

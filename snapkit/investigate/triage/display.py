@@ -1,0 +1,111 @@
+"""Displays the result of `triage()`: the answer, the most urgent findings on the axis of snapshots, and folds."""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from snapkit._internal.display.html import display, render
+from snapkit._internal.display.incident_picture import Axis, Cell, Column, Mark, key_of
+from snapkit._internal.display.text import counted
+from snapkit.investigate.triage.questions import questions
+
+if TYPE_CHECKING:
+    from snapkit.investigate.triage.findings import Event, Triage, TriageFinding
+
+MAX_OPEN = 5  # findings before the fold
+MAX_OF_ONE_RULE = 3  # of these, unless there are no others
+MAX_FOLDED = 45  # findings in a notebook
+MAX_LINES = 200  # objects with other actions
+
+
+class FindingRow(NamedTuple):
+    """A finding in the picture."""
+
+    number: int  # its position among all findings, from 1
+    finding: TriageFinding
+    when: str
+    lane: list[Cell]
+
+
+def triage_html(triage: Triage) -> str:
+    """Return the findings as HTML for a notebook."""
+    columns = [Column(*snapshot) for snapshot in triage.snapshots] or [Column(triage.source, None)]
+    axis = Axis([*columns, *log_columns(triage.finding_list)])
+    rows = finding_rows(triage.finding_list, axis)
+    to_review = sum(finding.severity != "note" for finding in triage.finding_list)
+    shown, folded = split_rows(rows, min(to_review or len(rows), MAX_OPEN))
+    body = render(
+        "suspicious.html",
+        triage=triage,
+        axis=axis,
+        shown=shown,
+        question=" ".join(questions({row.number: row.finding for row in shown[:1]}).values()),
+        folded=folded[:MAX_FOLDED],
+        fold_title=fold_title(folded, MAX_FOLDED),
+        others=[line for line in triage.lines if line.number is None],
+        max_lines=MAX_LINES,
+        shapes=key_of([row.lane for row in shown]),
+    )
+    return display(body)
+
+
+def log_columns(findings: Sequence[TriageFinding]) -> list[Column]:
+    """Return a column for the Raft log, if a change came after the last snapshot."""
+    for finding in findings:
+        for event in (finding.start, finding.end):
+            if event is not None and event.snapshot is None:
+                return [Column("The Raft log, after the last snapshot", None, sys.maxsize, is_log=True)]
+    return []
+
+
+def finding_rows(findings: Sequence[TriageFinding], axis: Axis) -> list[FindingRow]:
+    """Return a row for each finding."""
+    rows = []
+    for number, finding in enumerate(findings, 1):
+        start = finding.start
+        if start is None:
+            rows.append(FindingRow(number, finding, finding.when, axis.blank_lane()))
+            continue
+        when = axis.when(start.earliest, start.latest)
+        rows.append(FindingRow(number, finding, when, _lane(finding, start, axis)))
+    return rows
+
+
+def split_rows(rows: Sequence[FindingRow], count: int) -> tuple[list[FindingRow], list[FindingRow]]:
+    """Return the rows before the fold, and those in it. Many findings of one rule do not hide those of the others."""
+    seen: Counter[str] = Counter()
+    priorities = {}
+    for row in rows:
+        seen[row.finding.check] += 1
+        is_repeat = seen[row.finding.check] > MAX_OF_ONE_RULE
+        priorities[row.number] = row.finding.severity == "note", is_repeat, row.number
+    shown = set(sorted(priorities, key=priorities.__getitem__)[:count])
+    return [row for row in rows if row.number in shown], [row for row in rows if row.number not in shown]
+
+
+def fold_title(rows: Sequence[FindingRow], limit: int | None) -> str:
+    """Return what a fold contains: `2 more changes to review and 6 minor changes`. It lists `limit` rows."""
+    minor = sum(row.finding.severity == "note" for row in rows)
+    parts = []
+    if len(rows) > minor:
+        parts.append(f"{counted(len(rows) - minor, 'more change')} to review")
+    if minor:
+        parts.append(counted(minor, "minor change"))
+    title = " and ".join(parts)
+    if limit is not None and limit < len(rows):
+        title += f" ({limit:,} are listed)"
+    return title
+
+
+def _lane(finding: TriageFinding, start: Event, axis: Axis) -> list[Cell]:
+    first = Mark(axis.position(start.raft_index), start.verb)
+    end = finding.end
+    if end is None:
+        return axis.change_lane(first, lasts=finding.outcome == "no later change seen")
+    label = end.verb
+    if end.verb == start.verb:
+        label = "reverted" if finding.outcome == "undone" else "changed again"
+    return axis.change_lane(first, Mark(axis.position(end.raft_index), label, is_open=True))

@@ -1,0 +1,188 @@
+"""Writes the finding for a group of objects: its actions, its texts, its start and end, and its next step."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from snapkit._compat.rule_ids import with_old_ids
+from snapkit._internal.display.incident_picture import short_job_name
+from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit.analysis.actions import Action, name_of
+from snapkit.errors import SnapshotError
+from snapkit.findings import Severity
+from snapkit.investigate.triage.action_index import ClusterActions
+from snapkit.investigate.triage.action_texts import MAX_NAMES, ActionTexts
+from snapkit.investigate.triage.exposures import Exposure, Exposures
+from snapkit.investigate.triage.findings import Event, TriageFinding
+from snapkit.investigate.triage.later_changes import Outcome, Outcomes
+from snapkit.investigate.triage.next_steps import Holder, next_step
+from snapkit.investigate.triage.rule_files import FactFinder
+from snapkit.investigate.triage.scoring import Match, ObjectScore
+
+MAX_WITH_READERS = 10  # exposures; each takes a pass over all tokens
+_REVERTS = ("setting-reverted", "variable-reverted")
+
+
+class FindingWriter:
+    """Writes the findings about one cluster."""
+
+    def __init__(
+        self, finder: FactFinder, texts: ActionTexts, holders: Mapping[Action, Holder], exposures: Exposures
+    ) -> None:
+        self._exposures = exposures
+        self._readers_left = MAX_WITH_READERS
+        self._finder = finder
+        self._cluster = finder.cluster
+        self._texts = texts
+        self._holders = holders
+        self._outcomes = Outcomes(finder.cluster)
+
+    def finding(self, severity: Severity, group: Sequence[ObjectScore]) -> TriageFinding:
+        """Return the finding for objects with the same change. It describes the first, and names the others."""
+        cluster, texts = self._cluster, self._texts
+        matches = group[0].described  # the matches of its highest-scoring actions
+        rule, action, _ = title_match(group[0], cluster)
+        actions = self._described_actions(group[0])
+        others = [score.matches[0].action for score in group[1:]]
+
+        subject = name_of(action, cluster.tokens)
+        named_title = rule.title_for(_short_name(action) or subject)
+        message = " ".join(map(texts.sentence, actions))
+        what = texts.what(actions)
+        if others:
+            names = [name_of(other, cluster.tokens) for other in others]
+            subject += f" and {len(others):,} more"
+            named_title += f" (and {len(others):,} like it)"
+            message += f" The same change was made to {listed(names, MAX_NAMES)}."
+            what += f"\nsame change: {texts.names_with_times(others, actions[0])}"
+
+        also = "; ".join(dict.fromkeys(match.rule.title for match in matches if match.rule.id != rule.id))
+        all_matches = [match for score in group for match in score.matches]
+        decisive = [match for match in all_matches if match.is_hard_evidence] or all_matches
+        exposure = self._exposure(group[0], action)
+        if exposure is not None and exposure.is_history:  # Its cleanup does not make it recent.
+            decisive = [match for match in decisive if match.action.after is not None] or decisive
+        command, code = next_step(rule, action, self._holders.get(action), cluster.snapshots, cluster.log)
+        tokens = filter(None, map(texts.token, (*actions, *others)))
+        start = self._start(action)
+        outcome, end = self._outcome(start, others)
+        return TriageFinding(
+            check=f"triage.{rule.id}",
+            severity=severity,
+            place="/".join((action.table, *map(str, action.key))),
+            message=message,
+            advice=command,
+            title=rule.title,
+            also=also and f"{also}.",
+            why=rule.why,
+            innocent=rule.innocent,
+            who=texts.who(actions),
+            when=texts.when(actions),
+            what=what,
+            between=action.between,
+            subject=subject,
+            code=code,
+            actions=(*actions, *others),
+            checks=_checks([Match(rule, action), *all_matches]),
+            in_baseline=not any(cluster.is_recent(match.action) for match in decisive),
+            named_title=named_title,
+            benign=rule.benign,
+            tokens=tuple(dict.fromkeys(tokens)),
+            start=texts.event(start),
+            outcome=outcome,
+            end=None if end is None else texts.event(end),
+            difference=texts.difference(start, rule),
+            by_others=self._by_others(start, actions),
+            exposure=exposure,
+        )
+
+    def _by_others(self, start: Action, actions: Sequence[Action]) -> tuple[Event, ...]:
+        first_actions = {(start.accessor, start.sender): start}
+        for action in actions:
+            first_actions.setdefault((action.accessor, action.sender), action)
+        events = []
+        for action in list(first_actions.values())[1:]:
+            event = self._texts.event(action)
+            events.append(event._replace(verb="reverted") if self._is_revert(action) else event)
+        return tuple(events)
+
+    def _exposure(self, score: ObjectScore, action: Action) -> Exposure | None:
+        """Return the exposure of an object, with its readers in the last snapshot that has this version."""
+        exposure = self._exposures.of(score.matches)
+        holder = self._holders.get(action)
+        if exposure is None or holder is None or not self._readers_left:
+            return exposure
+        from snapkit.analysis.access.readers import readers_of  # It imports pandas, which takes long.
+
+        self._readers_left -= 1
+        try:
+            return replace(exposure, readers=readers_of(holder.snapshot, action.table, action.key))
+        except SnapshotError:  # a damaged ACL record
+            return exposure
+
+    def _described_actions(self, score: ObjectScore) -> list[Action]:
+        """Return the main actions on an object in order, with the changes that they undid, and its deletion."""
+        first, *others = score.described
+        actions = [first.action]
+        for match in others:
+            # It would misdate the finding, and hide its author among others.
+            is_older = self._cluster.is_recent(first.action) and not self._cluster.is_recent(match.action)
+            is_padding = score.is_minor(match.action) and (is_older or match.action in self._finder.routine)
+            if match.is_hard_evidence or not is_padding:
+                actions.append(match.action)
+        reverts = list(filter(self._is_revert, actions))
+        actions += filter(None, map(self._cluster.undone_by, reverts))
+        actions = sorted(dict.fromkeys(actions), key=lambda action: action.latest_index)
+        last = actions[-1]
+        deletion = self._cluster.deletion_after(last, last.table, last.key)
+        if deletion is not None and deletion.accessor:
+            actions.append(deletion)
+        return actions
+
+    def _is_revert(self, action: Action) -> bool:
+        if action.action == Verb.SCALED:  # An autoscaler returns to each count.
+            return False
+        return action.is_revert or any(indicator.id in _REVERTS for indicator in self._finder.indicators(action))
+
+    def _start(self, action: Action) -> Action:
+        """Return the change that an action undid, or else the action."""
+        if not self._is_revert(action):
+            return action
+        undone = self._cluster.undone_by(action)
+        if undone is not None and self._outcomes.of(undone) == ("undone", action):
+            return undone
+        return action
+
+    def _outcome(self, start: Action, others: Sequence[Action]) -> tuple[Outcome, Action | None]:
+        """Return what became of a change, if the same became of it in the other objects of the finding."""
+        outcome, end = self._outcomes.of(start)
+        if end is None and self._is_revert(start):  # It would read as if the reverted change were still there.
+            return "", None
+        for other in others:
+            other_outcome, other_end = self._outcomes.of(self._start(other))
+            if other_outcome != outcome:
+                return "", None
+            if end is not None and other_end is not None and other_end.latest_index > end.latest_index:
+                end = other_end
+        return outcome, end
+
+
+def title_match(score: ObjectScore, cluster: ClusterActions) -> Match:
+    """Return the match that gives the title. An error in the baseline must not hide a new one on the same object."""
+    recent_errors = (match for match in score.described if match.is_hard_evidence and cluster.is_recent(match.action))
+    return next(recent_errors, score.described[0])
+
+
+def _short_name(action: Action) -> str:
+    """Return the name of a job without the default namespace. Empty for other objects."""
+    if action.table != "jobs" or not action.key:
+        return ""
+    return f"job {short_job_name(key_text(action.key))}"
+
+
+def _checks(matches: Sequence[Match]) -> tuple[str, ...]:
+    """Return the distinct rule IDs of the matches."""
+    ids = [id_ for rule, action, _ in matches for id_ in with_old_ids(rule.id, action.table, action.action.value)]
+    return tuple(f"triage.{id_}" for id_ in dict.fromkeys(ids))

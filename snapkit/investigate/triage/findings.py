@@ -1,0 +1,234 @@
+"""Triage findings: the token, the time, the change, its impact, and a suggested command."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+
+from snapkit._compat import with_old_arguments
+from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.display.html import plain
+from snapkit._internal.display.text import counted, numbered
+from snapkit._internal.parameters import normalize_arguments
+from snapkit.archive.locations import shown
+from snapkit.findings import Finding, Report
+from snapkit.investigate.triage.display import triage_html
+from snapkit.investigate.triage.lines import Line, count_kinds
+from snapkit.investigate.triage.terminal import as_text
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+    from snapkit.analysis.actions import Action
+    from snapkit.investigate.triage.exposures import Exposure
+    from snapkit.investigate.triage.later_changes import Outcome
+
+
+class ExaminedSnapshot(NamedTuple):
+    """A snapshot that triage examined."""
+
+    source: str
+    time: datetime | None
+    raft_index: int
+
+
+class RecordedToken(NamedTuple):
+    """A token that Nomad recorded for an action."""
+
+    accessor: str
+    name: str  # the start of its accessor ID if it has no name, or no snapshot has it
+
+
+class Event(NamedTuple):
+    """The action with which a change begins or ends."""
+
+    verb: str  # such as `registered` or `purged`
+    raft_index: int  # of the write, or the highest possible one
+    snapshot: int | None  # the position of the first snapshot after it. None: only the Raft log has it
+    earliest: datetime | None  # None: unknown
+    latest: datetime | None
+    when: str  # the time or the range of times, in UTC
+    token: RecordedToken | None  # None unless Nomad recorded one
+    author: str  # the name of the token, task or node, or `Nomad`. Empty if it is unknown
+
+
+class Link(NamedTuple):
+    """A reference from a finding to the one about its token, or about a secret that it reads."""
+
+    number: int  # of the other finding, from 1
+    accessor: str  # of the token that made this finding. Empty: the link is about a secret
+    token_is: Literal["exposed", "flagged", ""]
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class TriageFinding(Finding):
+    """A triage finding, with the context that a reader new to Nomad needs to assess it."""
+
+    title: str  # what happened
+    also: str  # the titles of other rules that match the same object
+    why: str  # why it matters
+    innocent: str  # a possible benign cause
+    who: str  # the tokens that were used, in the order of the actions
+    when: str  # the time of each action
+    what: str  # the actions with what they changed, one line each
+    #: The indexes of the last snapshot before the action, and of the first one after it.
+    between: tuple[int, int]
+    #: The IDs of all rules that match, `check` first. Which rule gives the title can change between releases.
+    checks: tuple[str, ...] = ()
+    subject: str = ""  # the display name of the object: `job shop/web and 2 more`
+    code: str = ""  # `advice` as Python. Empty: there is none
+    actions: tuple[Action, ...] = field(default=(), compare=False)  # those that the finding describes
+    trail: str = ""  # a suspect token's actions and grants, one line each
+    #: Whether the actions that give its severity happened up to the first of several snapshots.
+    in_baseline: bool = False
+    named_title: str = ""  # the title with the name of the object: `Job shop/web was stopped (and 2 like it)`
+    benign: str = ""  # `innocent` as a short clause, without a capital letter and a full stop
+    tokens: tuple[RecordedToken, ...] = ()  # those that Nomad recorded for `actions`
+    start: Event | None = None  # the change that gives the title. For a revert, the change that it undid
+    outcome: Outcome = ""  # what became of `start`
+    end: Event | None = None  # the action that undid `start`, or else the next change of its object
+    difference: str = ""  # the field or the value that decides, in a few words. Empty if the title says it all
+    by_others: tuple[Event, ...] = ()  # the first action of each author other than that of `start`
+    exposure: Exposure | None = None  # the tokens whose secrets the object had
+    links: tuple[Link, ...] = ()
+    token_made: tuple[int, ...] = ()  # the numbers of the findings that its exposed or flagged token made
+
+    @property
+    def is_history(self) -> bool:
+        """Whether its title is an exposure whose tokens were revoked, and not seen in use."""
+        return self.is_exposure and self.exposure is not None and self.exposure.is_history
+
+    @property
+    def is_standing(self) -> bool:
+        """Whether it was so in the first snapshot, and led to no other finding."""
+        return self.in_baseline and not self.token_made
+
+    @property
+    def is_exposure(self) -> bool:
+        """Whether an exposure gives its title. Then its readers matter, and not its author."""
+        return self.check in ("triage.holds-management-secret", "triage.holds-secret")
+
+    def __repr__(self) -> str:
+        return plain(f"<TriageFinding {self.check}, {self.severity}: {self.title} ({self.place})>")
+
+
+@dataclass(frozen=True, slots=True)
+class Triage(Report):
+    """The result of triage: the findings, the most urgent first, and all other user actions."""
+
+    finding_list: tuple[TriageFinding, ...]
+    snapshots: tuple[ExaminedSnapshot, ...] = ()  # the oldest first
+    #: A line for each finding, and then for each object with other actions that are not routine.
+    lines: tuple[Line, ...] = field(default=(), compare=False)
+    routine_lines: tuple[Line, ...] = field(default=(), compare=False)  # one for each object with routine actions
+    limits: tuple[str, ...] = ()  # sentences on what could not be examined
+    skipped_rules: tuple[str, ...] = ()  # the IDs of the rules that could not run without an earlier snapshot
+
+    def __repr__(self) -> str:
+        return plain(f"<Triage {self.source}: {self.summary}>")
+
+    @property
+    def ok(self) -> bool:
+        """Whether there is no error. With several snapshots, only what happened after the first one counts."""
+        return not any(finding.severity == "error" and not finding.in_baseline for finding in self.finding_list)
+
+    @property
+    def summary(self) -> str:
+        """The finding counts, such as `3 findings to review, 1 note`."""
+        notes = sum(finding.severity == "note" for finding in self.finding_list)
+        urgent = len(self.finding_list) - notes
+        counts = [f"{counted(urgent, 'finding')} to review"] if urgent else []
+        counts += [counted(notes, "note")] if notes else []
+        return ", ".join(counts) or "no findings"
+
+    @property
+    def verdict(self) -> str:
+        """The summary, as a sentence."""
+        return f"Triage: {self.summary}."
+
+    @property
+    def answer(self) -> str:
+        """What to look at first, in one or two sentences."""
+        errors = [finding for finding in self.finding_list if finding.severity == "error"]
+        recent = [finding for finding in errors if not finding.is_standing]
+        if errors:
+            lead = "Urgent" if recent else "Urgent, but from before the first snapshot"
+            first = (recent or errors)[0]
+            more = f" {counted(len(errors) - 1, 'more error')} below." if errors[1:] else ""
+            if first.token_made:
+                more = f" The token then made {numbered('finding', first.token_made)}.{more}"
+            return plain(f"{lead}: {first.named_title or first.title}.{more}")
+        for finding in self.finding_list:
+            if finding.severity == "warning" and not finding.is_history:
+                return plain(f"No rule found hard evidence. Review first: {finding.named_title or finding.title}.")
+        if any(finding.is_history for finding in self.finding_list):
+            return "Nothing is urgent: the exposed tokens were revoked. Rules miss some attacks, so read the list."
+        if self.lines:
+            return "No rule gave a warning. Rules miss some attacks, so read the list."
+        if self.routine_lines:
+            return "Only routine actions were found."
+        if len(self.snapshots) > 1:
+            return "No user action was found after the first snapshot."
+        return "No user action was found."
+
+    @property
+    def routine(self) -> tuple[tuple[str, int], ...]:
+        """The number of routine actions of each kind, such as `registered job`, the most frequent first."""
+        return count_kinds(self.routine_lines)
+
+    @property
+    def other_actions(self) -> pd.DataFrame:
+        """The user actions that no line of a finding has, in reading order.
+
+        Returns:
+            Place, When (UTC), Who (empty if unknown), What (str), Routine (boolean).
+        """
+        rows = []
+        for lines, is_routine in ((self._other_lines, False), (self.routine_lines, True)):
+            for line in lines:
+                rows += [(line.place, step.when, step.who, step.what, is_routine) for step in line.steps]
+        return typed_frame({"Place": "str", "When": "str", "Who": "str", "What": "str", "Routine": "boolean"}, rows)
+
+    @property
+    def _other_lines(self) -> list[Line]:
+        return [line for line in self.lines if line.number is None]
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the keys of any report, and `answer`, `limits`, `skipped_rules`, `other_actions` and `routine`."""
+        return {
+            **Report.to_json(self),  # `super()` fails in a dataclass with slots
+            "answer": self.answer,
+            "limits": list(self.limits),
+            "skipped_rules": list(self.skipped_rules),
+            "other_actions": list(map(_line_as_json, self._other_lines)),
+            "routine": dict(self.routine),
+        }
+
+    @property
+    def findings(self) -> pd.DataFrame:
+        """The findings. `Checks` has a list with the IDs of all rules that match."""
+        names = ("Check", "Severity", "Place", "Message", "Advice", "Title", "Also", "Why", "Innocent",
+                 "Who", "When", "What")  # fmt: skip
+        rows = [[shown(getattr(each, name.lower())) for name in names] for each in self.finding_list]
+        more = [[list(each.checks), shown(each.trail), each.in_baseline] for each in self.finding_list]
+        more_columns = {"Checks": "object", "Trail": "str", "InBaseline": "boolean"}
+        return typed_frame(names, rows).join(typed_frame(more_columns, more))
+
+    def _repr_html_(self) -> str:
+        return triage_html(self)
+
+    @with_old_arguments
+    @normalize_arguments
+    def to_text(self, *, details: bool = True, hint: str = "") -> str:
+        """Return the answer, a line for each finding and each other changed object, and the routine counted by kind.
+
+        With `details`, all findings follow in full, and every action is listed. Without, only the errors follow, and
+        the lines above a limit are counted. `hint` explains how to get the details.
+        """
+        return as_text(self, details=details, hint=hint)
+
+
+def _line_as_json(line: Line) -> dict[str, Any]:
+    return {"place": line.place, "actions": [step._asdict() for step in line.steps]}

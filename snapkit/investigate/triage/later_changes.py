@@ -1,0 +1,116 @@
+"""Follows a change to its end: whether it was undone, its object was changed again, or no later change was seen."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Literal, TypeAlias
+
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit.analysis.actions import Action
+from snapkit.analysis.records.changed_fields import changes_of
+from snapkit.analysis.records.packed import Key
+from snapkit.investigate.triage.action_index import ClusterActions, is_first_version
+
+#: What became of a change. Empty if there is nothing to say: a dispatch or a deletion does not last, and the objects of
+#: one finding can have different outcomes.
+Outcome: TypeAlias = Literal["undone", "changed again", "no later change seen", ""]
+
+MAX_COMPARED = 50  # later versions of an object that are compared with the one before a change
+_CREATIONS = (Verb.CREATED, Verb.BOOTSTRAPPED, Verb.ADDED)
+_REMOVALS = (Verb.DELETED, Verb.PURGED, Verb.REMOVED, Verb.COLLECTED)
+#: The actions that leave their object in another state. A dispatch, a tag or a lock does not.
+_LASTING = (
+    *_CREATIONS, Verb.CHANGED, Verb.WROTE, Verb.REGISTERED, Verb.SCALED, Verb.STOPPED, Verb.ROLLED_BACK, Verb.COPIED,
+    Verb.DRAINED, Verb.ENDED_DRAIN, Verb.MADE_ELIGIBLE, Verb.MADE_INELIGIBLE,
+)  # fmt: skip
+#: An action on a node -> the action that undoes it. A node is still ineligible when its drain has ended.
+_OPPOSITES = {
+    Verb.DRAINED: Verb.MADE_ELIGIBLE,
+    Verb.MADE_INELIGIBLE: Verb.MADE_ELIGIBLE,
+    Verb.MADE_ELIGIBLE: Verb.MADE_INELIGIBLE,
+}
+
+
+class Outcomes:
+    """Finds what became of the changes in one cluster."""
+
+    def __init__(self, cluster: ClusterActions) -> None:
+        self._cluster = cluster
+        #: The writes of each object in order. Nomad's count too: its rollback also ends a change.
+        self._writes: dict[tuple[str, Key], list[Action]] = defaultdict(list)
+        for action in cluster.all_actions:
+            if action.action in _LASTING or action.action in _REMOVALS:
+                self._writes[action.table, action.key].append(action)
+        for writes in self._writes.values():
+            writes.sort(key=lambda write: write.latest_index)
+
+    def of(self, change: Action) -> tuple[Outcome, Action | None]:
+        """Return the outcome of a change, with the action that undid it, or else the next one on its object."""
+        if change.action not in _LASTING and change.action not in _REMOVALS:
+            return "", None
+        if not change.key and change.table != "scheduler_config":  # the object is unknown
+            return "", None
+        later = self._writes_after(change)
+        for write in later[:MAX_COMPARED]:
+            if self._undoes(write, change) and not self._is_redone(write, later[-1]):
+                return "undone", write
+        if later:
+            return "changed again", later[0]
+        if change.action in _REMOVALS or self._has_vanished(change):
+            return "", None
+        return "no later change seen", None
+
+    def _is_redone(self, undoing: Action, last: Action) -> bool:
+        """Whether the last write of an object has a change again, after another write had undone it."""
+        if undoing.action in _REMOVALS:
+            return last.action not in _REMOVALS
+        return last is not undoing and self._undoes(last, undoing)
+
+    def _writes_after(self, change: Action) -> Sequence[Action]:
+        writes = self._writes.get((change.table, change.key), [])
+        start = bisect_right(writes, change.latest_index, key=lambda write: write.latest_index)
+        return writes[start:]
+
+    def _has_vanished(self, change: Action) -> bool:
+        """Whether the last snapshot lacks the object, although no action removed it. Expired tokens do that."""
+        last = self._cluster.snapshots[-1]
+        if not change.key or change.latest_index > (last.meta.index or 0):
+            return False
+        return change.key not in self._cluster.remaining(change.table)
+
+    def _undoes(self, write: Action, change: Action) -> bool:
+        """Whether a later write provably left the object as it was before a change, in all that the change touched."""
+        if write.doubt:
+            return False
+        if change.action in _CREATIONS or is_first_version(change):
+            return write.action in _REMOVALS
+        if change.action in _OPPOSITES:
+            return write.action == _OPPOSITES[change.action]
+        if change.before is None or change.after is None or write.after is None or write.was_overwritten:
+            return False
+        if change.table == "variables":
+            return self._restores_items(write, change)
+        changed = {field.path for field in change.changes} - {"Hash"}
+        remaining = {field.path for field in changes_of(change.table, change.before, write.after)}
+        return bool(changed) and not _overlap(changed, remaining)
+
+    def _restores_items(self, write: Action, change: Action) -> bool:
+        original = self._cluster.items(change.before)
+        changed = self._cluster.items(change.after)
+        final = self._cluster.items(write.after)
+        if not original or not changed or not final:  # they can't be decrypted
+            return False
+        names = {name for name, _ in original.items() ^ changed.items()}
+        return bool(names) and all(final.get(name) == original.get(name) for name in names)
+
+
+def _overlap(paths: set[str], others: set[str]) -> bool:
+    """Whether two sets of paths share a field. A path includes the fields below it."""
+    for path in paths:
+        for other in others:
+            shorter, longer = sorted((path, other), key=len)
+            if longer == shorter or longer.startswith((f"{shorter}.", f"{shorter}[")):
+                return True
+    return False

@@ -1,0 +1,96 @@
+"""Links findings: an exposure or a flagged token, and the findings that this token then made."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from snapkit._internal.display.text import counted, listed, numbered
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit.analysis.actions import Action
+from snapkit.analysis.records.packed import Key
+from snapkit.investigate.triage.exposures import Exposure
+from snapkit.investigate.triage.findings import Link, TriageFinding
+from snapkit.investigate.triage.job_indicators import JobIndicators
+
+MAX_NAMES = 10  # of tokens in a finding
+
+
+def linked(findings: Sequence[TriageFinding], jobs: JobIndicators) -> tuple[TriageFinding, ...]:
+    """Return ranked findings with the links between them."""
+    origins = _Origins(findings, jobs)
+    links = [origins.links(number, finding) for number, finding in enumerate(findings, 1)]
+    made: dict[int, dict[int, None]] = defaultdict(dict)
+    for number, of_finding in enumerate(links, 1):
+        for link in of_finding:
+            if link.accessor and findings[number - 1].severity != "note":
+                made[link.number][number] = None
+    result = []
+    for number, (finding, of_finding) in enumerate(zip(findings, links, strict=True), 1):
+        lines = [finding.what, *(link.text for link in of_finding)]
+        if finding.exposure is not None:
+            lines += exposure_lines(finding.exposure)
+        if made[number]:
+            lines.append(f"The token then made {numbered('finding', list(made[number]))}.")
+        result.append(replace(finding, what="\n".join(lines), links=of_finding, token_made=tuple(made[number])))
+    return tuple(result)
+
+
+def exposure_lines(exposure: Exposure) -> Iterator[str]:
+    """Yield who could read a secret, and what became of its tokens."""
+    if exposure.readers is not None:
+        yield f"Readable by: {listed([*exposure.readers, 'management tokens'], MAX_NAMES)}."
+    for token in exposure.tokens[-MAX_NAMES:]:
+        state = "no longer works" if token.is_revoked else "still works"
+        use = f"made {counted(len(token.uses), 'recorded action')}" if token.uses else "was not seen in use"
+        yield f"Token {token.name} {state} in the last snapshot, and {use} after the exposure."
+
+
+class _Origins:
+    """The findings that others can refer to."""
+
+    def __init__(self, findings: Sequence[TriageFinding], jobs: JobIndicators) -> None:
+        self._jobs = jobs
+        self._exposed_uses: dict[Action, int] = {}
+        self._exposed_tokens: dict[Key, int] = {}
+        self._exposing_variables: dict[Key, int] = {}
+        self._flagged_tokens: dict[str, tuple[int, int]] = {}  # the finding, and the Raft index from which it holds
+        for number, finding in enumerate(findings, 1):
+            if finding.severity != "note":
+                self._add(number, finding)
+
+    def _add(self, number: int, finding: TriageFinding) -> None:
+        for token in finding.exposure.tokens if finding.exposure else ():
+            self._exposed_tokens.setdefault((token.accessor,), number)
+            for use in token.uses:
+                self._exposed_uses.setdefault(use, number)
+        for action in finding.actions:
+            if action.table == "variables" and finding.exposure:
+                self._exposing_variables.setdefault(action.key, number)
+            # The deletion of a token casts no doubt on what it did.
+            if action.table == "acl_tokens" and action.key and action.action != Verb.DELETED:
+                self._flagged_tokens.setdefault(str(action.key[0]), (number, action.limits[0]))
+
+    def links(self, number: int, finding: TriageFinding) -> tuple[Link, ...]:
+        """Return the links from a finding to others."""
+        names = dict(finding.tokens)
+        links: list[Link] = []
+        for action in finding.actions:
+            if action.accessor in names:
+                links += self._token_links(action, names[action.accessor])
+            if (action.table, action.action) == ("acl_tokens", Verb.DELETED) and action.key in self._exposed_tokens:
+                exposure = self._exposed_tokens[action.key]
+                links.append(Link(exposure, "", "", f"revokes the token exposed in finding {exposure}"))
+            for variable in self._jobs.inherited_variables(action):
+                if origin := self._exposing_variables.get(variable):
+                    links.append(Link(origin, "", "", f"can read the token exposed in finding {origin}"))
+        return tuple(link for link in dict.fromkeys(links) if link.number != number)
+
+    def _token_links(self, action: Action, name: str) -> Iterator[Link]:
+        if origin := self._exposed_uses.get(action):
+            yield Link(origin, action.accessor, "exposed", f"made by token {name}, exposed in finding {origin}")
+        elif action.accessor in self._flagged_tokens:
+            origin, since = self._flagged_tokens[action.accessor]
+            if action.latest_index > since:
+                yield Link(origin, action.accessor, "flagged", f"made by token {name}, flagged in finding {origin}")

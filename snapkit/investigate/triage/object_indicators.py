@@ -1,0 +1,248 @@
+"""Finds the indicators of actions on tokens, policies, roles, variables and nodes."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache, cached_property, lru_cache
+from typing import NamedTuple
+
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import EMPTY_MAP, maps, pick, text
+from snapkit.analysis.access.acl import Acl
+from snapkit.analysis.actions import SAME_CONTENT, Action, resembles
+from snapkit.analysis.records.packed import Key, index_of, json_of
+from snapkit.investigate.triage.action_index import ClusterActions
+from snapkit.investigate.triage.changed_values import changed_tenfold, is_other_account, is_tuning, without_numbers
+from snapkit.investigate.triage.indicators import Indicator, public
+from snapkit.investigate.triage.permissions import acl_of, permission_indicators, workload_indicators
+
+BULK_DELETION = 3  # tokens deleted between two snapshots
+_NUMBER = re.compile(r"\d+(?:\.\d+)? ?[a-zA-Z%]{0,3}")
+#: Names of items that are rotated to random values.
+_PASSWORD = re.compile(r"(?i)pass|secret|key|token|pin|credential")
+#: The path of a variable that a template reads.
+_VARIABLE_READ = re.compile(rb'nomadVar "([^"]+)"')
+_META_REFERENCE = re.compile(rb"\$\{meta\.([^{}]*)\}")
+
+
+class TokenProfile(NamedTuple):
+    """The attributes by which tokens are compared."""
+
+    name: str
+    grants: frozenset[str]  # its type, policies and roles
+    expires: bool
+
+
+class ObjectIndicators:
+    """Finds the indicators of actions in one cluster, except for those on jobs."""
+
+    def __init__(self, cluster: ClusterActions) -> None:
+        self._cluster = cluster
+        self._older_tokens = cache(self._find_older_tokens)
+        self._tokens_by_name = cache(self._group_tokens)
+
+    def of(self, action: Action) -> Iterator[Indicator]:
+        """Yield the indicators of an action."""
+        match action.table, action.action:
+            case "variables", Verb.CHANGED:
+                yield from self._of_changed_variable(action)
+            case "variables", Verb.DELETED if self._is_in_use(action):
+                yield Indicator("variable-in-use")
+            case "acl_roles" | "acl_policies", _:
+                yield from self._of_permissions(action)
+            case "acl_tokens", Verb.BOOTSTRAPPED:
+                yield from self._of_bootstrap(action)
+            case "acl_tokens", Verb.CREATED:
+                yield from self._of_new_token(action)
+            case "acl_tokens", Verb.DELETED if not _expires(action.before):
+                yield from self._of_deleted_token(action)
+            case "nodes", _:
+                yield from self._of_node(action)
+        deletion = self._cluster.deletions.get((action.table, action.key))
+        if action.action == Verb.CREATED and deletion and deletion.latest_index < action.latest_index:
+            yield Indicator("recreated")
+        if action.detail.endswith(SAME_CONTENT):
+            yield Indicator("rewritten")
+
+    # -- permissions
+
+    def _of_permissions(self, action: Action) -> Iterator[Indicator]:
+        """Yield indicators for the permissions that a policy or a role gained or lost."""
+        yield from permission_indicators(*(self._acl(action.table, each) for each in (action.before, action.after)))
+        if action.table == "acl_policies":
+            yield from workload_indicators(action)
+
+    def _acl(self, table: str, record: bytes | None) -> Acl:
+        """Return the ACL of a packed policy or role."""
+        if table == "acl_policies":
+            return acl_of(record)
+        return acl_of(*(self._policies.get(str(each.get("Name"))) for each in maps(json_of(table, record), "Policies")))
+
+    @cached_property
+    def _policies(self) -> Mapping[str, bytes]:
+        """The last version of each policy, by its name."""
+        return {str(name): bytes(record) for (name,), record in self._cluster.newest("acl_policies").items()}
+
+    # -- tokens
+
+    def _of_bootstrap(self, action: Action) -> Iterator[Indicator]:
+        """Yield the indicators of a bootstrap reset. The first bootstrap creates the first local token."""
+        older_tokens = self._older_tokens(action.latest_index)
+        if older_tokens is None or not action.key:
+            return
+        yield Indicator(
+            "bootstrap-reset", value=public(f"index {action.latest_index}, creating token {action.key[0]!s:.8}")
+        )
+        yield from older_tokens
+
+    def _find_older_tokens(self, index: int) -> list[Indicator] | None:
+        """Return an indicator for each valid management token from before an index. None if no token is that old."""
+        tokens = self._cluster.newest("acl_tokens").items()
+        older = [key for key, token in tokens if 0 < index_of(token, "CreateIndex") < index]
+        if not older:
+            return None
+        remaining = self._cluster.snapshots[-1].records("acl_tokens")
+        return [
+            Indicator("older-token-valid", value=public(f"{key[0]!s:.8}"))
+            for key in older
+            if key[0] in self._cluster.management and key in remaining and not self._tokens[key].expires
+        ]
+
+    def _of_deleted_token(self, action: Action) -> Iterator[Indicator]:
+        """Yield the indicators for the deletion of a non-expiring token."""
+        if self._non_expiring_deletions[action.between] >= BULK_DELETION:
+            yield Indicator("bulk-deletion")
+        token = json_of("acl_tokens", action.before)
+        is_administrator = token.get("Type") == "management" and (action.table, action.key) not in self._cluster.created
+        if is_administrator and str(token.get("Name")) not in self._remaining_names:
+            yield Indicator("no-successor")
+
+    @cached_property
+    def _remaining_names(self) -> set[str]:
+        """The names of the tokens in the last snapshot."""
+        return {self._tokens[key].name for key in self._cluster.snapshots[-1].records("acl_tokens")}
+
+    @cached_property
+    def _non_expiring_deletions(self) -> Counter[tuple[int, int]]:
+        """The number of deleted tokens that never expire, by the interval between two snapshots."""
+        deleted = [each for each in self._cluster.actions if (each.table, each.action) == ("acl_tokens", Verb.DELETED)]
+        return Counter(each.between for each in deleted if not _expires(each.before))
+
+    def _of_new_token(self, action: Action) -> Iterator[Indicator]:
+        """Yield indicators for how a token differs from others whose names are equal, apart from digits."""
+        token = _token_profile(action.after)
+        others = self._other_tokens(action.key, token.name, without_numbers)
+        same = self._other_tokens(action.key, token.name, str)
+        if same:
+            yield Indicator("duplicate-name")
+        has_more = others and all(other.grants < token.grants for other in others)
+        if has_more or any(token.grants - other.grants for other in same):
+            yield Indicator("more-than-namesakes")
+        if others and not token.expires and all(other.expires for other in others):
+            yield Indicator("outlives-namesakes")
+
+    @cached_property
+    def _tokens(self) -> Mapping[Key, TokenProfile]:
+        return {key: _token_profile(bytes(record)) for key, record in self._cluster.newest("acl_tokens").items()}
+
+    def _other_tokens(self, key: Key, name: str, normalize: Callable[[str], str]) -> list[TokenProfile]:
+        """Return the distinct profiles of the other tokens whose normalized name equals that of this token."""
+        own = self._tokens.get(key)
+        if own is not None:
+            own = own._replace(name=normalize(own.name))
+        counts = self._tokens_by_name(normalize).get(normalize(name), {})
+        return [profile for profile, count in counts.items() if count > 1 or profile != own]
+
+    def _group_tokens(self, normalize: Callable[[str], str]) -> Mapping[str, Mapping[TokenProfile, int]]:
+        """Count the tokens with equal profiles by normalized name, such as `pipeline-run-#`."""
+        groups: dict[str, Counter[TokenProfile]] = defaultdict(Counter)
+        for token in self._tokens.values():
+            name = normalize(token.name)
+            groups[name][token._replace(name=name)] += 1
+        return groups
+
+    # -- variables
+
+    def _of_changed_variable(self, action: Action) -> Iterator[Indicator]:
+        """Yield the indicators for the new values of a variable's items."""
+        was, now = (self._cluster.items(record) for record in (action.before, action.after))
+        changed = [name for name in now if name in was and was[name] != now[name]]
+        is_rotation = changed and was.keys() == now.keys() and all(map(_PASSWORD.search, changed))
+        if not is_rotation and not action.detail.endswith(SAME_CONTENT):
+            yield Indicator("item-changed")
+        for name in changed:
+            if resembles(was[name], now[name]):
+                yield Indicator("similar-item", name)
+            if is_other_account(name, was[name], now[name]):
+                yield Indicator("account-changed", name)
+            is_number = _NUMBER.fullmatch(now[name]) and not _PASSWORD.search(name)
+            if is_number and changed_tenfold(was[name], now[name]):
+                yield Indicator("tenfold", name)
+        is_only_tuning = all(is_tuning(name, was[name], now[name]) for name in changed)
+        if action in self._reverts and not is_only_tuning:
+            yield Indicator("variable-reverted")
+
+    @cached_property
+    def _reverts(self) -> set[Action]:
+        """The actions that reverted a variable to earlier items."""
+        reverts = set()
+        former: dict[Key, list[Mapping[str, str]]] = defaultdict(list)
+        for action in self._cluster.actions:
+            if action.table == "variables" and action.before is not None:
+                if self._cluster.items(action.after) in former[action.key]:
+                    reverts.add(action)
+                former[action.key].append(self._cluster.items(action.before))
+        return reverts
+
+    def _is_in_use(self, action: Action) -> bool:
+        """Whether a job in the last snapshot reads a variable."""
+        if not action.key:
+            return False
+        namespace, path = map(str, action.key)
+        if path.startswith("nomad/jobs/"):  # a job can read `nomad/jobs/web/…` if it is called `web`
+            return (namespace, path.split("/")[2]) in self._cluster.snapshots[-1].records("jobs")
+        return path in self._paths_read
+
+    @cached_property
+    def _paths_read(self) -> set[str]:
+        """The paths of variables that the templates of jobs name in the last snapshot."""
+        jobs = self._cluster.snapshots[-1].records("jobs").values()
+        return {text(path) for job in jobs for path in _VARIABLE_READ.findall(bytes(job))}
+
+    # -- nodes
+
+    def _of_node(self, action: Action) -> Iterator[Indicator]:
+        last = self._cluster.snapshots[-1]
+        node = pick(last.records("nodes").get(action.key, EMPTY_MAP), {"SchedulingEligibility": None})
+        history = self._cluster.history["nodes", action.key]
+        was_undone = any(
+            each.action == Verb.MADE_ELIGIBLE and each.latest_index > action.latest_index for each in history
+        )
+        if node.get(b"SchedulingEligibility") == b"ineligible" and not was_undone:
+            yield Indicator("still-ineligible")
+        if action.action == Verb.CHANGED:
+            was, now = (json_of("nodes", record).get("Meta") or {} for record in (action.before, action.after))
+            for name in sorted(name for name in {*was, *now} if was.get(name) != now.get(name)):
+                if name in self._referenced_meta_keys:
+                    yield Indicator("selector-changed", f"Meta.{name}")
+
+    @cached_property
+    def _referenced_meta_keys(self) -> set[str]:
+        """The node metadata keys that jobs in the last snapshot interpolate, for example in a constraint."""
+        jobs = self._cluster.snapshots[-1].records("jobs").values()
+        return {text(key) for job in jobs for key in _META_REFERENCE.findall(bytes(job))}
+
+
+def _expires(token: bytes | None) -> bool:
+    """Whether a packed token expires. An unknown token is assumed to expire."""
+    return token is None or bool(json_of("acl_tokens", token).get("ExpirationTime"))
+
+
+@lru_cache(maxsize=10_000)
+def _token_profile(packed: bytes | None) -> TokenProfile:
+    token = json_of("acl_tokens", packed)
+    roles = [str(role.get("ID")) for role in maps(token, "Roles")]
+    grants = frozenset((str(token.get("Type")), *map(str, token.get("Policies") or ()), *roles))
+    return TokenProfile(str(token.get("Name")), grants, bool(token.get("ExpirationTime")))

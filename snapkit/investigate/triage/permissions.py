@@ -1,0 +1,112 @@
+"""Finds the indicators of a changed policy or role, by comparing the capabilities that its two versions grant."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import lru_cache
+from typing import NamedTuple
+
+from snapkit._internal.schema.codec import entries
+from snapkit.analysis.access.acl import Acl, split_name
+from snapkit.analysis.access.rules import DENY, UNLABELLED, parse_rules
+from snapkit.analysis.access.scopes import SECRET_READS
+from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.records.packed import json_of
+from snapkit.errors import SnapshotError
+from snapkit.investigate.triage.indicators import Indicator, public
+
+#: The names of read-only capabilities.
+_READ_ONLY = re.compile(r"(?:^|-)(?:read|readonly|list|parse|plan|save)(?:-|$)")
+
+
+class Permission(NamedTuple):
+    """One capability in one scope."""
+
+    scope: str  # such as `namespace`, `variable` or `node`
+    name: str  # the label of the rule; for variables, the namespace
+    capability: str
+
+    @property
+    def is_write(self) -> bool:
+        return not _READ_ONLY.search(self.capability)
+
+    @property
+    def reads_secrets(self) -> bool:
+        return (self.scope, self.capability) in SECRET_READS
+
+    @property
+    def is_cluster_wide(self) -> bool:
+        """Whether it allows changes, or reading secrets, in the whole cluster."""
+        reads_secrets = self.reads_secrets and self.capability != "read-logs"  # Many teams may read all logs.
+        return (self.name == "*" or self.scope in UNLABELLED) and (self.is_write or reads_secrets)
+
+
+@lru_cache(maxsize=1_000)
+def acl_of(*policies: bytes | None) -> Acl:
+    """Return the combined ACL of packed policies. A missing or invalid policy grants nothing."""
+    parsed = []
+    for policy in policies:
+        with suppress(SnapshotError):
+            parsed.append(parse_rules(str(json_of("acl_policies", policy).get("Rules") or "")))
+    return Acl(parsed)
+
+
+def gained(was: Acl, now: Acl) -> set[Permission]:
+    """Return the permissions that only `now` grants. Wildcards count, and so does a `deny` that was removed."""
+    permissions = set()
+    for scope, new in now.grants.items():
+        old = was.grants[scope]
+        for name in {*old.by_name, *new.by_name}:
+            before, after = (each.by_name[name] if name in each.by_name else each.of(name) for each in (old, new))
+            permissions |= {
+                Permission(scope, split_name(name)[0], capability) for capability in after - before - {DENY}
+            }
+    return permissions
+
+
+def permission_indicators(was: Acl, now: Acl) -> Iterator[Indicator]:
+    """Yield indicators for the permission changes of a policy or a role."""
+    added, removed = gained(was, now), gained(now, was)
+    observed = {
+        "permission-gained": bool(added),
+        "write-gained": _writes(added),
+        "secret-read-gained": any(each.reads_secrets for each in added),
+        "cluster-wide-gained": any(each.is_cluster_wide for each in added),
+        "exec-gained": any(each.capability in ("alloc-exec", "alloc-node-exec") for each in added),
+        "write-lost": _writes(removed) and not _writes(added),
+    }
+    return (Indicator(id_) for id_, is_observed in observed.items() if is_observed)
+
+
+def workload_indicators(action: Action) -> Iterator[Indicator]:
+    """Yield indicators for new permissions that a workload-associated policy grants outside its namespace."""
+    attached_before, attached = (
+        dict(entries(json_of("acl_policies", policy), "JobACL")) for policy in (action.before, action.after)
+    )
+    namespace, job = attached.get("Namespace"), attached.get("JobID")
+    if not namespace and not job:
+        return
+    added = gained(acl_of(action.before if attached_before == attached else None), acl_of(action.after))
+    outside = [each for each in added if each.scope in ("namespace", "variable") and each.name != namespace]
+    workload = public(workload_of(action.after))
+    if _writes(each for each in outside if each[:2] == ("namespace", "*")):
+        yield Indicator("workload-writes-everywhere", "JobACL", workload)
+    if any(each.capability == "snapshot-save" for each in added):
+        yield Indicator("workload-saves-snapshots", "JobACL", workload)
+    if outside:
+        yield Indicator("workload-crosses-namespaces", "JobACL", workload)
+
+
+def workload_of(policy: bytes | None) -> str:
+    """Return the jobs that a packed policy is associated with: `job shop/web`. Empty if there are none."""
+    attached = dict(entries(json_of("acl_policies", policy), "JobACL"))
+    namespace, job = attached.get("Namespace"), attached.get("JobID")
+    if job:
+        return f"job {namespace}/{job}"
+    return f"each job in {namespace}" if namespace else ""
+
+
+def _writes(permissions: Iterable[Permission]) -> bool:
+    return any(each.is_write for each in permissions)

@@ -1,0 +1,179 @@
+"""Turns the matches of triage rules into findings, the most urgent first."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Hashable, Iterator, Sequence
+from contextlib import ExitStack
+from dataclasses import replace
+
+from snapkit._internal.display.text import counted, listed
+from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.progress import phase
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import pack
+from snapkit.analysis.actions import Action
+from snapkit.analysis.log import LogSource, enter_log
+from snapkit.analysis.records.changed_fields import content_of, split_path
+from snapkit.errors import SnapshotError
+from snapkit.investigate.triage.action_index import ClusterActions
+from snapkit.investigate.triage.action_texts import ActionTexts
+from snapkit.investigate.triage.exposures import Exposures
+from snapkit.investigate.triage.finding_writer import FindingWriter, title_match
+from snapkit.investigate.triage.findings import ExaminedSnapshot, Triage, TriageFinding
+from snapkit.investigate.triage.links import linked
+from snapkit.investigate.triage.listing import ListWriter
+from snapkit.investigate.triage.matching import find_matches
+from snapkit.investigate.triage.next_steps import find_holders
+from snapkit.investigate.triage.routines import RECURRING
+from snapkit.investigate.triage.rule_files import FactFinder, Rule, load_rules
+from snapkit.investigate.triage.scoring import (
+    POINTS,
+    Match,
+    ObjectScore,
+    Urgency,
+    discounted,
+    find_suspects,
+    score_objects,
+)
+from snapkit.investigate.triage.token_trails import Trails
+from snapkit.snapshot import Snapshot, Snapshots, enter_series
+
+MAX_RULES = 4  # that a sentence names
+MANY_ACTIONS = 20  # a shorter list is read faster than more snapshots are found
+_IDENTITY = (b"ID", b"Name", b"Namespace", b"AccessorID", b"SecretID", b"Hash")  # fields that differ in any two objects
+
+
+@phase("Ranking suspicious actions")
+@normalize_arguments
+def triage(
+    *snapshots: Snapshots,
+    log: LogSource | None = None,
+    rules: Sequence[Rule] | None = None,
+    reveal: bool = False,
+) -> Triage:
+    """Return the suspicious actions, the most urgent first, and list all others that are not routine.
+
+    Example::
+
+        found = snapkit.triage("backups/")
+        found.findings  # as a DataFrame
+
+    Add `log` to learn which token made each change.
+
+    Args:
+        snapshots: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
+            The earliest is the baseline. Rules that need a baseline are skipped if there is no later snapshot. The
+            other rules also examine the baseline, but what they find there does not affect `ok`.
+        log: The Raft log of a server, as a path or from `snapkit.open_log()`. It adds exact times and authors.
+        rules: The rules to apply. Default: the built-in rules.
+        reveal: Show secrets in the messages.
+
+    Raises:
+        SnapshotError: A snapshot can't be read, or the snapshots belong to different clusters.
+    """
+    with ExitStack() as stack:
+        opened = enter_series(stack, snapshots)
+        opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
+        if not opened:
+            raise SnapshotError("triage() needs at least one snapshot.")
+        log = enter_log(stack, log, opened)
+        cluster = ClusterActions(opened, log, reveal)
+        source = opened[-1].meta.source
+        if len(opened) > 1:
+            source += f" and {len(opened) - 1} earlier"
+        if log is not None:
+            source += f", and the Raft log to index {log.last:,}"
+        return _examine(cluster, source, load_rules() if rules is None else rules)
+
+
+def _examine(cluster: ClusterActions, source: str, rules: Sequence[Rule]) -> Triage:
+    finder = FactFinder(cluster)
+    usable = [rule for rule in rules if cluster.baseline or not rule.needs_baseline]
+    skipped = [rule for rule in rules if rule.needs_baseline and not cluster.baseline]
+    earlier = [action for action in cluster.user_actions if not cluster.is_recent(action)]
+    matches = find_matches(finder, earlier, [rule for rule in usable if not rule.needs_baseline])
+    matches += find_matches(finder, cluster.actions, usable)
+    exposures = Exposures(finder)
+    matches = discounted(list(map(exposures.as_of_last_snapshot, matches)), cluster)
+    texts = ActionTexts(finder, matches)
+    findings = linked(list(_findings(finder, matches, texts, exposures)), finder.jobs)
+    listing = ListWriter(cluster, texts, finder.routine).listing(findings)
+    return Triage(
+        source,
+        findings,
+        levels=("triage",),
+        snapshots=tuple(map(_examined, cluster.snapshots)),
+        lines=listing.lines,
+        routine_lines=listing.routine_lines,
+        limits=tuple(_limits(cluster, skipped)),
+        skipped_rules=tuple(rule.id for rule in skipped),
+    )
+
+
+def _limits(cluster: ClusterActions, skipped: Sequence[Rule]) -> Iterator[str]:
+    """Yield a sentence on what needs more snapshots."""
+    if skipped:
+        by_weight = sorted(skipped, key=lambda rule: rule.weight or POINTS[rule.level], reverse=True)
+        names = listed([rule.id for rule in by_weight], MAX_RULES)
+        yield f"{counted(len(skipped), 'rule')} could not run without an earlier snapshot: {names}."
+    elif len(cluster.snapshots) <= RECURRING and len(cluster.actions) > MANY_ACTIONS:
+        yield f"The list includes ordinary work: routine is what recurs in {RECURRING} intervals. Add more snapshots."
+
+
+def _examined(snapshot: Snapshot) -> ExaminedSnapshot:
+    return ExaminedSnapshot(snapshot.meta.source, snapshot.meta.taken, snapshot.meta.index or 0)
+
+
+def _findings(
+    finder: FactFinder, matches: Sequence[Match], texts: ActionTexts, exposures: Exposures
+) -> Iterator[TriageFinding]:
+    """Yield the findings, the most urgent first."""
+    cluster = finder.cluster
+    scores = score_objects(matches)
+    suspects = find_suspects(scores, cluster)
+    groups: dict[tuple[Urgency, Hashable], list[ObjectScore]] = defaultdict(list)  # each becomes one finding
+    for score in scores:
+        urgency = score.urgency(suspects)
+        groups[urgency, _grouping_key(score, urgency, cluster)].append(score)
+    trails = Trails(cluster)
+    holders = find_holders([title_match(group[0], cluster).action for group in groups.values()], cluster.snapshots)
+    writer = FindingWriter(finder, texts, holders, exposures)
+    for (urgency, _), group in sorted(groups.items(), key=lambda item: item[0][0], reverse=True):
+        finding = writer.finding(group[0].severity(urgency), group)
+        # An exposure follows the exposed token, and not the one that stored it.
+        followed = [token for token in group[0].tokens if token in suspects and not finding.is_exposure]
+        suspects.difference_update(followed)  # Each trail is shown once, under the token's first finding.
+        trail = [line for token in followed for line in texts.trail(token, trails.of(token), finding.actions)]
+        for exposed in finding.exposure.tokens if finding.exposure else ():
+            if exposed.accessor not in followed:
+                trail += texts.trail(exposed.accessor, exposed.uses, finding.actions)
+                suspects.discard(exposed.accessor)
+        yield replace(finding, trail="\n".join(trail))
+
+
+def _grouping_key(score: ObjectScore, urgency: Urgency, cluster: ClusterActions) -> Hashable:
+    """Return the key by which objects share a finding: the rules, the tokens and the changes.
+
+    If the finding is urgent or its token is unknown, the key includes the interval, so that the finding has one time.
+    """
+    first, rules = score.matches[0].action, frozenset(match.rule.id for match in score.matches)
+    actions = dict.fromkeys(match.action for match in score.described)
+    changes = tuple(
+        (each.action, each.accessor or each.sender, each.is_unclear, _change(each, cluster)) for each in actions
+    )
+    is_urgent = urgency.is_by_suspect or urgency.points >= POINTS["error"]
+    return first.table, rules, changes, first.between if is_urgent or not first.accessor else None
+
+
+def _change(action: Action, cluster: ClusterActions) -> Hashable:
+    """Return the changes of an action, without the fields that identify its object."""
+    if action.after is None or action.action in (Verb.STOPPED, Verb.ADDED, Verb.FORCED_RUN):
+        return action.counts
+    if action.table == "variables":
+        was, now = cluster.items(action.before), cluster.items(action.after)
+        return frozenset(was.items() ^ now.items()) or action.key
+    if action.before is not None:
+        changes = (each for each in action.changes if each.path != "Hash")
+        return tuple((split_path(action.table, each.path), each.before, each.after) for each in changes)
+    return pack({name: value for name, value in (content_of(action.after) or {}).items() if name not in _IDENTITY})

@@ -1,0 +1,148 @@
+"""Explains why a job is down, by comparing what worked with what fails.
+
+`outage.py` establishes both sides from the `observations.py` of each snapshot. `causes.py` ranks their differences: in
+`versions.py`, `hosts.py`, `inputs.py` and `providers.py` for a task that fails, and in `placement.py` for one that has
+no node. `caveats.py` says what was compared, and `advice.py` adds the next step.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import ExitStack, suppress
+from difflib import get_close_matches
+from functools import partial
+
+from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.parameters import as_text, normalize_arguments
+from snapkit._internal.progress import phase
+from snapkit.analysis.actions import frame_of
+from snapkit.analysis.health.cluster_health import ranked
+from snapkit.analysis.health.record_index import JobKey
+from snapkit.analysis.log import LogSource, enter_log
+from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.analysis.records.packed import Key
+from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError
+from snapkit.investigate.why.advice import next_step
+from snapkit.investigate.why.causes import suspects_of
+from snapkit.investigate.why.caveats import caveats, evidence
+from snapkit.investigate.why.changes import described_changes
+from snapkit.investigate.why.explanation import Explanation, Moment, utc_time
+from snapkit.investigate.why.observations import Observation
+from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.series import SnapshotSeries, is_off
+from snapkit.investigate.why.suspects import Rank
+from snapkit.snapshot import Snapshots, enter_series
+from snapkit.snapshot.ids import job_of_run, key_named, split_key
+
+MAX_CHANGES = 5
+
+
+@phase("Looking for the cause")
+@normalize_arguments
+def why(
+    job: str | tuple[str, str] | None,
+    *snapshots: Snapshots,
+    log: LogSource | None = None,
+    reveal: bool = False,
+) -> Explanation:
+    """Return when a job last worked, what is wrong now, and the changes that can explain it, the most likely first.
+
+    Example::
+
+        answer = snapkit.why("shop/web", "backups/")
+        answer.to_frame()  # the changes, as a DataFrame
+
+    Add `log` to learn which token made each change.
+
+    Args:
+        job: `namespace/ID`, or the ID alone if it is unique. None or "": the worst job in the last snapshot.
+        snapshots: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
+            Include one from before the outage.
+        log: The Raft log of one of its servers: a data directory, or the result of `snapkit.open_log()`. It adds exact
+            times and authors.
+        reveal: Show secrets in the summaries.
+
+    Raises:
+        SnapshotError: No snapshot has the job, a snapshot can't be read, or they are from different clusters.
+    """
+    if not snapshots:
+        raise SnapshotError("why() needs a job and at least one snapshot.", "", 'Example: why("shop/web", "a.snap")')
+    with ExitStack() as stack:
+        opened = enter_series(stack, snapshots)
+        opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
+        log = enter_log(stack, log, opened)
+        require_one_cluster(opened, log)
+        series = SnapshotSeries(opened, log, reveal=reveal)
+        name = key_text(job) if isinstance(job, tuple) else as_text(job)
+        return explain(series, _find(series, name) if name else _worst(series))
+
+
+def _find(series: SnapshotSeries, name: str) -> JobKey:
+    """Return the key of a job, which may have been purged."""
+    for snapshot in reversed(series.snapshots):
+        with suppress(NotInSnapshotError):
+            return job_named(name, snapshot.records("jobs"))
+    return job_named(name, series.table("jobs"))
+
+
+def job_named(name: str, keys: Iterable[Key]) -> JobKey:
+    """Return the job that a user means, among some keys."""
+    jobs: dict[Key, tuple[str, ...]] = {key: () for key in keys if len(key) == 2}
+    key = key_named("jobs", split_key("jobs", name), jobs)
+    if key in jobs:
+        return key[0], key[1]
+    if same_id := [key_text(job) for job in jobs if job[1] == name]:
+        raise AmbiguousError(f"Several namespaces have a job {name!r:.60}.", "", f"Use one of: {listed(same_id, 8)}")
+    similar = get_close_matches(name, [key_text(job) for job in jobs if job_of_run(job[1]) == job[1]], n=3)
+    advice = f"Did you mean {' or '.join(similar)}?" if similar else "Use NAMESPACE/ID, or add an earlier snapshot."
+    raise NotInSnapshotError(f"No snapshot has the job {name!r:.60}.", "", advice)
+
+
+def _worst(series: SnapshotSeries) -> JobKey:
+    """Return the job in the worst state. A periodic or parameterized job stands for its runs."""
+    health = series.latest.jobs
+    jobs = [key for key, job in ranked(health) if (key[0], job.parent) not in health or job.parent == key[1]]
+    if not jobs:
+        raise SnapshotError("There is no job.", series.snapshots[-1].meta.source)
+    return jobs[0]
+
+
+def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
+    """Return the explanation of one job. Several jobs can share a series."""
+    outage = Outage(series, key)
+    suspects = suspects_of(outage)
+    shown = suspects[:MAX_CHANGES]
+    if suspects and suspects[-1].rank == Rank.TRIGGER and shown[-1].rank != Rank.TRIGGER:
+        shown[-1] = suspects[-1]
+    actions = [series.describer.describe(suspect.action, suspect.fields) for suspect in shown]
+    moments = {id(seen): _moment(seen) for seen in outage.observations}
+    # The earlier version serves until a healthy canary is promoted.
+    works = True if outage.now.health.awaits_promotion else outage.now.works
+    has_fault = works is False or bool(suspects and not outage.now.health.awaits_promotion)
+    is_failing = outage.first_bad.works is False and not works and not is_off(outage.now.spec)
+    remarks = list(caveats(outage, suspects))
+    step = next_step(outage, suspects)
+    step_lines = [f"Next step: {step.text}", step.command_line] if step.text else []
+    return Explanation(
+        job=key_text(outage.key),
+        works=works,
+        moments=list(moments.values()),
+        last_worked=moments.get(id(outage.now if works else outage.last_good)),
+        changes=list(described_changes(outage, shown, actions)),
+        left_out=len(suspects) - len(shown),
+        notes=[*remarks, *filter(None, step_lines)],
+        _actions=partial(frame_of, actions, series.tokens, series.times),
+        first_failed=moments[id(outage.first_bad)] if is_failing else None,
+        evidence=evidence(outage),
+        advice=step.text,
+        command=step.command_line,
+        caveats=remarks,
+        needs_attention=has_fault,
+        is_new=outage.is_new and not works,
+    )
+
+
+def _moment(seen: Observation) -> Moment:
+    moment = Moment(seen.source, utc_time(seen.time), seen.health.state, seen.health.why)
+    moment.is_down = seen.health.is_down
+    return moment

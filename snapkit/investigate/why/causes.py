@@ -1,0 +1,221 @@
+"""Collects the differences between what worked and what fails, and ranks them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from snapkit._internal.display.text import counted
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit.analysis.health.faults import Kind
+from snapkit.investigate.why import stopped_jobs
+from snapkit.investigate.why.hosts import HostComparison
+from snapkit.investigate.why.inputs import InputComparison
+from snapkit.investigate.why.job_fields import BEFORE_START, reads_templates, replaces_allocations
+from snapkit.investigate.why.nodes import EVACUATIONS
+from snapkit.investigate.why.observations import Attempt
+from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.placement import PlacementComparison
+from snapkit.investigate.why.providers import ProviderComparison
+from snapkit.investigate.why.series import is_off
+from snapkit.investigate.why.suspects import Rank, Step, Suspect, ranked
+from snapkit.investigate.why.versions import VersionComparison, awaiting_promotion
+
+_RESUME = Step("Resume the scheduler:", ("nomad", "operator", "scheduler", "set-config", "-pause-eval-broker=false"))
+
+
+def suspects_of(outage: Outage) -> list[Suspect]:
+    """Return the changes that can explain why a job does not work, the most likely first."""
+    has_worked = outage.last_good is not None
+    if is_off(outage.now.spec):
+        suspects = _with_earlier_failure(outage, stopped_jobs.stops(outage))
+        has_worked |= any(seen.has_healthy_allocation for seen in outage.observations)
+    else:
+        suspects = [*stopped_jobs.stopped_groups(outage), *stopped_jobs.new_schedules(outage), *_placement(outage)]
+        if outage.now.works is not True or outage.reverted:
+            suspects = _with_failures(outage, suspects)
+    suspects = _with_first_obstacle(outage, ranked(suspects))
+    if not has_worked:  # nothing proves that it would work without a change
+        suspects = [suspect.at_best(Rank.FITS) for suspect in suspects]
+    return _merge_removals(outage, ranked(suspects))
+
+
+def _with_earlier_failure(outage: Outage, stops: list[Suspect]) -> list[Suspect]:
+    """Add why a job was failing when somebody turned it off. Turning it on again would not be enough."""
+    if not stops or not outage.failures:
+        return stops
+    earlier = []
+    for suspect in _differences(outage, outage.failures[0]):
+        link = f"it was failing before it was turned off: {suspect.link}"
+        earlier.append(suspect.at_best(Rank.FITS)._replace(link=link))
+    return [*stops, *earlier]
+
+
+def _with_first_obstacle(outage: Outage, suspects: list[Suspect]) -> list[Suspect]:
+    """Call the first obstacle a cause if nothing else keeps the job from running. An earlier fault has passed then."""
+    if suspects and suspects[0].rank == Rank.LATE and outage.now.unplaced and not outage.failures:
+        return [suspects[0]._replace(rank=Rank.PROVEN), *suspects[1:]]
+    return suspects
+
+
+def _with_failures(outage: Outage, suspects: list[Suspect]) -> list[Suspect]:
+    """Add the suspects of each way in which the job fails, and what triggered the outage."""
+    if Kind.AWAITS_PROMOTION in outage.now.kinds:
+        return [*awaiting_promotion(outage), *suspects]
+    is_proven = any(suspect.rank == Rank.PROVEN for suspect in suspects)
+    failures = _distinct_failures(outage, is_explained=is_proven)
+    for failure in failures:
+        suspects += _differences(outage, failure)
+    suspects = ranked(_with_late_as_obstacles(outage, suspects))
+    is_stuck = outage.stalled is not None and not outage.is_deploying
+    if outage.now.works is None and not outage.failures and not is_stuck:
+        return suspects
+    if not any(suspect.rank < Rank.LATE for suspect in suspects):
+        suspects = ranked([*suspects, *_restores(outage)])
+    if all(suspect.rank != Rank.TRIGGER for suspect in suspects):
+        trigger = _trigger(outage, failures[0] if failures else Attempt(), suspects)
+        suspects = _with_trigger(suspects, trigger)
+    return suspects
+
+
+def _with_late_as_obstacles(outage: Outage, suspects: list[Suspect]) -> list[Suspect]:
+    """Call what came after the outage began a further obstacle, if an earlier change explains the outage."""
+    in_time = [suspect for suspect in suspects if not outage.is_late(suspect.action)]
+    if not any(suspect.rank < Rank.LATE for suspect in in_time):
+        return suspects
+    return [suspect.at_best(Rank.LATE) if outage.is_late(suspect.action) else suspect for suspect in suspects]
+
+
+def _distinct_failures(outage: Outage, *, is_explained: bool) -> list[Attempt]:
+    """Return the first failure, and the first one of the present kind if that is in another step of the start."""
+    if not outage.failures:
+        if is_explained or outage.now.found_no_node:
+            return []
+        if outage.stalled is not None:  # what only a process reads can't be the reason
+            return [outage.stalled]
+        # Nomad has deleted the evidence, or a run hangs. A run has the version that was current at its launch.
+        run = outage.now.subject
+        return [Attempt(version=run.CreateIndex if run is not None and run.ParentID else 0)]
+    first, last = outage.failures[0], outage.failures[-1]
+    if first.fault == last.fault or not {first.fault, last.fault}.intersection(BEFORE_START):
+        return [first]
+    return [first, next(each for each in outage.failures if each.fault == last.fault)]
+
+
+def _differences(outage: Outage, failure: Attempt) -> list[Suspect]:
+    """Return what differs between the attempts that worked and one that failed, unless its fault rules that out."""
+    inputs = InputComparison(outage, failure)
+    suspects = list(inputs.blockers())
+    if inputs.is_blocked:
+        return suspects  # no process has started, so nothing else can have failed
+    if outage.is_deploying:
+        return suspects
+    versions = VersionComparison(outage, failure).suspects()
+    if not outage.failures and outage.now.works is None:
+        return [*suspects, *versions]  # no snapshot shows a failure
+    suspects += HostComparison(outage, failure).suspects()
+    suspects += inputs.suspects()
+    if reads_templates(outage.record, failure.fault):
+        suspects += ProviderComparison(outage, suspects_of).services(failure)
+    return [*suspects, *versions]  # among equals, a release comes last: it is the most frequent change
+
+
+def _placement(outage: Outage) -> Iterator[Suspect]:
+    now, evidence = outage.now, outage.evidence
+    job = now.subject or outage.spec
+    is_queued = any(each.ID in evidence.backlog for each in evidence.evals_of.get(job.key, ()))
+    if not now.works and evidence.is_paused and (is_queued or now.unplaced):
+        action = outage.switched("PauseEvalBroker", to=True)
+        if action is not None:
+            yield Suspect(action, Rank.PROVEN if is_queued else Rank.LATE, "it needs the scheduler", step=_RESUME)
+    lacks_evidence = not now.kinds.isdisjoint((Kind.COLLECTED, Kind.NEVER_RAN))
+    for group in job.TaskGroups or ():
+        if group.Name in now.unplaced or (lacks_evidence and group.Count > 0):
+            yield from ProviderComparison(outage, suspects_of).csi_volumes(group)
+            yield from PlacementComparison(outage, job, group).suspects(now.unplaced.get(group.Name, 1))
+        elif any(fault.kind == Kind.VOLUME_CLAIMED and fault.group == group.Name for fault in now.health.faults):
+            yield from ProviderComparison(outage, suspects_of).csi_claims(group)
+        elif job.is_system and group.Count > 0:  # on a node that is no longer feasible, Nomad misses no allocation
+            yield from PlacementComparison(outage, job, group).departures()
+
+
+def _restores(outage: Outage) -> Iterator[Suspect]:
+    for action in outage.actions("cluster_metadata", ()):
+        if outage.last_good is not None and outage.is_untested(action) and not outage.is_late(action):
+            yield Suspect(action, Rank.WEAK, "a restore replaced the state that it ran with")
+
+
+def _merge_removals(outage: Outage, suspects: Sequence[Suspect]) -> list[Suspect]:
+    """Keep one row for the nodes that left between the same two snapshots."""
+    merged: dict[object, list[Suspect]] = {}
+    for suspect in suspects:
+        action = suspect.action
+        is_removal = action.table == "nodes" and action.action in (Verb.REMOVED, Verb.LOST_CONTACT)
+        key = outage.series.position(action) if is_removal else action
+        merged.setdefault(key, []).append(suspect)
+    result = []
+    for first, *others in merged.values():
+        link = first.link
+        if others and first.action.key[0] not in outage.node_history.replacements:
+            link += f"; {counted(len(others), 'more node')} left at about the same time"
+        result.append(first._replace(link=link))
+    return result
+
+
+# -- triggers
+
+
+def _trigger(outage: Outage, failure: Attempt, suspects: Sequence[Suspect]) -> Suspect | None:
+    """Return the first action after the cause that replaced the allocations which still worked."""
+    if outage.last_good is None or any(each.alloc == failure.alloc for each in outage.successes):
+        return None
+    cause = suspects[0].action if suspects and suspects[0].rank < Rank.LATE else None
+    is_own_version = cause is not None and (cause.table, cause.key) == ("jobs", outage.owner)
+    is_new_version = cause is not None and is_own_version and cause.latest_index > outage.confirmed_version
+    if is_new_version and not outage.now.unplaced:
+        return None  # it replaced the allocations itself
+    triggers = [*_moves(outage), *_alloc_stops(outage)]
+    if not is_own_version:
+        triggers += _releases(outage, failure)
+    since = 0 if cause is None else cause.limits[0]
+    triggers = [each for each in triggers if each.action.latest_index > since and outage.precedes(each.action, failure)]
+    if cause is not None and (cause.action in EVACUATIONS or any(each.action == cause for each in triggers)):
+        triggers = [each for each in triggers if outage.series.position(each.action) > outage.series.position(cause)]
+    return min(triggers, key=lambda each: each.action.latest_index, default=None)
+
+
+def _with_trigger(suspects: list[Suspect], trigger: Suspect | None) -> list[Suspect]:
+    """Add a trigger. If a better explanation exists, a routine release that is listed is only the trigger."""
+    if trigger is None:
+        return suspects
+    is_explained = bool(suspects) and suspects[0].rank <= Rank.FITS
+    if is_explained:
+        suspects = [each for each in suspects if each.action != trigger.action or each.rank < Rank.ROUTINE]
+    return ranked([*suspects, trigger])
+
+
+def _releases(outage: Outage, failure: Attempt) -> Iterator[Suspect]:
+    for edit in outage.edits if not outage.spec.is_batch else ():
+        is_new = outage.passed_version < edit.version <= (failure.version or edit.version)
+        if is_new and edit.action.action == Verb.REGISTERED and replaces_allocations(edit):
+            yield Suspect(edit.action, Rank.TRIGGER, "this version replaced its allocations")
+
+
+def _moves(outage: Outage) -> Iterator[Suspect]:
+    """Yield the actions that took away a node on which the job last worked."""
+    history = outage.node_history
+    for node_id in dict.fromkeys(attempt.node for attempt in outage.last_successes):
+        action = history.departure(node_id)
+        if action is None or action.action not in EVACUATIONS:
+            continue
+        replacement = history.replacements.get(node_id)
+        if replacement is None:
+            yield Suspect(action, Rank.TRIGGER, "it ran on this node")
+        elif (arrival := history.joined(replacement.after.ID)) and outage.passed_version < arrival.latest_index:
+            yield history.suspect(replacement, Rank.TRIGGER, "it ran on this node", outage.spec)
+
+
+def _alloc_stops(outage: Outage) -> Iterator[Suspect]:
+    """Yield the actions on the allocations that last worked. Only a Raft log has them."""
+    for alloc in dict.fromkeys(attempt.alloc for attempt in outage.last_successes):
+        for action in outage.actions("allocs", (alloc,)):
+            yield Suspect(action, Rank.TRIGGER, "this was its allocation")

@@ -1,0 +1,142 @@
+"""Writes what an answer says beside its changes: the evidence, what was compared, and what snapshots can't tell."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+
+from snapkit._internal.display.text import listed
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit.analysis.actions import time_text
+from snapkit.analysis.health.faults import WITHOUT_EVIDENCE, Kind
+from snapkit.analysis.health.records import Job
+from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.series import JobEdit, is_off
+from snapkit.investigate.why.suspects import Rank, Suspect
+
+NOTHING = "No cause was found in the job's versions, nodes, variables and services."
+MAX_RANGES = 4  # of versions that are not listed
+
+
+def evidence(outage: Outage) -> str:
+    """Return Nomad's evidence of the worst fault. After a garbage collection, an earlier snapshot has it."""
+    for seen in () if is_off(outage.now.spec) else reversed(outage.since_good):
+        reverts = [note for note in seen.health.notes if note.kind == Kind.ROLLED_BACK and seen is not outage.now]
+        for fault in (*seen.health.faults, *reverts):
+            if fault.kind not in WITHOUT_EVIDENCE:
+                return fault.detail if seen is outage.now else f"{fault.detail or fault.summary} (from {seen.source})"
+    return ""
+
+
+def caveats(outage: Outage, suspects: Sequence[Suspect]) -> Iterator[str]:
+    """Yield the lines between the changes and the next step."""
+    now = outage.now
+    yield from _history_notes(outage)
+    if now.works and not suspects:
+        down = [seen for seen in outage.observations if seen.works is False and seen.spec is not None]
+        if down:
+            yield f"It works now. To explain its last outage, use the snapshots up to {down[-1].source}."
+        else:
+            yield "As far as Nomad knows, it works. A snapshot has no results of health checks."
+        return
+    if now.health.awaits_promotion:
+        return
+    causes = [suspect for suspect in suspects if suspect.rank < Rank.LATE]
+    if now.works is None and not outage.failures:
+        yield "The last snapshot does not show whether it works."
+    elif not now.works or outage.reverted:
+        yield from _comparison(outage, suspects, is_explained=bool(causes))
+    if any(snapshot.salvage is not None for snapshot in outage.series.snapshots):
+        yield "A salvaged snapshot lacks records, so changes may be missing."
+    if causes and _has_masked_values(outage, causes[0]):
+        yield "Secret values are masked. To see them, add --reveal (in Python, reveal=True)."
+
+
+def _has_masked_values(outage: Outage, suspect: Suspect) -> bool:
+    action, mask = suspect.action, outage.evidence.snapshot.mask
+    is_hidden = any(change.is_hidden(mask) for change in action.changes if change.path in suspect.fields)
+    return not outage.series.reveal and (is_hidden or (action.table, action.action) == ("variables", Verb.CHANGED))
+
+
+def _history_notes(outage: Outage) -> Iterator[str]:
+    """Yield the restarts of a job, and the automatic reverts since the first snapshot."""
+    health_notes = outage.now.health.notes
+    yield from (note.detail or note.summary for note in health_notes)
+    if len(outage.observations) > 1 and all(note.kind != Kind.ROLLED_BACK for note in health_notes):
+        reverts = [edit for edit in outage.edits if edit.action.action == Verb.ROLLED_BACK]
+        reverts = [edit for edit in reverts if edit.version > outage.observations[0].index]
+        if reverts:
+            yield f"Nomad rolled it back {reverts[-1].action.detail}."
+
+
+# -- what was compared
+
+
+def _comparison(outage: Outage, suspects: Sequence[Suspect], *, is_explained: bool) -> Iterator[str]:
+    good = outage.last_good
+    if is_off(outage.now.spec) and suspects:
+        return
+    if good is None and len(outage.observations) == 1:
+        yield "A single snapshot has little history. Add one from a time when the job worked."
+    elif outage.is_new:
+        absent = [seen for seen in outage.observations if seen.spec is None]
+        yield f"It was registered after {absent[-1].source}, and no snapshot shows it working."
+    elif good is None:
+        yield "No snapshot shows it working. If it ever did, add a snapshot from that time."
+    elif not is_explained:
+        yield NOTHING
+    if good is None:
+        return
+    yield from _versions_ruled_out(outage, suspects, is_explained=is_explained)
+    if not is_explained:
+        yield from _nodes_ruled_out(outage)
+    stops = []
+    for seen in outage.since_good:
+        stops += [time for time in seen.stops if time > good.time]
+    if stops and not outage.reverted and all(each.rank != Rank.TRIGGER for each in suspects):
+        yield f"Trigger: somebody stopped an allocation of it at {time_text(min(stops), min(stops))} UTC."
+
+
+def _versions_ruled_out(outage: Outage, suspects: Sequence[Suspect], *, is_explained: bool) -> Iterator[str]:
+    """Yield one line for the versions since the job last worked that are no row."""
+    listed_actions = {suspect.action for suspect in suspects}
+    good_index = outage.last_good.index if outage.last_good else 0
+    failed_version = outage.failures[0].version if outage.failures else 2**64
+
+    def reason(edit: JobEdit) -> str:
+        if edit.action in listed_actions:
+            return ""
+        if edit.version in outage.stable_versions:
+            return "passed the deployment"
+        if edit.version <= outage.deployed_version:
+            return "the job worked afterwards"
+        if edit.version > failed_version or outage.is_late(edit.action):
+            return "after the first failure"
+        return "routine, or unrelated to the fault"
+
+    edits = []
+    for edit in outage.edits:
+        if edit.version > good_index and edit.after is not None and edit.action.action != Verb.ROLLED_BACK:
+            edits.append(edit)
+    parts = [f"{_version_range(list(same))} ({text})" for text, same in groupby(edits, reason) if text]
+    if parts:
+        yield f"Other job versions: {listed(parts, MAX_RANGES)}."
+    elif not is_explained and not edits:
+        yield f"The job is unchanged: version {outage.spec.Version} worked before."
+
+
+def _version_range(edits: Sequence[JobEdit]) -> str:
+    first, last = ((edit.after or Job()).Version for edit in (edits[0], edits[-1]))
+    return f"version {first}" if first == last else f"versions {first} to {last}"
+
+
+def _nodes_ruled_out(outage: Outage) -> Iterator[str]:
+    if not outage.failures or (node := outage.node_history.node(outage.failures[0].node)) is None:
+        return
+    if any(each.node == node.ID for each in outage.successes):
+        yield f"It first failed on {node.Name}, where it had run successfully before."
+    elif outage.successes:
+        yield (
+            f"It first failed on {node.Name}. No snapshot shows it working there. Snapshots do not contain a node's "
+            "files, so compare this node with the earlier ones."
+        )

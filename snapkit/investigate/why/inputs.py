@@ -1,0 +1,274 @@
+"""Compares what a task got from Nomad when it worked with what it gets now: variables, policies and tokens.
+
+A template that can't render has a certain cause. Snapshots can't tell why a process exits, so any other change is only
+likely: it came after the task last started well, and before it first failed.
+Source: the hooks in client/allocrunner and client/allocrunner/taskrunner in Nomad.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import cached_property
+
+import msgspec
+
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import Buffer
+from snapkit.analysis.access.task_reads import (
+    Policy,
+    Read,
+    has_token,
+    may_read,
+    named_in,
+    rules_for,
+    tasks_of,
+    variables_read,
+)
+from snapkit.analysis.actions import Action
+from snapkit.analysis.health.faults import Kind
+from snapkit.analysis.health.records import Job, Variable, decoded
+from snapkit.investigate.why.job_fields import BEFORE_START, paths_in, reads_templates
+from snapkit.investigate.why.observations import Attempt, TaskKey
+from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.suspects import Rank, Suspect
+
+_UUID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+
+class Link(msgspec.Struct, gc=False):
+    """The reference of a token to a role, or of a role to a policy."""
+
+    ID: str = ""
+    Name: str = ""
+
+
+class Token(msgspec.Struct, gc=False):
+    SecretID: str = ""
+    Policies: list[str] | None = None
+    Roles: list[Link] | None = None
+
+
+class Role(msgspec.Struct, gc=False):
+    Policies: list[Link] | None = None
+
+
+def may_explain(outage: Outage, action: Action, task: TaskKey, failure: Attempt, *, is_routine: bool = False) -> bool:
+    """Whether an action came after a task last started well, and before a failure."""
+    if outage.has_survived(action, failure):
+        return False
+    starts = [each.started for each in outage.successes if each.task == task]
+    if outage.last_rollout is not None and (is_routine or outage.fails_at_once):
+        starts.append(outage.last_rollout.action.time or 0)
+    is_change = action.latest_index > outage.baseline or (action.time is not None and action.action == Verb.CHANGED)
+    is_untested = outage.has_worked and is_change and outage.follows(action, max(starts, default=0))
+    return is_untested and outage.precedes(action, failure)
+
+
+class InputComparison:
+    """The variables, policies and tokens of a job, as suspects for one failure."""
+
+    def __init__(self, outage: Outage, failure: Attempt) -> None:
+        self._outage = outage
+        self._failure = failure
+        self._spec = outage.spec
+        self._variables = outage.series.variables
+        self._messages: set[str] = set()
+        for seen in outage.since_good:
+            self._messages |= seen.messages
+        self._reads = list(dict.fromkeys(variables_read(self._spec, self._messages)))
+
+    # -- variables that it can't get
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether a task reports that it can't get a variable, and the snapshot confirms that."""
+        reported = named_in(self._messages)
+        return any(read.key in reported and not self._can_get(self._spec, read) for read in self._reads)
+
+    def blockers(self) -> Iterator[Suspect]:
+        """Yield the changes after which a template can't get a variable that it needs."""
+        reported = named_in(self._messages)
+        for read in self._reads:
+            if read.kind == "required" and not self._can_get(self._spec, read):
+                rank = Rank.PROVEN if read.key in reported else Rank.FITS
+                for action, link in self._blocked_by(read):
+                    fields = paths_in(action.changes, "Templates", "Secrets") if action.table == "jobs" else ()
+                    yield Suspect(action, rank, link, fields)
+
+    @cached_property
+    def _policies(self) -> dict[tuple[str, ...], Buffer | None] | None:
+        """The policies of the last snapshot that are attached to workloads. None if ACLs are disabled."""
+        snapshot = self._outage.evidence.snapshot
+        if not snapshot.records("acl_tokens"):
+            return None
+        policies: dict[tuple[str, ...], Buffer | None] = {}
+        for key, record in snapshot.records("acl_policies").items():
+            if (decoded(record, Policy) or Policy()).JobACL:
+                policies[key] = record
+        return policies
+
+    def _record(self, key: tuple[str, ...]) -> Buffer | None:
+        return self._outage.evidence.snapshot.records("variables").get(key)
+
+    def _can_get(self, job: Job, read: Read) -> bool:
+        is_allowed = self._policies is None or may_read(job, read, self._policies.values())
+        return is_allowed and self._record(read.key) is not None and not self._key_deletions(read)
+
+    def _key_deletions(self, read: Read) -> list[Action]:
+        """Return the deletion of the root key that encrypts a variable."""
+        variable: Variable = decoded(self._record(read.key) or b"", Variable) or Variable()
+        key = (variable.KeyID,)
+        actions = [*self._outage.actions("root_keys", key), *self._outage.actions("root_key_meta", key)]
+        return [action for action in actions if action.action == Verb.DELETED]
+
+    def _blocked_by(self, read: Read) -> Iterator[tuple[Action, str]]:
+        def fails(job: Job) -> bool:
+            reads = (each for each in variables_read(job, self._messages) if each.key == read.key)
+            return any(each.kind == "required" and not self._can_get(job, each) for each in reads)
+
+        exists = self._record(read.key) is not None
+        edit = self._outage.introduced(fails)
+        is_new_version = edit is not None and edit.version > self._outage.passed_version
+        if edit is not None and is_new_version:
+            yield (
+                edit.action,
+                f"this version of it {'may not read' if exists else 'reads the missing'} variable {read.path}",
+            )
+        if exists:
+            for action in self._key_deletions(read):
+                yield action, f"this key encrypts its variable {read.path}"
+        else:
+            deletions = [each for each in self._outage.actions("variables", read.key) if each.action == Verb.DELETED]
+            for action in deletions[-1:]:
+                yield action, "it reads this variable"
+        for action in self._revocations(read):
+            yield action, f"this policy decides whether it may read {read.path}"
+
+    def _revocations(self, read: Read) -> Iterator[Action]:
+        """Yield the changes of policies without which a task could read a variable."""
+        policies = self._policies
+        if policies is None or may_read(self._spec, read, policies.values()):
+            return
+        for key, actions in self._outage.series.table("acl_policies").items():
+            for action in reversed(actions):
+                if action.before is not None or action.action == Verb.CREATED:
+                    is_guilty = may_read(self._spec, read, (policies | {key: action.before}).values())
+                else:  # no snapshot has its earlier rules
+                    is_guilty = rules_for(action.after, self._spec, read.group, read.task) is not None
+                if is_guilty:
+                    yield action
+                    break
+
+    # -- inputs that differ
+
+    def suspects(self) -> list[Suspect]:
+        """Return the changes of what a task got when it started, the last one first."""
+        fault = self._failure.fault
+        suspects: list[Suspect] = []
+        if reads_templates(self._outage.record, fault):
+            suspects += self._changed_variables()
+        if fault not in BEFORE_START:
+            suspects += self._changed_policies()
+            suspects += self._changed_tokens()
+            suspects += self._oversubscription()
+        return sorted(suspects, key=lambda each: each.action.latest_index, reverse=True)
+
+    def _may_explain(self, action: Action, task: TaskKey, *, is_routine: bool = False) -> bool:
+        return may_explain(self._outage, action, task, self._failure, is_routine=is_routine)
+
+    def _changed_variables(self) -> Iterator[Suspect]:
+        for read in self._reads:
+            for action in self._outage.all_actions("variables"):
+                suspect = self._changed_variable(action, read) if read.covers(action.key) else None
+                if suspect is None:
+                    continue
+                # A snapshot has only the time of the last write. An earlier one may have removed the item.
+                dated = replace(action, time=None) if suspect.rank == Rank.FITS else action
+                if self._may_explain(dated, (read.group, read.task), is_routine=suspect.rank == Rank.ROUTINE):
+                    yield suspect
+
+    def _changed_variable(self, action: Action, read: Read) -> Suspect | None:
+        link = "it can read this variable" if read.kind == "possible" else "it reads this variable"
+        was, new = self._variables.items(action.before), self._variables.items(action.after)
+        if was is None or new is None:
+            return Suspect(action, Rank.UNUSUAL if action.action == Verb.DELETED else Rank.ROUTINE, link)
+        now = self._variables.items(self._record(action.key)) or {}
+        # An item that has its old value again can't be why the job still fails.
+        items = [name for name in {*was, *new} if was.get(name) not in (new.get(name), now.get(name))]
+        items = sorted(filter(read.uses, items))
+        if removed := [name for name in items if name not in now and name not in new]:
+            return Suspect(action, Rank.FITS, f"it reads the item {removed[0]} of this variable")
+        if not items:
+            return None
+        earlier = [
+            each for each in self._outage.actions("variables", action.key) if each.latest_index < action.latest_index
+        ]
+        if any(self._changed_items(each) >= set(items) for each in earlier):
+            return Suspect(action, Rank.ROUTINE, f"{link}; earlier changes of the same items caused no outage")
+        return Suspect(action, Rank.UNUSUAL, link)
+
+    def _changed_items(self, action: Action) -> set[str]:
+        was, new = self._variables.items(action.before), self._variables.items(action.after)
+        return set() if was is None or new is None else {name for name, _ in was.items() ^ new.items()}
+
+    def _changed_policies(self) -> Iterator[Suspect]:
+        """Yield the changes of the policies of tasks whose needs the specification does not show."""
+        tasks = {(read.group, read.task) for read in self._reads if read.kind != "required"}
+        tasks |= {(group, task.Name) for group, task in tasks_of(self._spec) if has_token(task)}
+        for action in self._outage.all_actions("acl_policies") if tasks else ():
+            for task in tasks:
+                was, now = (rules_for(each, self._spec, *task) for each in (action.before, action.after))
+                if was != now and self._may_explain(action, task):
+                    yield Suspect(action, Rank.UNUSUAL, "this policy is attached to it")
+
+    def _oversubscription(self) -> Iterator[Suspect]:
+        for group, task in tasks_of(self._spec):
+            action = task.resources.MemoryMaxMB and self._outage.switched("MemoryOversubscriptionEnabled", to=False)
+            if action and self._may_explain(action, (group, task.Name)):
+                rank = Rank.PROVEN if self._failure.fault == Kind.OUT_OF_MEMORY else Rank.WEAK
+                yield Suspect(action, rank, "its memory_max needs memory oversubscription")
+
+    # -- ACL tokens in its variables or its specification
+
+    def _changed_tokens(self) -> Iterator[Suspect]:
+        """Yield the changes of the tokens that a task holds, and of their roles and policies."""
+        outage = self._outage
+        secrets = self._possible_secrets()
+        for snapshot in outage.series.snapshots if secrets else ():
+            for key, record in snapshot.records("acl_tokens").items():
+                token: Token = decoded(record, Token) or Token()
+                if token.SecretID not in secrets:
+                    continue
+                task, place = secrets.pop(token.SecretID)
+                for action, subject in self._token_changes(key, token):
+                    if action.action != Verb.CREATED and self._may_explain(action, task):
+                        yield Suspect(action, Rank.FITS, f"{subject} in {place}")
+
+    def _possible_secrets(self) -> dict[str, tuple[TaskKey, str]]:
+        """Return the task and the place of each value that has the form of a token."""
+        secrets = {}
+        for group in self._spec.TaskGroups or ():
+            for match in _UUID.findall(bytes(group.Tasks)):
+                task = self._failure.task if self._failure.task[1] else (group.Name, group.tasks[0].Name)
+                secrets[match.decode()] = task, "its specification"
+        for read in self._reads:
+            for name, value in (self._variables.items(self._record(read.key)) or {}).items():
+                if read.uses(name) and _UUID.fullmatch(value.strip().encode(errors="replace")):
+                    secrets[value.strip()] = (read.group, read.task), f"its variable {read.path}"
+        return secrets
+
+    def _token_changes(self, key: tuple[str, ...], token: Token) -> Iterator[tuple[Action, str]]:
+        outage = self._outage
+        policies = list(token.Policies or ())
+        for action in outage.actions("acl_tokens", key):
+            yield action, "it has this token"
+        for link in token.Roles or ():
+            for action in outage.actions("acl_roles", (link.ID,)):
+                role: Role = decoded(action.after or b"", Role) or Role()
+                policies += [each.Name for each in role.Policies or ()]
+                yield action, "this is a role of the token"
+        for name in dict.fromkeys(policies):
+            for action in outage.actions("acl_policies", (name,)):
+                yield action, "this is a policy of the token"

@@ -1,0 +1,212 @@
+"""Decides which changed fields of a job can cause a fault, and which ones a routine release changes.
+
+Source: `tasksUpdated` in scheduler/util.go, and the hooks in client/allocrunner/taskrunner, in Nomad.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from itertools import islice, pairwise
+
+from snapkit._internal.schema.codec import maps, pack, unpack
+from snapkit.analysis.health.faults import Kind
+from snapkit.analysis.health.records import Job, decoded
+from snapkit.analysis.records.changed_fields import changes_of, split_path
+from snapkit.analysis.records.field_diff import FieldChange
+from snapkit.investigate.why.observations import Attempt
+from snapkit.investigate.why.series import JobEdit
+from snapkit.snapshot import Snapshot
+
+# The names of fields are without the leading `TaskGroups.` and `Tasks.`. A name includes the fields below it.
+#: The fields that decide where a job runs.
+PLACEMENT = (
+    "Constraints", "Datacenters", "NodePool", "Count", "Priority", "Resources", "Networks", "Volumes", "Driver",
+    "EphemeralDisk", "Update.Canary",
+)  # fmt: skip
+#: Those of them that select nodes.
+NODE_SELECTION = ("Constraints", "Datacenters", "NodePool")
+#: The fields that a running task does not depend on.
+_NOT_FOR_TASKS = (
+    "Actions", "Affinities", "AllAtOnce", "Constraints", "Count", "Datacenters", "Disconnect", "KillSignal",
+    "KillTimeout", "LogConfig", "MaxClientDisconnect", "Migrate", "Name", "NodePool", "Periodic", "Priority",
+    "ReschedulePolicy", "RestartPolicy", "Scaling", "Services", "ShutdownDelay", "Spreads", "Stop", "UI", "Update",
+)  # fmt: skip
+_HEALTH = (
+    "Networks", "Services.Checks", "Services.PortLabel", "Services.Address", "Services.AddressMode", "Config.ports",
+    "Update.HealthCheck", "Update.HealthyDeadline", "Update.MinHealthyTime", "Update.ProgressDeadline",
+)  # fmt: skip
+#: A failed download -> the fields that define it.
+_DOWNLOADS: dict[Kind, tuple[str, ...]] = {
+    Kind.IMAGE: ("Config.image",),
+    Kind.REGISTRY_AUTH: ("Config.auth", "Config.image"),
+    Kind.REGISTRY_DOWN: ("Config.image", "Config.image_pull_timeout"),
+    Kind.ARTIFACT: ("Artifacts",),
+}
+#: The fields that Nomad's report of a fault points to.
+_REPORTED = {
+    **_DOWNLOADS,
+    Kind.VAULT: ("Vault", "Identities"),
+    Kind.OUT_OF_MEMORY: ("Resources.MemoryMB", "Resources.MemoryMaxMB"),
+    Kind.CHECK_FAILED: _HEALTH,
+    Kind.UNHEALTHY: _HEALTH,
+    Kind.SLOW_START: ("Update.HealthyDeadline", "Lifecycle"),
+    Kind.NOT_STARTED: ("Update.HealthyDeadline",),
+    Kind.EXITED_ZERO: ("Lifecycle",),
+}
+#: The fields that a client uses before it sets up the tasks of an allocation.
+_ALLOCATION_SETUP = ("Volumes", "Networks", "EphemeralDisk", "Consul", "Identities", "Services.Connect")
+#: The faults before the start of a process -> the only fields that this step of the start uses.
+_USED_BY_STEP = {
+    **_DOWNLOADS,
+    Kind.VAULT: ("Vault", "Identities", "Templates", "Secrets"),
+    Kind.TEMPLATE: ("Templates", "Secrets", "Consul", "Identities"),
+    Kind.NOT_STARTED: _ALLOCATION_SETUP,
+    Kind.SLOW_START: (*_ALLOCATION_SETUP, "Artifacts", "Config.image", "Templates", "Secrets", "Vault"),
+}
+REGISTRY = (Kind.REGISTRY_AUTH, Kind.REGISTRY_DOWN)
+#: The faults with which no process starts.
+BEFORE_START = (*_USED_BY_STEP, Kind.DRIVER, Kind.SETUP)
+#: A key of Env or Meta that names a release.
+_RELEASE_KEY = re.compile(r"(?:^|[_.-])(?:release|version|build|sha|commit|revision|deployed)(?:$|[_.-])", re.I)
+MAX_COMPARISONS = 300  # of the versions of other jobs, for one key
+REPEATED = 3  # new values, or jobs with a new value, after which the change of a field is routine
+
+
+def field_of(change: FieldChange) -> tuple[str, str]:
+    """Return a field such as `Env`, and its key such as `MODE`. The field of a whole task or group is ""."""
+    field, key = split_path("jobs", change.path)
+    return re.sub(r"^TaskGroups(?:\.Tasks)?(?:\.|$)", "", field), key
+
+
+def is_in(change: FieldChange, fields: Sequence[str]) -> bool:
+    field, _ = field_of(change)
+    return any(f"{field}.".startswith(f"{each}.") for each in fields)
+
+
+def paths_in(changes: Sequence[FieldChange], *fields: str) -> tuple[str, ...]:
+    """Return the paths of the changes in some fields. A release has others too, such as its number."""
+    return tuple(change.path for change in changes if is_in(change, fields))
+
+
+def replaces_allocations(edit: JobEdit) -> bool:
+    """Whether a version needs new allocations. Nomad applies other changes in place."""
+    return any(not is_in(change, _NOT_FOR_TASKS) for change in edit.action.changes)
+
+
+def can_cause(change: FieldChange, failure: Attempt, job: bytes) -> bool:
+    """Whether a change can cause a failure. `job` is the version with the change."""
+    field, key = field_of(change)
+    if is_reported(change, failure):
+        return True
+    if field in ("", "Driver", "Config") and failure.fault != Kind.NOT_STARTED:
+        return True
+    if failure.fault in _USED_BY_STEP:
+        if field in ("Env", "Meta"):
+            return bool(key) and key.encode() in _settings(job, failure.fault)
+        if field.startswith("Templates") and reads_templates(job, failure.fault):
+            return True
+        if field == "Config.image" and failure.fault in REGISTRY:
+            return False  # only its tag has changed
+        return is_in(change, _USED_BY_STEP[failure.fault])
+    if failure.fault in (Kind.SETUP, Kind.DRIVER) and field in ("Env", "Meta"):
+        # No process has read it. But the client interpolates variables, and a driver searches PATH for the command.
+        return key == "PATH" or (bool(key) and f"{key}}}".encode() in job)
+    if failure.fault == Kind.SETUP and _changes_only_tag(change):
+        return False
+    if failure.fault in (None, Kind.OTHER) and is_in(change, _HEALTH):
+        return True
+    if is_in(change, ("Services.Connect", "Services.Provider")):
+        return True
+    return not is_in(change, _NOT_FOR_TASKS) and not _is_increase(change)
+
+
+def is_reported(change: FieldChange, failure: Attempt) -> bool:
+    """Whether Nomad's report of a failure points to a change."""
+    if adds_task(change, failure):
+        return True
+    if failure.fault in (Kind.CHECK_FAILED, Kind.UNHEALTHY) and field_of(change)[0] == "Services":
+        return change.change != "removed"
+    if failure.fault in REGISTRY and _changes_only_tag(change):
+        return False  # a registry grants access to repositories, not to tags
+    return failure.fault is not None and is_in(change, _REPORTED.get(failure.fault, ())) and not _is_increase(change)
+
+
+def adds_task(change: FieldChange, failure: Attempt) -> bool:
+    return change.change == "added" and change.path.endswith(f'.Tasks["{failure.task[1]}"]')
+
+
+def reads_templates(job: bytes, fault: Kind | None) -> bool:
+    """Whether the step that fails can depend on what a template renders."""
+    if fault in _DOWNLOADS:
+        return b"${" in _settings(job, fault)
+    return fault not in (Kind.VAULT, Kind.SETUP, Kind.NOT_STARTED)
+
+
+def _settings(job: bytes, fault: Kind) -> bytes:
+    """Return the packed values that a step of the start uses. They can refer to variables of the environment."""
+    fields = ("Config.auth",) if fault in REGISTRY else _USED_BY_STEP[fault]
+    values = []
+    for group in maps(unpack(job), b"TaskGroups"):
+        for task in maps(group, b"Tasks"):
+            for field in fields:
+                value: object = task
+                for name in field.split("."):
+                    value = value.get(name.encode()) if isinstance(value, dict) else None
+                values.append(value)
+    return pack(values)
+
+
+def _is_increase(change: FieldChange) -> bool:
+    """Whether a task gets more of a resource, or more time to become healthy."""
+    if not is_in(change, ("Resources", "EphemeralDisk.SizeMB", "Update.HealthyDeadline", "Update.ProgressDeadline")):
+        return False
+    was, now = change.values(None)
+    return isinstance(was, int) and isinstance(now, int) and now > was
+
+
+def _changes_only_tag(change: FieldChange) -> bool:
+    if field_of(change)[0] != "Config.image":
+        return False
+    was, now = (re.sub(r"(?::[^:/@]*)?(?:@.*)?$", "", str(image)) for image in change.values(None))
+    return was == now
+
+
+class RoutineFields:
+    """The fields that the pipeline of a job changes with its releases."""
+
+    def __init__(self, edits: Sequence[JobEdit], snapshot: Snapshot) -> None:
+        self._snapshot = snapshot
+        values = defaultdict(set)
+        for edit in edits:
+            for change in edit.action.changes:
+                if change.change == "changed" and not is_in(change, PLACEMENT):
+                    values[change.path].add(change.after)
+        self._repeated = {path for path in values if len(values[path]) >= REPEATED}
+        self._common: dict[tuple[str, str], bool] = {}
+
+    def has(self, change: FieldChange) -> bool:
+        field, key = field_of(change)
+        if change.path in self._repeated or _changes_only_tag(change) or is_in(change, ("Services.Tags",)):
+            return True
+        if field not in ("Env", "Meta"):
+            return False
+        if not key:
+            return field == "Meta"  # the first release by a pipeline
+        if not self._repeated and _RELEASE_KEY.search(key):  # too few versions are known to count
+            return True
+        if (field, key) not in self._common:
+            self._common[field, key] = len(set(self._jobs_that_changed(field, key))) >= REPEATED
+        return self._common[field, key]
+
+    def _jobs_that_changed(self, field: str, key: str) -> Iterator[tuple[str, ...]]:
+        """Yield the jobs that have passed a deployment with a change of a key."""
+        versions = self._snapshot.records("job_versions")
+        steps = (pair for pair in pairwise(sorted(versions)) if pair[0][:2] == pair[1][:2])
+        with_key = (pair for pair in steps if key.encode(errors="replace") in bytes(versions[pair[1]]))
+        for earlier, later in islice(with_key, MAX_COMPARISONS):
+            before, after = bytes(versions[earlier]), bytes(versions[later])
+            is_stable = (decoded(after, Job) or Job()).Stable
+            if is_stable and any(field_of(each) == (field, key) for each in changes_of("jobs", before, after)):
+                yield later[:2]

@@ -1,0 +1,165 @@
+"""Chooses the step that undoes the change of a job: a scaling, a revert, a recovery, or only a look at its history."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from snapkit._internal.display.text import key_text
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit.analysis.health.records import Job
+from snapkit.analysis.health.reverts import Revert, choose_revert, stored_versions
+from snapkit.investigate.why.outage import MARGIN, Outage
+from snapkit.investigate.why.readiness import missing_node, missing_variable
+from snapkit.investigate.why.recoveries import job_recovery_step
+from snapkit.investigate.why.series import JobEdit, is_off
+from snapkit.investigate.why.suspects import Rank, Step, Suspect
+
+_BLOCKED = "Undo the further obstacle first, and then this change."
+_EDIT_FILE = "Undo the change in the job file, and run it again."
+
+
+def job_step(outage: Outage, suspects: Sequence[Suspect]) -> Step | None:
+    """Return how to undo the first suspect, which is a change of this job or of one that it needs."""
+    action = suspects[0].action
+    if len(action.key) != 2:
+        return None
+    key = action.key[0], action.key[1]
+    if key == outage.owner and outage.reverted:
+        return Step("Nomad has already rolled the job back. Fix this change before the next deployment.")
+    changed = outage if key == outage.key else Outage(outage.series, key)
+    edits = _edits_to_undo(changed, suspects)
+    if not edits:
+        return None
+    job = changed.now.spec
+    is_blocked = any(suspect.rank == Rank.LATE and suspect.action.key != key for suspect in suspects)
+    if job is None:
+        return Step(_BLOCKED) if is_blocked else job_recovery_step(changed, edits[0])
+    if key != outage.owner and (changed.now.works or changed.now.has_healthy_allocation):
+        text = f"Adapt this job to the change, or undo it. {key_text(key)} runs, and other jobs may rely on the change."
+        return _look(job, text)
+    if is_blocked:
+        return _look(job, _BLOCKED)
+    earlier = edits[0].before
+    if is_off(job) and earlier is not None:
+        lack = missing_node(changed, earlier) or missing_variable(changed, earlier)
+        if lack:
+            return _look(job, lack)
+    if edits[0].version <= job.CreateIndex:  # a purge deletes the versions, so only a snapshot has those from before
+        return job_recovery_step(changed, edits[0])
+    return _scaling(changed, job, edits) or _revert(changed, job, edits)
+
+
+def _edits_to_undo(changed: Outage, suspects: Sequence[Suspect]) -> list[JobEdit]:
+    """Return the first suspect and the other likely ones among the changes of a job, oldest first."""
+    first = suspects[0]
+    first_failed = changed.failures[0].version if changed.failures else 0
+    actions = {first.action}
+    for suspect in suspects:
+        # A stop is certain, but it does not clear the versions that failed before it.
+        is_outranked = first.rank == Rank.PROVEN < suspect.rank and not is_off(changed.now.spec)
+        is_likely = suspect.rank < Rank.WEAK and not is_outranked
+        # A version that passed its deployment is a weak suspect. But it is no target if the failures began with it.
+        has_failed = suspect.rank == Rank.WEAK and suspect.action.latest_index == first_failed
+        if is_likely or has_failed or suspect.rank == Rank.LATE:
+            actions.add(suspect.action)
+    return [edit for edit in changed.edits if edit.action in actions]
+
+
+def _command(verb: str, job: Job, *arguments: str, flags: Sequence[str] = ()) -> tuple[str, ...]:
+    return "nomad", "job", verb, *flags, f"-namespace={job.Namespace}", "--", job.ID, *arguments
+
+
+def _look(job: Job, text: str) -> Step:
+    return Step(f"{text} To see what each version changed:", _command("history", job, flags=["-p"]))
+
+
+# -- scaling up again
+
+
+def _scaling(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> Step | None:
+    """Return the step for a count of 0. Unlike a revert, a scaling keeps the later releases."""
+    deployment = changed.evidence.deployments.get(job.key)
+    is_refused = job.Type != "service" or (deployment is not None and deployment.is_active)
+    before = edits[0].before
+    if is_refused or job.Stop or before is None or changed.failures:
+        return None
+    counts = _counts_before_zero(job, before)
+    if not counts or not _would_run(changed, before):
+        return None
+    if changed.last_good is not None and changed.last_good.spec is not None:  # groups are scaled one at a time
+        counts = _counts_before_zero(job, changed.last_good.spec) | counts
+    first, *others = [_command("scale", job, group, str(count)) for group, count in counts.items()]
+    return Step("Unless it was scaled to 0 on purpose, scale it up again:", first, tuple(others))
+
+
+def _counts_before_zero(job: Job, earlier: Job) -> dict[str, int]:
+    """Return the earlier counts of the groups that are now scaled to 0."""
+    counts = {}
+    for group in earlier.TaskGroups or ():
+        current = job.group(group.Name)
+        if current is not None and current.Count == 0 < group.Count:
+            counts[group.Name] = group.Count
+    return counts
+
+
+def _would_run(changed: Outage, version: Job) -> bool:
+    """Whether a version has passed a deployment, or needs none."""
+    return version.Stable or not changed.update.MaxParallel or version.JobModifyIndex <= changed.confirmed_version
+
+
+# -- reverting
+
+
+def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> Step:
+    versions = stored_versions(changed.evidence.snapshot, [job.key])[job.key]
+    causes = [edit.after.Version for edit in edits if edit.after is not None]
+    revert = choose_revert(versions, causes, _worked(changed, job))
+    if revert.version is None:
+        return _look(job, f"{revert.remark} {_EDIT_FILE}")
+    target = next(version for version in versions if (version.get("Version") or 0) == revert.version)
+    if _has_failed(changed, target.get("JobModifyIndex") or 0) or _was_rescheduling(changed, edits, revert.version):
+        return _look(job, f"It has also failed with version {revert.version}, so a revert may not repair it.")
+    lead = "Fix this change, or revert"
+    if edits[-1].action.action == Verb.STOPPED or (len(edits) == 1 and is_off(edits[0].after)):
+        lead = "Unless it was turned off on purpose, revert"
+    return _revert_step(job, revert, lead)
+
+
+def _worked(changed: Outage, job: Job) -> list[int]:
+    """Return the numbers of the versions whose processes ran until they were replaced, and never failed."""
+    ran = {attempt.version for attempt in changed.attempts if attempt.length > MARGIN}
+    ran.update(attempt.version for attempt in changed.successes)
+    failed = {attempt.version for attempt in changed.attempts if attempt.fault is not None}
+    # An update in place gives a later version to a process that started with an earlier one.
+    first_failed = changed.failures[0].version if changed.failures else job.JobModifyIndex
+    numbers = []
+    for edit in changed.edits:
+        if edit.after is not None and job.CreateIndex <= edit.version < first_failed and edit.version in ran - failed:
+            numbers.append(edit.after.Version)
+    return numbers
+
+
+def _has_failed(changed: Outage, version: int) -> bool:
+    """Whether the present failures began with a version, or before it. `version` is a Raft index."""
+    return any(0 < failure.version <= version for failure in changed.failures)
+
+
+def _was_rescheduling(changed: Outage, edits: Sequence[JobEdit], version: int) -> bool:
+    """Whether a version had a failed allocation when it was stopped. Its delayed evaluation outlasts the allocation."""
+    stop = edits[0]
+    if stop.action.action != Verb.STOPPED or stop.before is None or stop.before.Version != version:
+        return False
+    for evaluation in changed.evidence.evals_of.get(stop.before.key, ()):
+        is_retry = (evaluation.TriggeredBy, evaluation.Status) == ("alloc-failure", "pending")
+        if is_retry and evaluation.CreateIndex > stop.before.JobModifyIndex:
+            return True
+    return False
+
+
+def _revert_step(job: Job, revert: Revert, lead: str) -> Step:
+    text = f"{lead} {job.ID} to version {revert.version}"
+    text += f". {revert.remark}" if revert.remark else ":"
+    # Otherwise the command waits for the promotion. For a system job, Nomad 1.11.3 monitors the failed deployment of
+    # the bad version, and exits with 1 although the revert has worked.
+    flags = ["-detach"] if revert.has_canaries or job.is_system else []
+    return Step(text, _command("revert", job, str(revert.version), flags=flags))

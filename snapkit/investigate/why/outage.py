@@ -1,0 +1,349 @@
+"""Establishes the two sides of the comparison: the attempts of a job that worked, and those that fail."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import cached_property
+
+import msgspec
+
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit.analysis.actions import Action
+from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.analysis.health.periodic_jobs import is_parent
+from snapkit.analysis.health.record_index import JobKey
+from snapkit.analysis.health.records import Job, decoded
+from snapkit.analysis.records.packed import Key
+from snapkit.investigate.why.job_fields import replaces_allocations
+from snapkit.investigate.why.nodes import NodeHistory
+from snapkit.investigate.why.observations import Attempt, Observation
+from snapkit.investigate.why.series import JobEdit, SnapshotSeries, is_off
+
+SECOND = 10**9
+SKEW = SECOND  # by which the clocks of a client and a server may differ
+#: A process worked if it ran this many times as long as the failing ones do, plus the margin.
+OUTLASTS, MARGIN = 1.5, 5 * SECOND
+#: The actions whose versions get the flag Stable from an earlier version.
+_COPY_STABLE = (Verb.SCALED, Verb.STOPPED, Verb.ROLLED_BACK)
+
+
+class UpdateStrategy(msgspec.Struct, gc=False):
+    MinHealthyTime: int = 0
+    MaxParallel: int = 0  # 0: it has no deployments
+    Canary: int = 0
+
+
+class Outage:
+    """The history of one job in a series of snapshots."""
+
+    def __init__(self, series: SnapshotSeries, key: JobKey, dependents: Sequence[JobKey] = ()) -> None:
+        self.series = series
+        self.key = key
+        self.dependents = dependents  # the jobs whose outages led to this one, because they need the job
+        self.evidence = series.latest.evidence
+        self.observations = series.observations(key)
+        self.now = self.observations[-1]
+        specs = [seen.spec for seen in self.observations if seen.spec is not None]
+        self.spec = specs[-1] if specs else Job(*key)
+        #: The job whose specification users write: for a run, its parent.
+        self.owner = self.spec.Namespace, self.spec.ParentID or self.spec.ID
+        self.node_history = NodeHistory(series)
+        #: The jobs that the search found to be down, and what each provides to this one.
+        self.down_providers: dict[JobKey, str] = {}
+
+    @cached_property
+    def record(self) -> bytes:
+        """The packed specification of the job in the last snapshot; empty if it is gone."""
+        return bytes(self.evidence.snapshot.records("jobs").get(self.key, b""))
+
+    @property
+    def is_new(self) -> bool:
+        """Whether the job was registered after the first snapshot, and has not been seen working."""
+        is_added = self.observations[0].spec is None and self.now.spec is not None
+        return is_added and self.spec.CreateIndex > self.observations[0].index and self.last_good is None
+
+    @property
+    def is_deploying(self) -> bool:
+        """Whether nothing but a deployment in progress keeps the last snapshot from showing that the job works."""
+        if self.now.works is not None or self.failures or self.reverted or self.lacks_runs:
+            return False
+        previous = self.observations[-2].index if len(self.observations) > 1 else 0
+        superseded = self.edits[:-1]
+        return not any(self.deployed_version < edit.version <= previous for edit in superseded)
+
+    @property
+    def stalled(self) -> Attempt | None:
+        """An allocation that waits for its start, unless it replaces one whose failure Nomad has deleted."""
+        if not self.now.pending or Kind.COLLECTED in self.now.kinds:
+            return None
+        has_crashed = any(failure.started for failure in self.failures)
+        return None if has_crashed else self.now.pending[0]
+
+    @property
+    def lacks_runs(self) -> bool:
+        """Whether it is a periodic or parameterized job whose runs Nomad has deleted."""
+        return is_parent(self.spec) and self.now.subject is None
+
+    def command(self, verb: str, *arguments: str, flags: Sequence[str] = ()) -> tuple[str, ...]:
+        """Return a `nomad job` command for the job, or for the run that fails."""
+        job = self.now.subject or self.spec
+        return "nomad", "job", verb, f"-namespace={job.Namespace}", *flags, "--", job.ID, *arguments
+
+    # -- snapshots
+
+    @cached_property
+    def last_good(self) -> Observation | None:
+        """The last snapshot in which the job worked. After an automatic revert, the last one before the release."""
+        before = self.reverted[0].version if self.reverted else 2**64
+        return next((seen for seen in reversed(self.observations) if seen.works and seen.index < before), None)
+
+    @cached_property
+    def since_good(self) -> list[Observation]:
+        """The snapshots after `last_good`."""
+        since = -1 if self.last_good is None else self.last_good.index
+        return [seen for seen in self.observations if seen.index > since]
+
+    @cached_property
+    def first_bad(self) -> Observation:
+        """The first snapshot of the outage, or else the last snapshot."""
+        for seen in self.since_good:
+            has_existed = seen.spec is not None or self.last_good is not None
+            was_turned_on_again = is_off(seen.spec) and not is_off(self.now.spec)
+            if seen.works is False and has_existed and not was_turned_on_again and seen.index >= self.deployed_version:
+                return seen
+        return self.now
+
+    @cached_property
+    def baseline(self) -> int:
+        """The Raft index of the first snapshot. 0 if the outage had begun by then, so that earlier changes count."""
+        first = self.observations[0]
+        return 0 if self.first_bad is first and self.last_good is None else first.index
+
+    @cached_property
+    def nodes(self) -> set[str]:
+        """The IDs of the nodes on which the job has had allocations since it last worked."""
+        nodes: set[str] = set()
+        for seen in filter(None, (self.last_good, *self.since_good)):
+            nodes.update(seen.allocs.values())
+        return nodes | {attempt.node for attempt in self.last_successes}
+
+    @cached_property
+    def faults(self) -> list[Fault]:
+        """What the snapshots since `last_good` report, the latest first."""
+        faults: list[Fault] = []
+        for seen in reversed(self.since_good):
+            faults += seen.health.faults
+        return faults
+
+    # -- versions
+
+    @cached_property
+    def edits(self) -> list[JobEdit]:
+        """The changes of the job itself. A run has only those that its parent had at the launch."""
+        edits = self.series.edits(self.owner)
+        if self.owner != self.key:
+            return [edit for edit in edits if edit.version < self.spec.CreateIndex]
+        return edits
+
+    @cached_property
+    def stable_versions(self) -> set[int]:
+        """The Raft indexes of the versions that passed a deployment."""
+        stable: set[int] = set()
+        for seen in self.observations:
+            stable.update(version for version, is_stable in seen.versions.items() if is_stable)
+        # The deployment of one group marks the whole job as stable. That of another group can fail afterwards.
+        latest = self.evidence.deployments.get(self.key)
+        current = self.spec.CreateIndex, self.spec.Version
+        if latest is not None and latest.Status == "failed" and (latest.JobCreateIndex, latest.JobVersion) == current:
+            stable.discard(self.spec.JobModifyIndex)
+        return stable - {edit.version for edit in self.edits if edit.action.action in _COPY_STABLE}
+
+    @cached_property
+    def reverted(self) -> list[JobEdit]:
+        """The releases since the last successful one, if Nomad has reverted them and the old version does not fail."""
+        edits = [edit for edit in self.edits if edit.action.action != Verb.SCALED]
+        if not edits or edits[-1].action.action != Verb.ROLLED_BACK or self.now.unplaced:
+            return []
+        if self.now.works is False:
+            return []
+        releases: list[JobEdit] = []
+        for edit in reversed(edits):
+            if edit.action.action == Verb.ROLLED_BACK:
+                continue
+            if edit.version in self.stable_versions or edit.is_first:
+                break
+            releases.insert(0, edit)
+        return releases
+
+    def _newest(self, versions: Sequence[int]) -> int:
+        """Return the newest of some versions that worked. The copy that a revert creates does not count."""
+        before = self.reverted[0].version if self.reverted else 2**64
+        return max((version for version in versions if version < before), default=0)
+
+    @cached_property
+    def confirmed_version(self) -> int:
+        """The Raft index of the newest version that a snapshot shows working; 0 if there is none."""
+        return self._newest([each.version for each in self.successes if each.is_confirmed])
+
+    @cached_property
+    def deployed_version(self) -> int:
+        """The Raft index of the newest version that had all its allocations healthy; 0 if there is none."""
+        return self._newest([self.confirmed_version, *self.stable_versions])
+
+    @cached_property
+    def passed_version(self) -> int:
+        """The Raft index of the newest version that passed a deployment or ran for a while; 0 if there is none."""
+        # An update in place gives a later version to a process that started with an earlier one.
+        started = [min(each.version, each.placed) for each in self.successes]
+        return self._newest([self.deployed_version, *started])
+
+    @cached_property
+    def update(self) -> UpdateStrategy:
+        """The update block of its most patient task group."""
+        updates = [decoded(group.Update, UpdateStrategy) or UpdateStrategy() for group in self.spec.TaskGroups or ()]
+        return max(updates, key=lambda update: update.MinHealthyTime, default=UpdateStrategy())
+
+    @property
+    def has_worked(self) -> bool:
+        """Whether there is anything to compare a failure with."""
+        return self.last_good is not None or self.passed_version > 0
+
+    @cached_property
+    def last_rollout(self) -> JobEdit | None:
+        """The last version whose new allocations passed a deployment. Nomad may have deleted them since."""
+        passed = [edit for edit in self.edits if edit.version in self.stable_versions and replaces_allocations(edit)]
+        return next((edit for edit in reversed(passed) if edit.action.action == Verb.REGISTERED), None)
+
+    def introduced(self, has_fault: Callable[[Job], bool]) -> JobEdit | None:
+        """Return the last change of the job that introduced a fault which it still has. Its first creation is none."""
+        for edit in reversed(self.edits):
+            if edit.after is None:
+                continue
+            if (edit.is_first and edit.before is None) or not has_fault(edit.after):
+                return None
+            if edit.before is not None and not has_fault(edit.before):
+                return edit
+        return None
+
+    # -- attempts
+
+    @cached_property
+    def attempts(self) -> list[Attempt]:
+        """The attempts in all snapshots."""
+        attempts = []
+        for seen in self.observations:
+            attempts += seen.attempts
+        return attempts
+
+    @cached_property
+    def _recent_failures(self) -> list[Attempt]:
+        """The failures since the job last worked, and the earlier ones of the allocations that ran then."""
+        good = self.last_good
+        failures: dict[object, Attempt] = {}
+        for each in self.attempts:
+            is_recent = good is None or each.ended > good.time or each.alloc in good.allocs
+            if each.fault is not None and is_recent:
+                failures.setdefault((each.alloc, each.task, each.ended), each)  # several snapshots can have it
+        return sorted(failures.values(), key=lambda each: each.ended)
+
+    @cached_property
+    def time_to_failure(self) -> int:
+        """How long a process runs before it fails, in nanoseconds. The first one to fail may have worked for long."""
+        failures = self._recent_failures
+        return failures[-1].length if len(failures) > 1 else 0
+
+    @property
+    def fails_at_once(self) -> bool:
+        """Whether no deployment could pass with the present fault."""
+        return any(each.length < self.update.MinHealthyTime for each in self._recent_failures[-1:])
+
+    @cached_property
+    def successes(self) -> list[Attempt]:
+        """The attempts that worked, oldest first."""
+        enough = OUTLASTS * self.time_to_failure
+        failing_tasks = {each.task for each in self._recent_failures}
+        # A snapshot can catch an allocation between two crashes.
+        flapping = {each.alloc for each in self._recent_failures if each.length}
+        flapping -= {each.alloc for each in self.attempts if each.task in failing_tasks and each.length > enough}
+        successes = []
+        for each in self.attempts:
+            is_telling = each.is_accepted and (each.task in failing_tasks or not failing_tasks)
+            has_lasted = is_telling and each.length > enough + MARGIN and not self.spec.is_batch
+            if has_lasted or (each.is_confirmed and each.alloc not in flapping):
+                successes.append(each)
+        return sorted(successes, key=lambda each: (each.placed, each.started))
+
+    @cached_property
+    def last_successes(self) -> list[Attempt]:
+        """The last attempt that worked in each slot which the job has had since `last_good`."""
+        good = self.last_good
+        by_slot = {}
+        for each in self.successes:
+            if good is None or each.alloc in good.allocs or each.placed > good.index:
+                by_slot[each.slot] = each
+        return list(by_slot.values())
+
+    @cached_property
+    def last_placement(self) -> int:
+        """The Raft index of the newest allocation that worked."""
+        return self.successes[-1].placed if self.successes else 0
+
+    @cached_property
+    def failures(self) -> list[Attempt]:
+        """The failures from which the job has not recovered, oldest first."""
+        if self.reverted:
+            return [each for each in self._recent_failures if each.version >= self.reverted[0].version]
+        recovered: dict[str, int] = {}
+        for each in self.successes:
+            recovered[each.slot] = max(each.started, recovered.get(each.slot, 0))
+        passed = max(self.stable_versions, default=0) if self.fails_at_once else 0
+        failures = [each for each in self._recent_failures if each.ended > recovered.get(each.slot, 0)]
+        return [each for each in failures if each.version >= passed]
+
+    # -- actions on other objects
+
+    def actions(self, table: str, key: Key) -> list[Action]:
+        """Return the actions on an object, oldest first."""
+        return list(self.series.table(table).get(key, ()))
+
+    def all_actions(self, table: str) -> Iterator[Action]:
+        for actions in self.series.table(table).values():
+            yield from actions
+
+    def switched(self, path: str, *, to: bool) -> Action | None:
+        """Return the last change of a flag in the scheduler configuration, if it set the flag to this value."""
+        for action in reversed(self.actions("scheduler_config", ())):
+            if action.before is None and path == "PauseEvalBroker":
+                return action  # no snapshot has the earlier configuration, and this flag is off by default
+            for change in action.changes:
+                if change.path == path:
+                    return action if bool(change.values(None)[1]) == to else None
+        return None
+
+    def is_untested(self, action: Action) -> bool:
+        """Whether no snapshot after an action shows the job working."""
+        return self.last_good is None or action.latest_index > self.last_good.index
+
+    def is_late(self, action: Action) -> bool:
+        """Whether an action came after the first snapshot of the outage."""
+        since, until = action.limits
+        return min(since + 1, until) > self.first_bad.index
+
+    def precedes(self, action: Action, failure: Attempt) -> bool:
+        """Whether an action may have come before a failure."""
+        if action.time is not None and failure.ended and action.time > failure.ended + SKEW:
+            return False
+        since, until = action.limits
+        first_seen = next((seen for seen in self.observations if failure in seen.attempts), self.first_bad)
+        return min(since + 1, until) <= first_seen.index
+
+    def has_survived(self, action: Action, failure: Attempt) -> bool:
+        """Whether the process that failed still worked in a snapshot after an action."""
+        good = self.last_good
+        return good is not None and 0 < failure.started < good.time and action.latest_index <= good.index
+
+    def follows(self, action: Action, time: int) -> bool:
+        """Whether an action may have come after a time."""
+        if action.time is not None:
+            return action.time > time
+        return self.observations[self.series.position(action)].time > time

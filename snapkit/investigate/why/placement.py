@@ -1,0 +1,351 @@
+"""Finds the changes that left a task group without a node.
+
+The differences since the job was last placed are its own versions, the changes and replacements of nodes, and what
+other jobs took. The scheduler's checks rank them: a change is a cause if a node passes a check without it, and if that
+node has no obstacle which it has always had. If the checks find no cause, the differences are listed as they are.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+from typing import NamedTuple
+
+from snapkit._internal.display.text import key_text
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit.analysis.actions import Action
+from snapkit.analysis.health.node_requirements import HOST_VOLUME, WRITABLE
+from snapkit.analysis.health.records import HostVolume, Job, JobGroup, Node, decoded
+from snapkit.analysis.health.resources import capacity
+from snapkit.investigate.why.capacity import Taker
+from snapkit.investigate.why.job_fields import PLACEMENT, paths_in, replaces_allocations
+from snapkit.investigate.why.nodes import EVACUATIONS, NodeChange, differing, properties
+from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.scheduler_checks import Check, Obstacle, Obstacles
+from snapkit.investigate.why.series import JobEdit
+from snapkit.investigate.why.suspects import Rank, Step, Suspect
+
+_SCHEDULERS = {"service": "Service", "batch": "Batch", "system": "System", "sysbatch": "SysBatch"}
+
+
+class NodeFix(NamedTuple):
+    """The changes that have to be undone for one node to fit."""
+
+    suspects: list[Suspect]
+    is_own_node: bool  # whether the job ran on the node, or on one that it replaced
+
+    @property
+    def actions(self) -> frozenset[Action]:
+        return frozenset(suspect.action for suspect in self.suspects)
+
+
+class PlacementComparison:
+    """The nodes of a cluster, as places for one task group. `job` is the job or run that lacks a node."""
+
+    def __init__(self, outage: Outage, job: Job, group: JobGroup) -> None:
+        self._outage = outage
+        self._history = outage.node_history
+        self._job = job
+        self._group = group
+        self._obstacles = Obstacles(outage, job, group)
+
+    def suspects(self, missing: int) -> list[Suspect]:
+        """Return the changes without which a node would fit. `missing`: the number of allocations that have none."""
+        outage = self._outage
+        if self._has_free_node and not any(seen.found_no_node for seen in outage.since_good):
+            return [each for each in self._losses if each.action.key[0] in outage.now.allocs.values()]
+        demands = [*self._evacuations, *self._growth]  # they made it need a node
+        fixes = self._fixes(outage.baseline)
+        if not fixes and not self._losses and not self._growth and outage.last_good:
+            fixes = self._fixes(0)  # a cause can be dormant since before the first snapshot
+        causes, others = [], []
+        for suspect in _fewest(fixes):
+            if outage.is_late(suspect.action):
+                others.append(suspect.at_best(Rank.LATE))
+            elif suspect.rank >= Rank.WEAK:
+                others.append(suspect)
+            else:
+                causes.append(suspect)
+        if not causes:
+            unexplained = [] if self._growth or self._losses else self._unexplained()
+            return [*unexplained, *demands, *others]
+        if self._job.is_system:  # it needs each of its nodes
+            return [*causes, *self._losses, *others]
+        if self._is_demand_the_cause(causes, fixes, missing):
+            return [*demands, *(each.at_best(Rank.WEAK) for each in causes), *others]
+        return [*causes, *(each.at_best(Rank.TRIGGER) for each in demands), *others]
+
+    def _is_demand_the_cause(self, causes: Sequence[Suspect], fixes: Sequence[NodeFix], missing: int) -> bool:
+        """Whether the loss of its node, or its new count, explains the outage better than what keeps it from others."""
+        outage = self._outage
+        if any(each.action in self._new_versions for each in causes):
+            return False
+        if self._losses:
+            # A node that dies is never harmless. And without a good snapshot, the others may never have had room.
+            return not outage.last_good or any(each.action.action == Verb.LOST_CONTACT for each in self._losses)
+        if not self._growth:
+            return False
+        grown = self._growth[0].action.latest_index
+        is_ordinary_use = all(each.action.table == "jobs" and each.action.latest_index < grown for each in causes)
+        return missing > len(fixes) or (is_ordinary_use and self._is_record_count)
+
+    @cached_property
+    def _new_versions(self) -> set[Action]:
+        """The versions of the job with which it has never had all its allocations."""
+        return {edit.action for edit in self._outage.edits if edit.version > self._outage.deployed_version}
+
+    @cached_property
+    def _served(self) -> set[str]:
+        """The IDs of the nodes on which a system job needs no further allocation."""
+        return {node.ID for node in self._obstacles.occupied} if self._job.is_system else set()
+
+    @cached_property
+    def _has_free_node(self) -> bool:
+        """Whether a node passes all the checks that are repeated here."""
+        nodes = (node for node in self._history.current.values() if node.is_eligible and node.ID not in self._served)
+        return any(next(self._obstacles.of(self._job, node), None) is None for node in nodes)
+
+    def departures(self) -> Iterator[Suspect]:
+        """Yield the changes after which a system job no longer runs on some eligible nodes."""
+        ever: set[str] = set()
+        for seen in self._outage.observations:
+            ever.update(seen.allocs.values())
+        occupied = {node.ID for node in self._obstacles.occupied} | set(self._outage.now.allocs.values())
+        for node in self._history.current.values():
+            if node.is_eligible and node.ID not in occupied and not ever.isdisjoint(self._history.lineage(node)):
+                for suspect in self._blame(node, self._outage.baseline) or ():
+                    yield suspect.at_best(Rank.FITS)
+
+    # -- what made it need a node
+
+    @cached_property
+    def _evacuations(self) -> list[Suspect]:
+        """The actions that took away the nodes on which it ran, the last one first."""
+        suspects = []
+        for node_id in sorted(self._outage.nodes):
+            action = self._history.departure(node_id)
+            if action is None or action.action not in EVACUATIONS:
+                continue
+            if replacement := self._history.replacements.get(node_id):
+                suspects.append(self._history.suspect(replacement, Rank.WEAK, "it ran on this node", self._job))
+            else:
+                suspects.append(Suspect(action, Rank.PROVEN, "it ran on this node"))
+        return sorted(suspects, key=lambda each: (self._outage.is_late(each.action), -each.action.latest_index))
+
+    @cached_property
+    def _losses(self) -> list[Suspect]:
+        """The evacuations of its nodes that were not replaced."""
+        return [each for each in self._evacuations if each.rank == Rank.PROVEN]
+
+    @cached_property
+    def _running(self) -> int:
+        allocs = self._outage.evidence.allocs_of.get(self._job.key, ())
+        return sum(alloc.is_live and alloc.TaskGroup == self._group.Name for alloc in allocs)
+
+    @cached_property
+    def _growth(self) -> list[Suspect]:
+        """The change that raised the count above the number of allocations that run, if it never had them all."""
+        running = self._running
+        edit = self._outage.introduced(lambda job: self._obstacles.group_in(job).Count > running)
+        if edit is None or edit.action not in self._new_versions or self._job.is_system or not running:
+            return []
+        link = f"its count is {self._group.Count:,}, and its nodes have room for {running:,}"
+        step: Step | None = Step(
+            "Add nodes, or lower the count:", self._outage.command("scale", self._group.Name, str(running))
+        )
+        deployment = self._outage.evidence.deployments.get(self._job.key)
+        if deployment is not None and deployment.is_active:  # Nomad refuses to scale then
+            step = None
+        return [Suspect(edit.action, Rank.PROVEN, link, _placement_paths(edit), step)]
+
+    @cached_property
+    def _is_record_count(self) -> bool:
+        """Whether the task group has never worked with its present count."""
+        for edit in self._outage.edits:
+            has_worked = edit.after is not None and edit.action not in self._new_versions
+            if has_worked and self._obstacles.group_in(edit.after or self._job).Count >= self._group.Count:
+                return False
+        return True
+
+    # -- what keeps it from each node
+
+    def _fixes(self, since: int) -> list[NodeFix]:
+        """Return the fix of each node that has one, the best first. Only changes after a Raft index count."""
+        outage, history = self._outage, self._history
+        evacuations = {each.action for each in self._losses}
+        fixes = []
+        for node in (*history.current.values(), *history.removed.values()):
+            departure = history.departure(node.ID)
+            is_missed = node.ID in outage.nodes or (departure is not None and outage.is_untested(departure))
+            is_long_gone = node.ID in history.removed and not is_missed
+            if node.ID in self._served or node.ID in history.replacements or is_long_gone:
+                continue
+            suspects = self._blame(node, since)
+            is_available = node.is_eligible and node.ID in history.current
+            if suspects is None or not (is_available or (departure and departure.latest_index > since)):
+                continue
+            is_own_node = not outage.nodes.isdisjoint(history.lineage(node))
+            if departure is not None and departure not in evacuations:
+                link = "it ran on this node" if node.ID in outage.nodes else "it could use this node"
+                suspects.append(Suspect(departure, Rank.PROVEN, link))
+            if suspects:
+                fixes.append(NodeFix(suspects, is_own_node))
+        if self._has_free_node:  # Nomad disagrees, so it only matters what happened to the nodes that it ran on
+            fixes = [fix for fix in fixes if fix.is_own_node]
+        return sorted(fixes, key=lambda fix: (not fix.is_own_node, len(fix.suspects)))
+
+    def _blame(self, node: Node, since: int) -> list[Suspect] | None:
+        """Return the changes behind all obstacles of a node. None if one of them has none."""
+        suspects: dict[Action, Suspect] = {}
+        is_filtered = False
+        for obstacle in self._obstacles.of(self._job, node):
+            behind = self._behind(obstacle, node, since)
+            if not behind:
+                return None
+            if obstacle.check == Check.RESOURCE and is_filtered:
+                continue  # the scheduler does not get that far, so nothing confirms the shortage
+            is_filtered = obstacle.check != Check.RESOURCE
+            for suspect in behind:
+                suspects.setdefault(suspect.action, suspect)
+        return list(suspects.values())
+
+    def _behind(self, obstacle: Obstacle, node: Node, since: int) -> list[Suspect]:
+        """Return the changes that created an obstacle, the last one first."""
+        outage = self._outage
+        if obstacle.check == Check.EQUIPMENT and (deletion := self._deleted_volume(obstacle, node)):
+            return [Suspect(deletion, Rank.PROVEN, "it mounts this volume")]
+        suspects = []
+        edit = outage.introduced(lambda job: obstacle in self._obstacles.of(job, node))
+        if edit is not None and edit.version > since:
+            link = f"since this version it needs {self._obstacles.need(obstacle, node)}, and no node fits"
+            rank = Rank.PROVEN if edit.action in self._new_versions else Rank.WEAK
+            suspects.append(Suspect(edit.action, rank, link, _placement_paths(edit)))
+        change = self._node_change(obstacle, node)
+        if change is not None and change.action.latest_index > since:
+            need = f"it needs {self._obstacles.need(obstacle, node)}"
+            suspects.append(self._history.suspect(change, Rank.PROVEN, need, self._job, [obstacle.name]))
+        suspects.sort(key=lambda each: each.action.latest_index, reverse=True)
+        return self._with_takers(suspects, obstacle.name, node) if obstacle.check == Check.RESOURCE else suspects
+
+    def _node_change(self, obstacle: Obstacle, node: Node) -> NodeChange | None:
+        """Return the last change or replacement before which a node did not have an obstacle."""
+        for change in self._history.changes(node):
+            if obstacle.check == Check.RESOURCE:
+                lost = capacity(change.before, obstacle.name) - capacity(node, obstacle.name)
+                if lost >= self._obstacles.capacity.shortages(self._group, node)[obstacle.name]:
+                    return change
+            elif obstacle.name == "distinct_hosts":
+                return None
+            elif obstacle.check == Check.DISTINCT and not differing(properties(change.before), properties(node)):
+                continue
+            elif obstacle not in self._obstacles.of(self._job, change.before):
+                return change
+        return None
+
+    def _deleted_volume(self, obstacle: Obstacle, node: Node) -> Action | None:
+        """Return the deletion of the dynamic host volume that a node lacks."""
+        for action in self._outage.all_actions("host_volumes"):
+            volume = decoded(action.before, HostVolume) if action.action == Verb.DELETED and action.before else None
+            if volume is None or (volume.NodeID, volume.Namespace) != (node.ID, self._job.Namespace):
+                continue
+            name = f"{HOST_VOLUME} {volume.Name.removesuffix('[0]')}"
+            if obstacle.name in (name, f"{WRITABLE} {name}"):
+                return action
+        return None
+
+    def _with_takers(self, suspects: list[Suspect], resource: str, node: Node) -> list[Suspect]:
+        """Return the changes behind a shortage. `suspects` made the job larger or the node smaller, the last first."""
+        usage = self._obstacles.capacity
+        shortage = usage.shortages(self._group, node)[resource]
+        takers = usage.takers(node, resource, shortage)
+        if suspects:  # they are the cause, unless the node had enough after them
+            since = suspects[0].action.latest_index
+            later = [each for each in takers if each.action.latest_index > since]
+            if sum(each.amount for each in later if not self._outage.is_late(each.action)) < shortage:
+                takers = []
+        if takers:
+            return [_taken(taker, resource, node) for taker in takers]
+        if any(each.rank == Rank.PROVEN for each in suspects):
+            return suspects
+        return [
+            *self._blocked_canary(resource, node, shortage),
+            *self._lost_preemption(resource, node, shortage),
+            *suspects,
+        ]
+
+    def _blocked_canary(self, resource: str, node: Node, shortage: int) -> Iterator[Suspect]:
+        """Yield the release whose canary would fit without the allocations that it is meant to replace."""
+        if self._obstacles.capacity.held_by_old_versions(node, resource) < shortage:
+            return
+        for edit in self._outage.edits:
+            if edit.action in self._new_versions and replaces_allocations(edit):
+                link = f"its canary needs {resource} on {node.Name}, which the old version holds"
+                step = Step("Add a node for the canary, or deploy without canaries.")
+                yield Suspect(edit.action, Rank.PROVEN, link, _placement_paths(edit), step)
+                return
+
+    def _lost_preemption(self, resource: str, node: Node, shortage: int) -> Iterator[Suspect]:
+        """Yield the change since which the job can't take a resource from jobs with a lower priority."""
+
+        def could_preempt(job: Job) -> bool:
+            return self._obstacles.capacity.could_preempt(job.Priority, node, resource, shortage)
+
+        if edit := self._outage.introduced(lambda job: not could_preempt(job)):
+            link = f"its priority is now too low to get {resource} on {node.Name}"
+            yield Suspect(edit.action, Rank.FITS, link, ("Priority",))
+        flag = f"PreemptionConfig.{_SCHEDULERS.get(self._job.Type)}SchedulerEnabled"
+        if could_preempt(self._job) and (switch := self._outage.switched(flag, to=False)):
+            yield Suspect(switch, Rank.PROVEN, f"it needs preemption to get {resource}")
+
+    # -- what the checks can't explain
+
+    def _unexplained(self) -> Iterator[Suspect]:
+        """Yield what has changed since the job was last placed, in the fields that the scheduler reads."""
+        outage = self._outage
+        if not outage.has_worked:
+            return
+        blockers: set[str] = set()
+        for fault in outage.faults:
+            blockers.update(fault.blockers)
+        for edit in outage.edits:
+            if edit.action in self._new_versions and (paths := _placement_paths(edit)):
+                link = "it has had no node since this version changed what it needs"
+                yield Suspect(edit.action, Rank.NEW_VERSION, link, paths)
+        for node in self._history.current.values():
+            if outage.nodes.isdisjoint(self._history.lineage(node)):
+                continue
+            for change in self._history.changes(node):
+                names = differing(properties(change.before), properties(change.after))
+                if names and change.action.latest_index > outage.last_placement:
+                    is_blocker = not blockers.isdisjoint(names)
+                    if blockers and not is_blocker:
+                        continue
+                    rank = Rank.FITS if is_blocker else Rank.WEAK
+                    yield self._history.suspect(change, rank, "it ran on this node", self._job, blockers)
+
+
+def _placement_paths(edit: JobEdit) -> tuple[str, ...]:
+    return paths_in(edit.action.changes, *PLACEMENT)
+
+
+def _taken(taker: Taker, resource: str, node: Node) -> Suspect:
+    job = key_text(taker.job)
+    link = f"it needs {resource} on {node.Name}, which this job took"
+    if taker.action.table == "nodes":
+        link = f"{job} moved from this node to {node.Name}, where it needs {resource}"
+    text = f"Add a node, or move or shrink {job}. To see what uses {node.Name}:"
+    return Suspect(taker.action, Rank.PROVEN, link, step=Step(text, ("nomad", "node", "status", node.ID)))
+
+
+def _fewest(fixes: Sequence[NodeFix]) -> list[Suspect]:
+    """Return the suspects of the fixes, without those of a fix that includes a better one."""
+    kept: list[NodeFix] = []
+    suspects = []
+    for fix in fixes:
+        if len(fix.suspects) > 1 and any(other.actions <= fix.actions for other in kept):
+            continue
+        # If something happened to its own node, it matters less that others are full.
+        is_second_best = bool(kept) and kept[0].is_own_node and not fix.is_own_node
+        suspects += [each.at_best(Rank.WEAK) if is_second_best else each for each in fix.suspects]
+        kept.append(fix)
+    return suspects

@@ -1,0 +1,33 @@
+"""Finds what a job that is off would lack if it were started again. The cluster goes on changing without it."""
+
+from __future__ import annotations
+
+import msgspec
+
+from snapkit.analysis.access.task_reads import variables_read
+from snapkit.analysis.health.records import Job
+from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.scheduler_checks import Obstacles
+
+
+def missing_node(outage: Outage, job: Job) -> str:
+    """Return a sentence if a task group of a version fits on no node, else "". Starting it could preempt other jobs."""
+    nodes = [node for node in outage.evidence.nodes.values() if node.is_eligible]
+    # As for any new version, its own allocations that are still stopping don't count.
+    restarted = msgspec.structs.replace(job, Version=-1)
+    for group in job.TaskGroups or ():
+        if group.Count == 0:
+            continue
+        obstacles = Obstacles(outage, restarted, group)
+        if not any(next(obstacles.of(restarted, node), None) is None for node in nodes):
+            return f"No node has what its group {group.Name} needs, so provide one before you start it again."
+    return ""
+
+
+def missing_variable(outage: Outage, job: Job) -> str:
+    """Return a sentence if a version needs a variable that does not exist, else ""."""
+    existing = outage.evidence.snapshot.records("variables")
+    for reading in variables_read(job):
+        if reading.kind == "required" and reading.key not in existing:
+            return f"Its variable {reading.path} is missing, so recover that before you start it again."
+    return ""

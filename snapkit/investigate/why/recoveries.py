@@ -1,0 +1,174 @@
+"""Chooses the `snapkit recover` that brings an object back from an earlier snapshot.
+
+What was deleted is recovered, because that overwrites nothing. What others depend on, and what grants rights, is only
+previewed: the change may have been right.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from snapkit._internal.display.text import key_text, listed
+from snapkit.analysis.access.task_reads import variables_read
+from snapkit.analysis.actions import Action
+from snapkit.analysis.health.records import Job, read
+from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.readiness import missing_node
+from snapkit.investigate.why.series import JobEdit, is_off
+from snapkit.investigate.why.suspects import Rank, Step, Suspect
+from snapkit.snapshot import Snapshot
+
+MAX_LISTED = 4  # jobs in a sentence
+#: The tables whose objects `snapkit recover` can bring back, apart from jobs -> who else depends on one.
+_AFFECTED = {
+    "variables": "every job that reads it",
+    "namespaces": "every job in the namespace",
+    "acl_policies": "every job and token that has the policy",
+    "acl_roles": "every token that has the role",
+    "acl_tokens": "everybody who has the token",
+}
+_ASKS = "The command shows the change, and asks before it writes:"
+_PREVIEW = "To preview the recovery:"
+
+
+def recovery_step(outage: Outage, suspects: Sequence[Suspect]) -> Step | None:
+    """Return how to recover the object of the first suspect. None if no snapshot has it as it was before."""
+    action = suspects[0].action
+    source = _snapshot_before(outage, action)
+    if source is None or action.table not in _AFFECTED:
+        return None
+    if action.table == "variables":
+        return _variable_step(outage, suspects, source)
+    text = f"If this change is wrong, undo it. That affects {_AFFECTED[action.table]}. {_PREVIEW}"
+    return Step(text, _preview(source, action))
+
+
+def _snapshot_before(outage: Outage, action: Action) -> Snapshot | None:
+    """Return the last snapshot before an action, if it has the object."""
+    earlier = outage.series.snapshots[: outage.series.position(action)]
+    return earlier[-1] if earlier and action.key in earlier[-1].records(action.table) else None
+
+
+def _path(table: str, key: Sequence[str]) -> str:
+    return f"{table}/{key_text(tuple(key))}"
+
+
+def _recover(source: Snapshot, *arguments: str) -> tuple[str, ...]:
+    file = source.meta.source
+    return "snapkit", "recover", f"./{file}" if file.startswith("-") else file, *arguments
+
+
+def _preview(source: Snapshot, action: Action) -> tuple[str, ...]:
+    return _recover(source, _path(action.table, action.key), "--overwrite", "--dry-run")
+
+
+# -- variables
+
+
+def _variable_step(outage: Outage, suspects: Sequence[Suspect], source: Snapshot) -> Step:
+    action = suspects[0].action
+    if not _can_decrypt(outage, source, action.key):
+        text = f"{source.meta.source} has the earlier variable, but not its root key."
+        return Step(f"{text} To recover it, copy server/keystore from a server, and pass it with --keystore.")
+    if action.key in outage.evidence.snapshot.records("variables"):
+        readers = _other_readers(outage, action)
+        text = f"If the new value is wrong, recover the old one. That affects {_AFFECTED['variables']}"
+        text += f", also {listed(readers, MAX_LISTED)}." if readers else ". No other running job names it."
+        return Step(f"{text} {_PREVIEW}", _preview(source, action))
+    keys = [
+        suspect.action.key for suspect in suspects if suspect.rank < Rank.WEAK and suspect.action.table == "variables"
+    ]
+    paths = _deleted_variables(outage, source, keys) or [_path("variables", action.key)]
+    return Step(f"Unless it was deleted on purpose, recover it. {_ASKS}", _recover(source, *paths))
+
+
+def _can_decrypt(outage: Outage, source: Snapshot, key: tuple[str, ...]) -> bool:
+    """Whether a snapshot has a variable and its key. Before Nomad 1.9, only the servers' keystores have the keys."""
+    return outage.series.variables.items(source.records("variables").get(key)) is not None
+
+
+def _deleted_variables(outage: Outage, source: Snapshot, keys: Sequence[tuple[str, ...]]) -> list[str]:
+    """Return the paths of those of some variables that are gone, and that a snapshot can bring back."""
+    existing = outage.evidence.snapshot.records("variables")
+    deleted = [key for key in dict.fromkeys(keys) if key not in existing and _can_decrypt(outage, source, key)]
+    return [_path("variables", key) for key in deleted]
+
+
+def _other_readers(outage: Outage, variable: Action) -> list[str]:
+    """Return the other jobs that read a variable."""
+    readers = []
+    for job in read(outage.evidence.snapshot, "jobs", Job):
+        if job.key == outage.owner or job.ParentID or job.Stop:
+            continue
+        if any(reading.covers(variable.key) for reading in variables_read(job)):
+            readers.append(key_text(job.key))
+    return sorted(readers)
+
+
+# -- jobs
+
+
+def job_recovery_step(outage: Outage, cause: JobEdit) -> Step | None:
+    """Return how to recover a job that was purged, as it was before a change. None if no snapshot has it."""
+    earlier = outage.observations[: outage.series.position(cause.action)]
+    running = [seen for seen in earlier if not is_off(seen.spec)]
+    if not running:
+        return None
+    seen = running[-1]
+    has_failed = seen.works is False or any(attempt.version <= seen.index for attempt in outage.failures)
+    if has_failed and outage.last_good is not None:
+        seen = outage.last_good
+    source = next(snapshot for snapshot in outage.series.snapshots if (snapshot.meta.index or 0) == seen.index)
+    doubt = _doubt(outage, seen.index, cause)
+    if outage.now.spec is None:
+        doubt = doubt or missing_node(outage, seen.spec or outage.spec)
+    if has_failed:
+        doubt = "It was failing before it was purged, so a recovery may not repair it."
+    if doubt:
+        return Step(f"{doubt} {_PREVIEW}", _preview(source, cause.action))
+    path = _path("jobs", outage.key)
+    if outage.now.spec is not None:
+        text = f"Fix this change, or recover the job as it was before the purge. {_ASKS}"
+        return Step(text, _recover(source, path, "--overwrite"))
+    needs = _deleted_needs(outage, source, seen.spec or outage.spec)
+    text = f"Unless it was purged on purpose, recover it. Changes after {seen.source} are lost. {_ASKS}"
+    return Step(text, _recover(source, *needs, path))
+
+
+def _doubt(outage: Outage, since: int, cause: JobEdit) -> str:
+    """Return what a recovery from the snapshot with a Raft index would lose apart from the cause, or ""."""
+    for edit in outage.edits:
+        if edit.version <= since or edit.action == cause.action or edit.after is None:
+            continue
+        is_switch = all(change.path == "Stop" or change.path.endswith(".Enabled") for change in edit.action.changes)
+        if edit.before is None or not is_switch:
+            return "It has changed since the last snapshot in which it ran, and a recovery undoes that too."
+    if _has_lost_writes(outage, since):
+        return "It was changed after the last snapshot in which it ran, and no snapshot has that version."
+    if cause.before is not None and cause.after is not None and outage.now.spec is not None:
+        was, now = ({group.Name: group.Count for group in job.TaskGroups or ()} for job in (cause.before, cause.after))
+        if was != now:
+            return "A recovery also brings back the counts from before the purge."
+    return ""
+
+
+def _has_lost_writes(outage: Outage, since: int) -> bool:
+    """Whether a release or a scaling that may have been good left only its evaluation. A purge deletes the version."""
+    known = {edit.version for edit in outage.edits} | {failure.version for failure in outage.failures}
+    for evaluation in outage.evidence.evals_of.get(outage.key, ()):
+        # `nomad job eval` has the same trigger as a registration, but writes no version.
+        is_release = evaluation.TriggeredBy == "job-register" and evaluation.JobModifyIndex == evaluation.CreateIndex
+        is_write = is_release or evaluation.TriggeredBy == "job-scaling"
+        if is_write and evaluation.JobModifyIndex > since and evaluation.JobModifyIndex not in known:
+            return True
+    return False
+
+
+def _deleted_needs(outage: Outage, source: Snapshot, job: Job) -> list[str]:
+    """Return the paths of the namespace and the variables without which a job can't start, if they are gone too."""
+    paths = []
+    namespace = (job.Namespace,)
+    if namespace in source.records("namespaces") and namespace not in outage.evidence.snapshot.records("namespaces"):
+        paths.append(_path("namespaces", namespace))
+    required = [reading.key for reading in variables_read(job) if reading.kind == "required"]
+    return [*paths, *_deleted_variables(outage, source, required)]

@@ -1,0 +1,96 @@
+"""Finds the changes by which somebody stopped a job, scaled it to zero, or changed its schedule."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from itertools import takewhile
+
+import msgspec
+
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit.analysis.access.task_reads import tasks_of
+from snapkit.analysis.health.periodic_jobs import is_parent
+from snapkit.analysis.health.records import Job, decoded
+from snapkit.investigate.why.job_fields import is_in
+from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.series import is_off
+from snapkit.investigate.why.suspects import Rank, Suspect
+
+
+class NamespaceCapabilities(msgspec.Struct, gc=False):
+    EnabledTaskDrivers: list[str] | None = None
+    DisabledTaskDrivers: list[str] | None = None
+    EnabledNetworkModes: list[str] | None = None
+    DisabledNetworkModes: list[str] | None = None
+
+
+class Namespace(msgspec.Struct, gc=False):
+    Capabilities: NamespaceCapabilities | None = None
+
+
+def stops(outage: Outage) -> list[Suspect]:
+    """Return the action since which a job has been off, the one that deleted it, and what keeps it from returning."""
+    edits = list(takewhile(lambda edit: is_off(edit.after), reversed(outage.series.edits(outage.key))))
+    if not edits or edits[-1].is_first:
+        return []
+    stop = Suspect(edits[-1].action, Rank.PROVEN, "this is the job itself")
+    purges = [stop._replace(action=edit.action) for edit in edits[:-1] if edit.action.action == Verb.PURGED]
+    for action in reversed(outage.actions("namespaces", (outage.spec.Namespace,))):
+        banned = _banned(action.after, outage.spec)
+        if not banned:
+            break
+        if action.before is None or not _banned(action.before, outage.spec):
+            ban = Suspect(action, Rank.FITS, f"Nomad refuses to register it again, because it uses {banned}")
+            if action.latest_index > stop.action.latest_index:
+                return [stop, *purges, ban.at_best(Rank.LATE)]
+            # A pipeline that stops a job before it runs the new version leaves the job stopped.
+            return [ban, stop._replace(rank=Rank.TRIGGER)]
+    return [stop, *purges]
+
+
+def _banned(record: bytes | None, job: Job) -> str:
+    """Return a driver or network mode of a job that a namespace forbids, or "".
+
+    Source: nomad/job_endpoint_validators.go in Nomad.
+    """
+    namespace: Namespace = decoded(record or b"", Namespace) or Namespace()
+    rules = namespace.Capabilities or NamespaceCapabilities()
+    for _, task in tasks_of(job):
+        if not _is_allowed(task.Driver, rules.EnabledTaskDrivers, rules.DisabledTaskDrivers):
+            return f"the driver {task.Driver}"
+    for group in job.TaskGroups or ():
+        for mode in (network.Mode or "host" for network in group.networks):
+            if not _is_allowed(mode, rules.EnabledNetworkModes, rules.DisabledNetworkModes):
+                return f"the network mode {mode}"
+    return ""
+
+
+def _is_allowed(name: str, enabled: list[str] | None, disabled: list[str] | None) -> bool:
+    return (not enabled or name in enabled) and name not in (disabled or ())
+
+
+def stopped_groups(outage: Outage) -> Iterator[Suspect]:
+    """Yield the changes in the series that scaled one of several task groups to zero."""
+    for group in outage.spec.TaskGroups or ():
+        edit = outage.introduced(partial(_has_no_allocations, group.Name)) if group.Count == 0 else None
+        if edit is not None and 0 < outage.baseline < edit.version:
+            yield Suspect(edit.action, Rank.FITS, f"the count of its group {group.Name} is 0")
+
+
+def _has_no_allocations(name: str, job: Job) -> bool:
+    group = job.group(name)
+    return group is None or group.Count == 0
+
+
+def new_schedules(outage: Outage) -> Iterator[Suspect]:
+    """Yield the change of a job's schedule or parameters, if it has not been launched since."""
+    if not is_parent(outage.spec) or not outage.baseline:
+        return
+    launches = [seen.subject.CreateIndex for seen in outage.observations if seen.subject is not None]
+    since = max([outage.baseline, *launches])
+    for edit in reversed(outage.edits):
+        paths = tuple(each.path for each in edit.action.changes if is_in(each, ("Periodic", "ParameterizedJob")))
+        if paths and edit.version > since:
+            link = "this version changed how it is launched, and no run has followed"
+            yield Suspect(edit.action, Rank.FITS, link, paths)

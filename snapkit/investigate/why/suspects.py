@@ -1,0 +1,64 @@
+"""The form of a change that can explain an outage, and its rank."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import IntEnum, auto
+from typing import NamedTuple
+
+from snapkit._internal.display.shell import shell_line
+from snapkit.analysis.actions import Action
+
+
+class Rank(IntEnum):
+    """How well a change explains an outage, the best first."""
+
+    PROVEN = auto()  # Nomad reports that the job lacks what this change took away
+    FITS = auto()  # it took away something that the job uses, but Nomad does not report that
+    NEW_VERSION = auto()  # the job failed with this version, which is no routine release
+    UNUSUAL = auto()  # it changed something that the job uses, and that rarely changes
+    ROUTINE = auto()  # a routine release or rotation, with which the job has not worked
+    WEAK = auto()  # the job worked for a while after it, or a better explanation exists
+    LATE = auto()  # it came after the outage began, and also has to be undone
+    TRIGGER = auto()  # it made the job start anew
+
+    @property
+    def role(self) -> str:
+        roles = {Rank.PROVEN: "cause", Rank.LATE: "further obstacle", Rank.TRIGGER: "trigger"}
+        return roles.get(self, "likely cause")
+
+
+class Step(NamedTuple):
+    """What the reader can do next."""
+
+    text: str
+    command: tuple[str, ...] = ()
+    then: tuple[tuple[str, ...], ...] = ()  # the commands that follow if it succeeds
+
+    @property
+    def command_line(self) -> str:
+        """The commands as one line for a shell."""
+        return " && ".join(shell_line(words) for words in (self.command, *self.then))
+
+
+class Suspect(NamedTuple):
+    """A change that can explain an outage."""
+
+    action: Action
+    rank: Rank
+    link: str  # how the job depends on the object, such as `it reads this variable`
+    fields: tuple[str, ...] = ()  # the paths of the changed fields that matter. The summary starts with them
+    step: Step | None = None  # None: undo the action
+    difference: str = ""  # a few words, if they say it better than the first of `fields`
+
+    def at_best(self, rank: Rank) -> Suspect:
+        """Return the suspect with a rank that is no better than this one."""
+        return self._replace(rank=max(self.rank, rank))
+
+
+def ranked(suspects: Iterable[Suspect]) -> list[Suspect]:
+    """Return each action once, with its best rank. Suspects of one rank keep their order."""
+    best: dict[Action, Suspect] = {}
+    for suspect in sorted(suspects, key=lambda each: each.rank):
+        best.setdefault(suspect.action, suspect)
+    return list(best.values())

@@ -1,0 +1,226 @@
+"""Compares the version of a job that worked with the one that fails, and finds the versions that can be the cause."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import pack
+from snapkit.analysis.health.faults import Kind
+from snapkit.analysis.records.changed_fields import changes_of
+from snapkit.analysis.records.field_diff import FieldChange
+from snapkit.investigate.why.job_fields import (
+    BEFORE_START,
+    NODE_SELECTION,
+    REGISTRY,
+    RoutineFields,
+    adds_task,
+    can_cause,
+    is_in,
+    is_reported,
+    replaces_allocations,
+)
+from snapkit.investigate.why.observations import Attempt
+from snapkit.investigate.why.outage import MARGIN, SECOND, SKEW, Outage
+from snapkit.investigate.why.series import JobEdit
+from snapkit.investigate.why.suspects import Rank, Suspect
+
+START_TIME = 30 * SECOND  # in which a new allocation usually starts
+#: A fault -> the evidence against a version that changed a field which the fault points to.
+_EVIDENCE = {
+    Kind.IMAGE: "the registry does not have the image of this version",
+    Kind.REGISTRY_AUTH: "this version changed how its image is pulled, and the pull fails",
+    Kind.VAULT: "this version changed its access to Vault, which fails",
+    Kind.ARTIFACT: "this version changed its artifact, and the download fails",
+    Kind.OUT_OF_MEMORY: "this version lowered its memory, and it runs out of memory",
+    Kind.CHECK_FAILED: "this version changed its check or port, and the check fails",
+    Kind.UNHEALTHY: 'this version changed how its health is checked, and Nomad reports "Alloc Unhealthy"',
+}
+
+
+class VersionComparison:
+    """The versions of a job, as suspects for one failure."""
+
+    def __init__(self, outage: Outage, failure: Attempt) -> None:
+        self._outage = outage
+        self._failure = failure
+        self._routine = RoutineFields(outage.edits, outage.evidence.snapshot)
+
+    def suspects(self) -> list[Suspect]:
+        """Return the versions that the evidence does not rule out. Routine releases share one row."""
+        unusual: list[Suspect] = []
+        routine = []
+        for edit in self._outage.edits:
+            if edit.action.action == Verb.ROLLED_BACK or not self._came_before_failure(edit):
+                continue
+            changes = self._open_changes(edit)
+            if not changes:
+                continue
+            if edit.version <= self._outage.passed_version:
+                unusual[:0] = self._passed(edit, changes)  # the last one before the failure comes first
+            elif suspect := self._unusual(edit, changes):
+                unusual.append(suspect)
+            else:
+                routine.append(edit)
+        return [*self._routine_releases(routine, unusual), *unusual]
+
+    # -- what rules a version out
+
+    def _came_before_failure(self, edit: JobEdit) -> bool:
+        if self._failure.fault is None and edit.version <= self._outage.baseline and self._outage.lacks_runs:
+            return False  # nothing shows a failure, so only the changes during the series are of interest
+        return edit.version <= self._first_failed_version and self._outage.precedes(edit.action, self._failure)
+
+    @cached_property
+    def _first_failed_version(self) -> int:
+        """The Raft index of the first version that is known to have failed. Later ones only inherit the fault."""
+        outage = self._outage
+        has_always_failed = len(outage.observations) > 1 and outage.observations[0].works is False
+        if not outage.has_worked and (has_always_failed or outage.spec.Type == "service"):
+            return 0  # Nomad retains the last version of a service that passed a deployment
+        first = self._failure.version or 2**64
+        for edit in outage.edits:
+            # Nomad deletes old allocations. But a version that only had to wait for running ones must have passed.
+            is_release = edit.action.action == Verb.REGISTERED and edit.action.changes
+            if is_release and not replaces_allocations(edit) and self._failed_deployment(edit, MARGIN):
+                return min(first, edit.version)
+        return first
+
+    def _failed_deployment(self, edit: JobEdit, start_time: int) -> bool:
+        """Whether a version did not pass its deployment, although the next version left it enough time."""
+        outage = self._outage
+        if edit.version <= outage.passed_version or not outage.stable_versions or edit.action.time is None:
+            return False
+        later = [each.action.time for each in outage.edits if each.version > edit.version]
+        end = later[0] if later else outage.now.time
+        count = max((group.Count for group in outage.spec.TaskGroups or ()), default=1)
+        return end is not None and end - edit.action.time > start_time + (count + 1) * outage.update.MinHealthyTime
+
+    def _open_changes(self, edit: JobEdit) -> list[FieldChange]:
+        """Return the changes of a version that can cause the failure, and that every version which fails has."""
+        before, after = edit.action.before, edit.action.after
+        if before is None or after is None:  # after a purge, `before` is the job as an earlier snapshot has it
+            return []
+        has_moved = all(each.node != self._failure.node for each in self._outage.successes)
+        changes = []
+        for change in edit.action.changes:
+            moves_it = has_moved and is_in(change, NODE_SELECTION) and edit.version > self._outage.passed_version
+            if moves_it or can_cause(change, self._failure, after):
+                changes.append(change)
+        for version, record in self._failing_versions.items():
+            if changes and version > edit.version:
+                differences = [change.path for change in changes_of("jobs", before, record)]
+                changes = [change for change in changes if _overlaps(change.path, differences)]
+        return changes
+
+    @cached_property
+    def _failing_versions(self) -> dict[int, bytes]:
+        """The packed versions that fail in the same way, and the current one unless it works."""
+        outage = self._outage
+        indexes = {each.version for each in outage.failures if each.fault == self._failure.fault}
+        if not outage.reverted:
+            indexes.add(outage.edits[-1].version)
+        return {
+            each.version: each.action.after for each in outage.edits if each.version in indexes and each.action.after
+        }
+
+    # -- ranks
+
+    def _passed(self, edit: JobEdit, changes: Sequence[FieldChange]) -> Iterator[Suspect]:
+        """Yield a version that worked at first, unless that clears it. A deployment only watches the first seconds."""
+        outage, failure = self._outage, self._failure
+        reported = [change for change in changes if is_reported(change, failure)]
+        # Memory can take days to fill up, and credentials are not used for an image that the node has.
+        is_dormant = failure.fault == Kind.OUT_OF_MEMORY or (
+            failure.fault == Kind.REGISTRY_AUTH and self._was_cached(edit)
+        )
+        if reported and is_dormant:
+            yield self._reported(edit, reported).at_best(Rank.FITS)
+            return
+        if failure.fault in BEFORE_START or edit.version <= outage.confirmed_version:
+            return
+        later = [each for each in outage.edits if edit.version < each.version <= outage.passed_version]
+        if outage.fails_at_once and any(map(replaces_allocations, later)):
+            return  # it started well more than once, and now it does not
+        if reported:
+            yield self._reported(edit, reported).at_best(Rank.FITS)
+        elif unusual := [change for change in changes if not self._routine.has(change)]:
+            link = "it started with this version, but no snapshot shows it working since"
+            yield Suspect(edit.action, Rank.WEAK if outage.fails_at_once else Rank.UNUSUAL, link, _paths(unusual))
+
+    def _was_cached(self, edit: JobEdit) -> bool:
+        """Whether the job may have worked since a version without pulling its image."""
+        outage = self._outage
+        for later in outage.edits:
+            has_worked = edit.version <= later.version <= outage.passed_version
+            if has_worked and any(is_in(change, ("Config.image",)) for change in later.action.changes):
+                return False
+        old_nodes = {each.node for each in outage.successes if each.placed < edit.version}
+        has_moved = any(each.node not in old_nodes for each in outage.successes)
+        return not has_moved and pack("force_pull") + pack(True) not in outage.record
+
+    def _unusual(self, edit: JobEdit, changes: Sequence[FieldChange]) -> Suspect | None:
+        """Return a version that has never worked, unless it is a routine release."""
+        if reported := [change for change in changes if is_reported(change, self._failure)]:
+            return self._reported(edit, reported)
+        unusual = [change for change in changes if not self._routine.has(change)]
+        link = "no snapshot shows it working since this version"
+        if any(map(self._routine.has, edit.action.changes)):
+            link += ", which has changes beyond a routine release"
+        return Suspect(edit.action, Rank.NEW_VERSION, link, _paths(unusual)) if unusual else None
+
+    def _reported(self, edit: JobEdit, changes: Sequence[FieldChange]) -> Suspect:
+        """Return a version with changes that Nomad's report of the failure points to."""
+        failure = self._failure
+        if new_task := [change for change in changes if adds_task(change, failure)]:
+            link = f"this version added the task {failure.task[1]}, which fails"
+            return Suspect(edit.action, Rank.PROVEN, link, _paths(new_task))
+        link = _EVIDENCE.get(failure.fault or Kind.OTHER, "this version changed a setting that Nomad's error points to")
+        return Suspect(edit.action, Rank.PROVEN, link, _paths(changes))
+
+    def _routine_releases(self, releases: Sequence[JobEdit], unusual: list[Suspect]) -> Iterator[Suspect]:
+        """Yield one row for the routine releases that have never worked."""
+        outage = self._outage
+        has_failed = outage.failures or not outage.lacks_runs
+        if not releases or not outage.has_worked or not has_failed or self._failure.fault in (Kind.VAULT, *REGISTRY):
+            return
+        first = releases[0]
+        link = "no snapshot shows it working since this routine release"
+        if not any(each.ended + SKEW >= (first.action.time or 0) for each in outage.successes):
+            link += "; it may have failed earlier, in allocations that Nomad has deleted"
+        new_versions = [each.action.latest_index for each in unusual if each.rank <= Rank.NEW_VERSION]
+        if not new_versions:
+            yield Suspect(first.action, Rank.ROUTINE, link)
+        elif first.version < min(new_versions):
+            # If its deployment failed, the unusual versions after it were attempts at a repair.
+            has_failed_alone = self._failed_deployment(first, START_TIME)
+            yield Suspect(first.action, Rank.NEW_VERSION if has_failed_alone else Rank.WEAK, link)
+
+
+def awaiting_promotion(outage: Outage) -> Iterator[Suspect]:
+    """Yield the version that turned automatic promotion off, or else the first one that nobody promoted."""
+    stable = max(outage.stable_versions, default=0)
+    waiting = [edit for edit in outage.edits if edit.version > stable and not edit.is_first]
+    for edit in reversed(waiting):
+        if changes := [each for each in edit.action.changes if is_in(each, ("Update.AutoPromote", "Update.Canary"))]:
+            link = "since this version, its canaries need a manual promotion"
+            yield Suspect(edit.action, Rank.PROVEN, link, _paths(changes))
+            return
+    for edit in waiting:
+        if replaces_allocations(edit):
+            yield Suspect(edit.action, Rank.PROVEN, "no canary has been promoted since this version")
+            return
+
+
+def _overlaps(path: str, others: Sequence[str]) -> bool:
+    """Whether a path is one of the others, or above or below one of them."""
+    for other in others:
+        shorter, longer = sorted((path, other), key=len)
+        if longer == shorter or longer.startswith((f"{shorter}.", f"{shorter}[")):
+            return True
+    return False
+
+
+def _paths(changes: Sequence[FieldChange]) -> tuple[str, ...]:
+    return tuple(change.path for change in changes)

@@ -1,0 +1,272 @@
+"""Replaces ghosts: allocations that the restored state lists as running, although their clients have finished them.
+
+A client does not report an allocation twice. So a stopped ghost stays a *leftover*: Nomad lists it as running, and
+reserves its ports and memory, until the client has collected it and its agent is restarted. Some releases report a
+ghost when they collect it, and an evaluation of the job is then enough. For other ghosts, `nomad alloc stop` is not:
+a replacement on another node waits for the report, and one on the same node gets the ghost's static port, after which
+Nomad places nothing there. The first matching row applies:
+
+| the ghost                        | ineligible during the stop      | its replacement                               |
+| -------------------------------- | ------------------------------- | --------------------------------------------- |
+| its client has forgotten it      | no node                         | starts anywhere: the client reports the stop  |
+| it belongs to a system job       | no node                         | starts on its node, once the port is free     |
+| sticky data, and a static port   | it is not stopped               | is left to the operator                       |
+| sticky data                      | no node                         | prefers its node, and takes the data          |
+| a static port                    | all that the job may use        | is placed later, wherever the port is free    |
+| a newer version has failed       | all that the job may use        | is not placed until the job is reverted       |
+| one of many, see `MAX_ROUNDS`    | all that the job may use        | is placed later, wherever there is room       |
+| anything else                    | the others that the job may use | starts on its node, where it does not wait    |
+
+To collect an allocation deletes its directory. That of a batch job, or with sticky data, is never collected.
+Source: destroyImpl in Nomad's client/allocrunner/alloc_runner.go, and client/allocwatcher.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from functools import cache
+from urllib.parse import quote
+
+from snapkit._internal.progress import phase
+from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.polling import poll
+from snapkit.restore.clients.client_probe import accepts_allocations
+from snapkit.restore.clients.eligibility import excluding_nodes
+from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES
+from snapkit.restore.clients.job_traits import has_sticky_disk
+from snapkit.restore.clients.liveness import has_data_directory, impatient
+from snapkit.restore.clients.running_jobs import Allocation
+from snapkit.restore.clients.stubs import Stub, job_of, list_allocations
+from snapkit.restore.journal import Journal
+
+REPORT_TIMEOUT = 5.0  # seconds for a client to report an allocation, if it does that
+MAX_ROUNDS = 100  # More would keep the nodes ineligible for minutes. So large a cluster has room on other nodes
+SCHEDULER_TIMEOUT = 30.0  # seconds for the scheduler to process an evaluation
+
+
+@dataclass(frozen=True, slots=True)
+class Ghost:
+    """A ghost or a leftover, with the facts from its job that decide how it is treated."""
+
+    allocation: Allocation
+    pool: str
+    datacenters: tuple[str, ...]  # patterns
+    is_distinct: bool  # whether its job allows only some allocations on each node, and counts a leftover
+    is_sticky: bool
+    has_sticky_data: bool
+
+    @property
+    def is_disposable(self) -> bool:
+        """Whether nothing needs its directory."""
+        return self.allocation.job_type in LONG_RUNNING_TYPES and not self.has_sticky_data
+
+    @property
+    def must_stay(self) -> bool:
+        """Whether its data would be left behind if the scheduler chose another node."""
+        return self.has_sticky_data and not is_system(self.allocation)
+
+    @property
+    def is_forgotten(self) -> bool:
+        return self.allocation.sign == "forgotten"
+
+    @property
+    def needs_steering(self) -> bool:
+        """Whether nodes have to be ineligible while it is stopped. See the table above."""
+        if is_system(self.allocation):
+            return False
+        return self.allocation.is_superseded or not self.is_forgotten
+
+
+def read_ghosts(client: Client, allocations: Sequence[Allocation]) -> list[Ghost]:
+    ghosts = []
+    with phase("Reading the allocations without a process") as progress:
+        for allocation in allocations:
+            record = client.find(f"/v1/{_path(allocation)}", namespace=allocation.job[0])
+            if record is None:  # The servers have collected it since.
+                continue
+            job = record.value.get("Job") or {}
+            pool = job.get("NodePool") or "all"  # Nomad has node pools since 1.6
+            datacenters = tuple(job.get("Datacenters") or "*")
+            is_sticky = _is_sticky(job, allocation.group)
+            has_data = is_sticky and (allocation.sign == "silent" or has_data_directory(client, allocation.id))
+            ghosts.append(Ghost(allocation, pool, datacenters, _is_distinct(job), is_sticky, has_data))
+            progress(len(ghosts), len(allocations))
+    return ghosts
+
+
+def _is_distinct(job: Stub) -> bool:
+    for block in (job, *(job.get("TaskGroups") or ())):
+        for constraint in block.get("Constraints") or ():
+            if constraint["Operand"] in ("distinct_hosts", "distinct_property"):
+                return True
+    return False
+
+
+def _is_sticky(job: Stub, group_name: str) -> bool:
+    return any(has_sticky_disk(group) for group in job.get("TaskGroups") or () if group["Name"] == group_name)
+
+
+@phase("Restarting jobs")
+def replace_allocations(client: Client, journal: Journal, allocations: Sequence[Allocation]) -> list[Allocation]:
+    """Have Nomad replace lost and failed allocations. Return them, without those that are left to the operator."""
+    with journal.step("restart-lost", allocations=[allocation.id for allocation in allocations]) as details:
+        # Nomad already knows that a failed allocation has ended, so it needs no stop.
+        ghosts = read_ghosts(client, [allocation for allocation in allocations if allocation.state != "failed"])
+
+        # These come first: a later stop can fill their nodes, and their replacements would start elsewhere, empty.
+        left = set()
+        for ghost in ghosts:
+            if ghost.must_stay and not _stop_sticky(client, ghost):
+                left.add(ghost.allocation.id)
+        details["left"] = sorted(left)
+
+        others = [ghost for ghost in ghosts if not ghost.must_stay]
+        reported = _wait_for_reports(client, collect(client, others))
+        unreported = [ghost for ghost in others if ghost.allocation.id not in reported]
+        still_blocked = _stop_unreported(client, journal, unreported)
+
+        # No stop has placed the replacements of these, so their jobs need an evaluation.
+        unplaced = []
+        for allocation in allocations:
+            if allocation.state == "failed" or allocation.id in reported or is_system(allocation):
+                unplaced.append(allocation)
+        _evaluate_jobs(client, [*unplaced, *still_blocked])
+    return [allocation for allocation in allocations if allocation.id not in left]
+
+
+def _stop_unreported(client: Client, journal: Journal, ghosts: Sequence[Ghost]) -> list[Allocation]:
+    """Stop ghosts that Nomad still lists as running. Return those whose replacements are blocked afterwards."""
+    unsteered = [ghost for ghost in ghosts if not ghost.needs_steering]
+    stop(client, [ghost.allocation for ghost in unsteered])
+    _wait_for_reports(client, {ghost.allocation.id for ghost in unsteered if ghost.is_forgotten})
+
+    steered = [ghost for ghost in ghosts if ghost.needs_steering]
+    if not steered:
+        return []
+    _stop_in_rounds(client, journal, steered)
+    blocked_jobs = {job_of(evaluation) for evaluation in _evaluations(client, "blocked")}
+    return [ghost.allocation for ghost in steered if ghost.allocation.job in blocked_jobs]
+
+
+def _stop_sticky(client: Client, ghost: Ghost) -> bool:
+    """Stop a ghost if its replacement will get its node and its data, and will not share a port with it for long."""
+    allocation = ghost.allocation
+    if allocation.static_ports and not ghost.is_forgotten:
+        return False
+    if not accepts_allocations(client, allocation.node):
+        return False
+    stop(client, [allocation])
+    if ghost.is_forgotten:  # Until the report, a shared port blocks the node for the next one.
+        _wait_for_reports(client, {allocation.id})
+    return True
+
+
+def _stop_in_rounds(client: Client, journal: Journal, ghosts: Sequence[Ghost]) -> None:
+    """Stop the ghosts of one node at a time, while the other nodes that their jobs may use are ineligible."""
+    eligible = [node for node in client.nodes() if _is_eligible(node)]
+
+    @cache
+    def usable(pool: str, datacenters: tuple[str, ...]) -> frozenset[str]:
+        return frozenset(node["ID"] for node in eligible if _may_use(node, pool, datacenters))
+
+    groups = defaultdict(list)  # by the node that stays eligible, or else by the nodes that the job may use
+    is_large = len({ghost.allocation.node for ghost in ghosts}) > MAX_ROUNDS
+    for ghost in ghosts:
+        if ghost.allocation.static_ports or ghost.allocation.is_superseded or (is_large and not ghost.is_distinct):
+            groups["", usable(ghost.pool, ghost.datacenters)].append(ghost)
+        else:
+            groups[ghost.allocation.node, frozenset[str]()].append(ghost)
+    # Rounds with the same nodes follow each other, so that only two nodes change between them.
+    rounds: defaultdict[frozenset[str], list[tuple[str, list[Ghost]]]] = defaultdict(list)
+    for (open_node, _), group in sorted(groups.items(), key=lambda item: item[0][0], reverse=True):
+        nodes = frozenset[str]().union(*(usable(ghost.pool, ghost.datacenters) for ghost in group))
+        rounds[nodes].append((open_node, group))
+
+    done = 0
+    all_nodes = frozenset[str]().union(*rounds)
+    with phase("Replacing allocations") as progress, excluding_nodes(client, journal, all_nodes) as exclude:
+        for nodes, of_nodes in rounds.items():
+            for open_node, group in of_nodes:
+                exclude(nodes - {open_node})
+                stop(client, [ghost.allocation for ghost in group])
+                done += len(group)
+                progress(done, len(ghosts))
+
+
+def _is_eligible(node: Stub) -> bool:
+    return bool(node["Status"] == "ready" and node["SchedulingEligibility"] == "eligible")
+
+
+def _may_use(node: Stub, pool: str, datacenters: Iterable[str]) -> bool:
+    is_in_datacenter = any(fnmatchcase(node["Datacenter"], pattern) for pattern in datacenters)
+    return is_in_datacenter and pool in ("all", node.get("NodePool"))
+
+
+def is_system(allocation: Allocation) -> bool:
+    return allocation.job_type in ("system", "sysbatch")
+
+
+def _path(allocation: Allocation) -> str:
+    return f"allocation/{quote(allocation.id, safe='')}"
+
+
+def collect(client: Client, ghosts: Sequence[Ghost]) -> set[str]:
+    """Have the clients delete the directories that nothing needs. Return the IDs of the allocations that they did."""
+    collected = set()
+    with phase("Collecting allocations without a process") as progress:
+        for number, ghost in enumerate(ghosts, 1):
+            allocation = ghost.allocation
+            if ghost.is_disposable and allocation.sign not in ("forgotten", "silent"):
+                with suppress(ClusterError):  # A client refuses one that is running, unknown, or already collected.
+                    impatient(client).put(f"/v1/client/{_path(allocation)}/gc", {}, namespace=allocation.job[0])
+                    collected.add(allocation.id)
+            progress(number, len(ghosts))
+    return collected
+
+
+def _wait_for_reports(client: Client, allocations: set[str]) -> set[str]:
+    """Return those of these IDs that Nomad lists as ended after a short wait."""
+
+    def unreported() -> set[str]:
+        listed = {stub["ID"] for stub in list_allocations(client) if stub["ClientStatus"] in ("running", "pending")}
+        return allocations & listed
+
+    return allocations - poll(unreported, REPORT_TIMEOUT) if allocations else set()
+
+
+def stop(client: Client, allocations: Iterable[Allocation]) -> None:
+    """Stop allocations, and wait until the scheduler has placed their replacements, or has given up."""
+    evaluations = []
+    for allocation in allocations:
+        response = client.put(f"/v1/{_path(allocation)}/stop", {}, namespace=allocation.job[0])
+        evaluations.append(response.value["EvalID"])
+    _wait_for_scheduler(client, evaluations)
+
+
+def _evaluate_jobs(client: Client, allocations: Iterable[Allocation]) -> None:
+    one_per_job = {allocation.job: allocation for allocation in allocations}
+    _wait_for_scheduler(client, [_evaluate(client, allocation) for allocation in one_per_job.values()])
+
+
+def _evaluate(client: Client, allocation: Allocation) -> str:
+    """Evaluate the job of an allocation, and return the ID of the evaluation."""
+    namespace, name = allocation.job
+    body = {"JobID": name, "Namespace": namespace, "EvalOptions": {"ForceReschedule": not is_system(allocation)}}
+    return str(client.put(f"/v1/job/{quote(name, safe='')}/evaluate", body, namespace=namespace).value["EvalID"])
+
+
+def _evaluations(client: Client, status: str) -> list[Stub]:
+    return list(client.get("/v1/evaluations", namespace="*", status=status).value or ())
+
+
+def _wait_for_scheduler(client: Client, evaluations: Collection[str]) -> None:
+    def pending() -> set[str]:
+        return {evaluation["ID"] for evaluation in _evaluations(client, "pending")}.intersection(evaluations)
+
+    if evaluations:
+        poll(pending, SCHEDULER_TIMEOUT, pause=0.1)

@@ -1,0 +1,472 @@
+"""Determines which jobs are actually running after a restore or a recovery. It reads only the API, so it can poll.
+
+After a restore, Nomad reports each allocation's status from the snapshot. That status proves nothing: only the client
+knows whether the allocation is running, and it does not repeat a report.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Literal, NamedTuple, TypeAlias
+from urllib.parse import quote
+
+from snapkit._internal.display.text import listed
+from snapkit._internal.progress import phase
+from snapkit.client.client import Client
+from snapkit.restore.clients import stubs
+from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, Goals, JobCount, JobGoal, JobKey
+from snapkit.restore.clients.last_reports import LastReports
+from snapkit.restore.clients.liveness import Observation, Sign, observe
+from snapkit.restore.clients.stubs import StaticPort, Stub, job_of
+
+MAX_LISTED = 5  # degraded jobs named in a summary
+
+#: `lost`: Nomad lists it as running, and nothing runs. `unknown`: its client gave no conclusive response.
+#: `failed`: it has ended since the backup, and Nomad does not replace it. `degraded`: a job has too few allocations.
+#: `starting`: a main task is not running yet, or a check does not pass.
+State: TypeAlias = Literal["running", "degraded", "starting", "unknown", "failed", "lost"]
+#: The steps that a display numbers or groups. `repair` is the command of snapkit that ends a list.
+StepKind: TypeAlias = Literal["save data", "restart agents", "put data back", "unpack", "repair", "other"]
+_WORST_LAST: Sequence[State] = ("running", "starting", "unknown", "failed", "lost")
+
+
+class DisplacedPort(NamedTuple):
+    """A static port that Nomad put on another address of the node, because a leftover holds the first one."""
+
+    number: int
+    address: str
+    expected_address: str
+    leftover_id: str
+
+
+@dataclass(frozen=True, slots=True)
+class Allocation:
+    """An allocation, and what its client shows of it."""
+
+    id: str  # its ID
+    job: JobKey  # the namespace and ID of its job
+    job_type: str  # service, system, batch or sysbatch
+    state: State
+    node: str = ""  # the ID of its node
+    group: str = ""  # its task group
+    index: int = 0  # its ModifyIndex
+    node_name: str = ""
+    sign: Sign = "unknown"
+    waiting_tasks: tuple[str, ...] = ()  # the main tasks that are not running
+    failing_checks: tuple[str, ...] = ()  # those of Nomad's checks that do not pass
+    ports: frozenset[tuple[str, int]] = frozenset()  # with their addresses
+    static_ports: frozenset[tuple[str, int]] = frozenset()
+    claimed: Counter[str] = field(default_factory=Counter, compare=False)  # its CPU and memory
+    is_superseded: bool = False  # whether its replacement would run a newer version, whose deployment has failed
+    has_checks: bool = field(default=False, compare=False)  # whether its client runs Nomad's checks for it
+    static_addresses: Mapping[StaticPort, str] = field(default_factory=dict, compare=False)
+    displaced_ports: tuple[DisplacedPort, ...] = ()  # With one, its callers may not reach it, so it does not count
+
+    @property
+    def job_names(self) -> tuple[str, str]:
+        """The names that users may give for its job: `web` and `shop/web`."""
+        return self.job[1], "/".join(self.job)
+
+
+class OperatorStep(NamedTuple):
+    """Something that only the operator can do."""
+
+    text: str
+    command: str = ""  # a shell command
+    restart_nodes: tuple[str, ...] = ()  # the names of the nodes whose Nomad agent has to be restarted
+    node: str = ""  # the name of the node on which the command runs. Empty: wherever `nomad` reaches the cluster
+    job: JobKey | None = None  # the job that it brings back
+    kind: StepKind = "other"
+
+
+@dataclass(frozen=True, slots=True)
+class Workloads:
+    """The workloads that a cluster is actually running after a restore."""
+
+    allocations: tuple[Allocation, ...]  # all that Nomad lists as running, and those in the state `failed`
+    #: Each job that should run, with the worst state of its allocations; `starting` if it has none.
+    jobs: Mapping[JobKey, State]
+    counts: Mapping[JobKey, JobCount] = field(default_factory=dict)  # of the service and system jobs
+    newest: Mapping[JobKey, int] = field(default_factory=dict)  # the CreateIndex of each job's newest allocation
+    #: The stopped allocations that have no process, and whose ports and memory Nomad still reserves.
+    leftovers: tuple[Allocation, ...] = ()
+    down: tuple[JobKey, ...] = ()  # the jobs that are known to have fewer working allocations than in the snapshot
+    halted: frozenset[JobKey] = frozenset()  # the jobs whose deployment has failed, so that waiting does not help
+    steps: tuple[OperatorStep, ...] = ()  # what a repair has left to the operator, in order
+    #: The leftovers with which a node has more CPU or memory reserved than it has. Nomad places nothing on that node.
+    overbooking: tuple[Allocation, ...] = ()
+    #: The jobs that may still run on clients that can't be reached, with the names of these clients.
+    elsewhere: Mapping[JobKey, tuple[str, ...]] = field(default_factory=dict)
+    #: The jobs that do not run as restored, but may still serve in a newer version, which Nomad does not list.
+    maybe_newer: frozenset[JobKey] = frozenset()
+
+    @property
+    def not_running(self) -> list[JobKey]:
+        """The jobs that are known not to run, in any version."""
+        jobs = [job for job, state in self.jobs.items() if state in ("lost", "failed", "starting")]
+        return [job for job in jobs if job not in self.maybe_newer]
+
+    def with_unknown_versions(self) -> Workloads:
+        """Return a copy for clients that may run anything that was started since the backup."""
+        return replace(self, maybe_newer=self.maybe_newer.union(self.not_running))
+
+    @property
+    def summary(self) -> str:
+        """Count the jobs: `Jobs: 5 running, 1 degraded (shop/web: 3 of 4), 2 not running, 1 unknown.`"""
+        states = Counter(self.jobs.values())
+        stopped = len(self.not_running)
+        degraded = [f"{'/'.join(job)}: {self.counts[job]}" for job, state in self.jobs.items() if state == "degraded"]
+        parts = [f"{states['running']:,} running", f"{stopped:,} not running", f"{states['unknown']:,} unknown"]
+        if degraded:
+            parts.insert(1, f"{len(degraded):,} degraded ({listed(degraded, MAX_LISTED)})")
+        if self.maybe_newer:
+            parts.append(f"{len(self.maybe_newer):,} may still run in a newer version")
+        return f"Jobs: {', '.join(parts)}."
+
+    def __repr__(self) -> str:
+        return f"<Workloads {self.summary}>"
+
+    def to_restart(self, jobs: Collection[str] = ()) -> list[Allocation]:
+        """Choose the lost and failed allocations of service and system jobs, and unknown ones of the named jobs.
+
+        A job that may still run elsewhere is only chosen by name, because a restart could start a second copy.
+        """
+        names = set(jobs)
+        chosen = []
+        for allocation in self.allocations:
+            states: Collection[State] = ()
+            if not names.isdisjoint(allocation.job_names):
+                states = ("lost", "failed", "unknown")
+            elif allocation.job_type in LONG_RUNNING_TYPES and allocation.job not in self.elsewhere:
+                states = ("lost", "failed")
+            if allocation.state in states:
+                chosen.append(allocation)
+        return chosen
+
+    def shared_ports(self) -> list[tuple[Allocation, Allocation]]:
+        """Return each live allocation that has the port of a leftover, with it. Nomad places nothing on that node."""
+        reserved = {}
+        for leftover in self.leftovers:
+            for port in leftover.ports:
+                reserved[leftover.node, port] = leftover
+        pairs = {}
+        for allocation in self.allocations:
+            for port in allocation.ports:
+                if (allocation.node, port) in reserved:
+                    pairs[allocation] = reserved[allocation.node, port]
+        return list(pairs.items())
+
+
+class JobWatch:
+    """Compares what a cluster runs with the goals of a snapshot, as often as `look()` is called."""
+
+    def __init__(
+        self,
+        client: Client,
+        goals: Goals,
+        reports: LastReports | None = None,
+        elsewhere: Mapping[JobKey, tuple[str, ...]] | None = None,
+    ) -> None:
+        """Take the goals, what the clients had reported just before the restore, and `Workloads.elsewhere`."""
+        self._elsewhere = elsewhere or {}
+        self._client = client
+        self._goals = goals
+        self._job_goals = dict(goals.jobs)
+        self._reports = reports or LastReports()
+        self._settled: dict[tuple[str, int], Allocation] = {}  # by ID and ModifyIndex: a client reports each change
+
+    def start_over(self) -> None:
+        """Ask for all allocations again at the next look. Otherwise, only unsettled and changed ones are queried."""
+        self._settled = {}
+
+    def check_again(self) -> None:
+        """Like `start_over()`, but keep the running allocations without checks.
+
+        A check can begin to fail without a report. The end of a process is reported, which changes the ModifyIndex.
+        """
+        for key, allocation in list(self._settled.items()):
+            if allocation.state != "running" or allocation.has_checks:
+                del self._settled[key]
+
+    @phase("Reading the allocations")
+    def look(self, only: Collection[JobKey] | None = None) -> Workloads:
+        """Query the clients for each allocation that Nomad lists as running. `only` selects jobs."""
+        jobs = {(job["Namespace"], job["ID"]): job for job in self._client.jobs() or ()}
+        listed_stubs = stubs.list_allocations(self._client)
+        if only is not None:
+            jobs = {key: job for key, job in jobs.items() if key in only}
+            listed_stubs = [stub for stub in listed_stubs if job_of(stub) in only]
+        ready_nodes = self._ready_nodes()
+        goals = self._current_goals(jobs)
+
+        by_job, leftovers = self._live_and_leftovers(listed_stubs, jobs, ready_nodes)
+        for stub in self._not_replaced(listed_stubs, goals, ready_nodes):
+            by_job[job_of(stub)].append(_allocation(stub, jobs, "failed"))
+
+        counts = {}
+        down = set()
+        for key, goal in goals.items():
+            count = _count(goal, by_job[key], ready_nodes)
+            counts[key] = count
+            if count.running >= count.desired:  # Nothing has to replace a failed one, as in a job that was scaled down.
+                by_job[key] = [allocation for allocation in by_job[key] if allocation.state != "failed"]
+            if self._is_down(count, by_job[key]):
+                down.add(key)
+
+        job_states = {}
+        for key in (*goals, *by_job):  # Batch jobs have allocations, but no goal.
+            job_states[key] = _job_state(by_job[key], counts.get(key))
+            if key in self._elsewhere and job_states[key] in ("lost", "failed"):
+                job_states[key] = "unknown"
+                down.discard(key)
+        allocations: list[Allocation] = []
+        for of_job in by_job.values():
+            allocations += of_job
+        return Workloads(
+            allocations=tuple(allocations),
+            jobs=job_states,
+            counts=counts,
+            newest=_newest_indexes(listed_stubs),
+            leftovers=tuple(leftovers),
+            down=tuple(sorted(down)),
+            halted=frozenset(key for key, goal in goals.items() if goal.failed_version is not None),
+            overbooking=_overbooking(allocations, leftovers, ready_nodes),
+            elsewhere=self._elsewhere,
+        )
+
+    def _ready_nodes(self) -> dict[str, Stub]:
+        nodes = self._client.get("/v1/nodes", os="true", resources="true").value or ()
+        return {node["ID"]: node for node in nodes if node["Status"] == "ready"}
+
+    def _current_goals(self, jobs: Mapping[JobKey, Stub]) -> dict[JobKey, JobGoal]:
+        """Return the goal of each job that should have an allocation now."""
+        goals = {}
+        for key, job in jobs.items():
+            if not _needs_allocation(job):
+                continue
+            goal = self._goal(key, job)
+            if goal.places:  # Otherwise it is scaled to zero.
+                goals[key] = goal
+        return goals
+
+    def _live_and_leftovers(
+        self, listed_stubs: Sequence[Stub], jobs: Mapping[JobKey, Stub], ready_nodes: Mapping[str, Stub]
+    ) -> tuple[defaultdict[JobKey, list[Allocation]], list[Allocation]]:
+        """Return the allocations that should run, by job, and the stopped ones whose end no client will report."""
+        not_ended = [stub for stub in listed_stubs if stubs.should_run(stub) or stubs.is_stopping(stub)]
+        judged = self._judge_all(not_ended, jobs, ready_nodes)
+        live = []
+        leftovers = []
+        for stub, allocation in zip(not_ended, judged, strict=True):
+            if stubs.should_run(stub):
+                live.append(allocation)
+            elif allocation.state == "lost":
+                leftovers.append(allocation)
+
+        holders = _port_holders(leftovers)
+        by_job = defaultdict(list)
+        for allocation in live:
+            # An allocation of the snapshot got its addresses before there were leftovers.
+            is_new = allocation.id not in self._goals.started
+            by_job[allocation.job].append(_with_displaced_ports(allocation, holders) if is_new else allocation)
+        return by_job, leftovers
+
+    def _is_down(self, count: JobCount, allocations: Sequence[Allocation]) -> bool:
+        """Whether a job has too few working allocations, even if all unknown ones work."""
+        unknown = sum(self._may_run(allocation) for allocation in allocations)
+        best_case = count._replace(running=count.running + unknown)
+        return not best_case.is_recovered
+
+    def _may_run(self, allocation: Allocation) -> bool:
+        """Whether its state is unknown. A service does not run on a node that was gone before, and is still silent."""
+        is_gone = allocation.sign == "silent" and allocation.node in self._reports.gone
+        return allocation.state == "unknown" and not (is_gone and allocation.job_type == "service")
+
+    def _goal(self, key: JobKey, job: Stub) -> JobGoal:
+        known = self._job_goals.get(key)
+        if known is None or known.index != job["JobModifyIndex"]:
+            current = self._client.find(f"/v1/job/{quote(job['ID'], safe='')}", namespace=job["Namespace"])
+            self._job_goals[key] = self._goals.of_newer_version(current.value if current else {**job, "TaskGroups": ()})
+        return self._job_goals[key]
+
+    def _judge_all(
+        self, listed_stubs: Sequence[Stub], jobs: Mapping[JobKey, Stub], nodes: Mapping[str, Stub]
+    ) -> list[Allocation]:
+        """Return an allocation for each stub."""
+        judged = {}
+        for stub in listed_stubs:
+            if settled := self._settled.get((stub["ID"], stub["ModifyIndex"])):
+                judged[stub["ID"]] = settled
+        unsettled = {stub["ID"] for stub in listed_stubs} - judged.keys()
+        details = [stub for stub in stubs.list_details(self._client) if stub["ID"] in unsettled] if unsettled else []
+        started = [stub for stub in details if stub["ClientStatus"] != "pending"]
+        without_checks = {stub["ID"] for stub in started if self._has_no_checks(stub)}
+        observations = observe(self._client, started, nodes, without_checks)
+        for stub in details:
+            observation = observations.get(stub["ID"], Observation("unknown"))
+            judged[stub["ID"]] = self._judge(stub, jobs, observation)
+        self._settled = {}
+        for allocation in judged.values():
+            if allocation.state in ("running", "lost"):
+                self._settled[allocation.id, allocation.index] = allocation
+        # Without details, it has ended between the two lists.
+        return [judged.get(stub["ID"]) or _allocation(stub, jobs, "starting") for stub in listed_stubs]
+
+    def _has_no_checks(self, stub: Stub) -> bool:
+        """Whether an allocation runs a version that is known to have no checks. An older one may have had some."""
+        goal = self._job_goals.get(job_of(stub))
+        return goal is not None and goal.version_without_checks == stub["JobVersion"]
+
+    def _judge(self, stub: Stub, jobs: Mapping[JobKey, Stub], observation: Observation) -> Allocation:
+        sign = observation.sign
+        if sign == "unknown":
+            sign = self._sign_from_reports(stub)
+        goal = self._job_goals.get(job_of(stub))
+        failed_version = goal.failed_version if goal is not None else None
+        allocation = replace(
+            _allocation(stub, jobs, "unknown"),
+            sign=sign,
+            ports=stubs.ports(stub),
+            static_ports=stubs.ports(stub, only_static=True),
+            static_addresses=stubs.static_addresses(stub),
+            has_checks=observation.has_checks,
+            claimed=stubs.claimed(stub),
+            is_superseded=failed_version is not None and stub["JobVersion"] < failed_version,
+        )
+        if sign in ("ended", "forgotten"):
+            return replace(allocation, state="lost")
+        if stub["ClientStatus"] == "pending":
+            return replace(allocation, state="starting")
+        if sign != "alive" or observation.checks is None:
+            return allocation
+        states = stubs.task_states(stub)
+        acceptable = ("running",) if allocation.job_type in LONG_RUNNING_TYPES else ("running", "dead")
+        waiting = tuple(task for task in stubs.main_tasks(stub) if states[task] not in acceptable)
+        failing = tuple(observation.checks)
+        state: State = "starting" if waiting or failing else "running"
+        return replace(allocation, state=state, waiting_tasks=waiting, failing_checks=failing)
+
+    def _sign_from_reports(self, stub: Stub) -> Sign:
+        """Decide by the client's last report, from right before the restore or since."""
+        if stubs.last_event_time(stub) <= self._reports.ended.get(stub["ID"], -1):
+            return "ended"
+        has_started_since = stubs.last_event_time(stub, "Started") > self._goals.started.get(stub["ID"], 0)
+        if stub["ClientStatus"] == "running" and (has_started_since or stub["ID"] in self._reports.running):
+            return "alive"
+        return "unknown"
+
+    def _not_replaced(
+        self, listed_stubs: Sequence[Stub], goals: Mapping[JobKey, JobGoal], ready_nodes: Mapping[str, Stub]
+    ) -> Iterator[Stub]:
+        """Yield the allocations of service and system jobs that have ended since the backup, and have no successor."""
+        newest: dict[tuple[str, ...], Stub] = {}
+        for stub in sorted(listed_stubs, key=lambda stub: stub["CreateIndex"]):
+            if goal := goals.get(job_of(stub)):
+                node = stub["NodeID"] if goal.is_system else ""  # a system job has the same name on every node
+                newest[(*job_of(stub), stub["Name"], node)] = stub
+        for stub in newest.values():
+            is_rescheduled = stub.get("NextAllocation") or stub.get("FollowupEvalID")
+            if is_rescheduled or stub["ID"] in self._goals.ended or stubs.is_stopping(stub):
+                continue
+            # A restarted client reports as complete what it stopped after the backup. That triggers no evaluation.
+            has_ended = stub["DesiredStatus"] == "run" and stub["ClientStatus"] in ("failed", "complete")
+            goal = goals[job_of(stub)]
+            if goal.is_system:
+                is_eligible = ready_nodes.get(stub["NodeID"], {}).get("SchedulingEligibility") == "eligible"
+                was_stopped = stub["DesiredStatus"] == "stop" and (stub["TaskGroup"], stub["NodeID"]) in goal.places
+                has_ended = is_eligible and (has_ended or was_stopped)
+            if has_ended:
+                yield stub
+
+
+def _allocation(stub: Stub, jobs: Mapping[JobKey, Stub], state: State) -> Allocation:
+    job = job_of(stub)
+    job_type = jobs.get(job, {}).get("Type", "")
+    place = stub["NodeID"], stub["TaskGroup"]
+    return Allocation(stub["ID"], job, job_type, state, *place, stub["ModifyIndex"], stub.get("NodeName") or "")
+
+
+def _newest_indexes(listed_stubs: Sequence[Stub]) -> dict[JobKey, int]:
+    """Return the CreateIndex of each job's newest allocation."""
+    newest: dict[JobKey, int] = {}
+    for stub in listed_stubs:
+        job = job_of(stub)
+        newest[job] = max(newest.get(job, 0), stub["CreateIndex"])
+    return newest
+
+
+def _port_holders(leftovers: Sequence[Allocation]) -> dict[tuple[str, StaticPort], Allocation]:
+    """Return the leftovers by their node and static port."""
+    holders = {}
+    for leftover in leftovers:
+        for port in leftover.static_addresses:
+            holders[leftover.node, port] = leftover
+    return holders
+
+
+def _with_displaced_ports(allocation: Allocation, holders: Mapping[tuple[str, StaticPort], Allocation]) -> Allocation:
+    """Note the static ports that a leftover holds on another address of the same host network.
+
+    The scheduler does not wait for such a port, but tries the next address, such as that of IPv6.
+    Source: NetworkIndex.AssignPorts in Nomad's nomad/structs/network.go.
+    """
+    displaced = []
+    for port, address in allocation.static_addresses.items():
+        leftover = holders.get((allocation.node, port))
+        if leftover is not None and leftover.static_addresses[port] != address:
+            displaced.append(DisplacedPort(port.number, address, leftover.static_addresses[port], leftover.id))
+    return replace(allocation, displaced_ports=tuple(displaced)) if displaced else allocation
+
+
+def _overbooking(
+    allocations: Sequence[Allocation], leftovers: Sequence[Allocation], ready_nodes: Mapping[str, Stub]
+) -> tuple[Allocation, ...]:
+    """Return the leftovers of overbooked nodes. Nomad ignores a ghost only in the plan that stops and replaces it."""
+    claimed: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    for allocation in (*allocations, *leftovers):
+        claimed[allocation.node] += allocation.claimed
+    overbooked = set()
+    for node_id, node in ready_nodes.items():
+        if any(claimed[node_id][kind] > amount for kind, amount in stubs.capacity(node).items()):
+            overbooked.add(node_id)
+    return tuple(leftover for leftover in leftovers if leftover.node in overbooked)
+
+
+def _count(goal: JobGoal, allocations: Sequence[Allocation], ready_nodes: Collection[str]) -> JobCount:
+    existing = []
+    working = []
+    unhealthy = 0
+    for allocation in allocations:
+        place = allocation.group, allocation.node
+        existing.append(place)
+        if allocation.state == "running" and not allocation.displaced_ports:
+            working.append(place)
+        if allocation.failing_checks and not allocation.waiting_tasks:
+            unhealthy += 1
+    count = goal.count(existing, working, ready_nodes)
+    # A snapshot has no results of checks. They may have failed already if no deployment had seen them pass.
+    failed_before = min(unhealthy, goal.unproven)
+    return count._replace(in_snapshot=count.in_snapshot - failed_before)
+
+
+def _job_state(allocations: Sequence[Allocation], count: JobCount | None) -> State:
+    """Return the worst state of a job's allocations, or `degraded` if too few work. A batch job has no count."""
+    if not allocations:
+        return "starting"
+    worst = max((allocation.state for allocation in allocations), key=_WORST_LAST.index)
+    if count is None:
+        return worst
+    not_running = [allocation for allocation in allocations if allocation.state != "running"]
+    only_checks_fail = all(allocation.failing_checks for allocation in not_running)
+    is_serving = worst == "running" or (count.running > 0 and only_checks_fail)
+    if not is_serving:
+        return worst
+    return "degraded" if count.running < count.desired else "running"
+
+
+def _needs_allocation(job: Stub) -> bool:
+    """Whether a job should run all the time. A periodic or parameterized job only starts others."""
+    is_launcher = job.get("Periodic") or job.get("ParameterizedJob")
+    return job["Type"] in LONG_RUNNING_TYPES and not (job.get("Stop") or is_launcher)

@@ -1,0 +1,36 @@
+"""Writes `peers.json`, with which the remaining servers form a cluster again after losing their quorum."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+
+from snapkit._internal.files import atomic
+from snapkit._internal.parameters import normalize_arguments
+from snapkit.errors import SnapshotError
+from snapkit.snapshot.from_raft_directory import peers_json
+
+
+@normalize_arguments
+def write_peers(path: str | os.PathLike[str], servers: Mapping[str, str], *, overwrite: bool = False) -> str:
+    """Write a `peers.json` in which these servers are the voters, and return its content.
+
+    The file has permissions 0600. Copy it to `server/raft/peers.json` of each of these servers while all are stopped,
+    and make Nomad's user its owner.
+
+    Args:
+        path: The new file.
+        servers: The RPC address of each server by its ID, which is in the server's file `server/node-id`. With Raft
+            protocol 2, the ID is the address.
+        overwrite: Whether to replace an existing file.
+
+    Raises:
+        SnapshotError: There is no server, or two servers have the same address.
+        TargetExistsError: The file exists, and `overwrite` is false.
+    """
+    if not servers or not all(servers) or not all(servers.values()) or len(set(servers.values())) < len(servers):
+        raise SnapshotError("peers.json needs at least one server, each with an ID and its own address.")
+    text = peers_json({"ID": name, "Address": address} for name, address in sorted(servers.items())) + "\n"
+    with atomic(path, overwrite) as file:
+        file.write(text.encode())
+    return text

@@ -1,0 +1,71 @@
+"""Strings that several modules print: the findings of checks.toml, and `nomad` commands to paste."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import replace
+
+from snapkit._internal.manual import manual_page
+from snapkit.checks.registry import read_checks
+
+#: The checks before and after a restore, by ID. Their advice loses its final period, because stored plans have none
+#: there.
+CHECKS = {
+    check_id: replace(check, advice_template=check.advice_template.removesuffix("."))
+    for check_id, check in read_checks(__package__).items()
+}
+
+
+#: The sections of the manual that the advice points to.
+SAVE_THE_DATA = manual_page("sticky-data.md#save-the-sticky-data")
+PUT_THE_DATA_BACK = manual_page("sticky-data.md#put-the-sticky-data-back")
+CLIENT_DOES_NOT_CONNECT = manual_page("on-call.md#a-client-does-not-connect")
+
+#: A rollback needs the first token again.
+SWAP_TOKENS = "export NOMAD_TOKEN=$SNAPKIT_TOKEN_AFTER SNAPKIT_TOKEN_AFTER=$NOMAD_TOKEN"
+FOLLOW_STEPS = "Follow the numbered steps"
+SET_DIRECTORIES = "Set DATA_DIR to the agent's data_dir, and SAVE_DIR to an absolute path outside it."
+#: What the first restart of an agent does after a restore, and what a probe does too.
+STOPS_NEWER_TASKS = "stops the tasks that were started since the backup, and deletes their directories"
+FREE_CSI_VOLUME = (
+    "restart the agent of its old node (it may need SIGKILL), run `nomad system gc`, and detach the disk at the "
+    "provider if the attach is refused"
+)
+
+
+def status_command(job: tuple[str, str]) -> str:
+    namespace, name = job
+    return nomad_command("job status", name, namespace=namespace)
+
+
+def save_disk_command(allocation: str) -> str:
+    """Return the command for a node that saves a sticky disk: `alloc/data`, and `local` of each task."""
+    return f"(umask 077 && cd {_directory(allocation)} && tar -cf {_saved_disk(allocation)} alloc/data */local)"
+
+
+def put_disk_command(saved_from: str, allocation: str) -> str:
+    """Return the command for a node that replaces the disk of an allocation with the saved disk of another."""
+    target = _directory(allocation)
+    # Stale files must not stay between the newer ones: a database would read both.
+    return f"mkdir -p {target} && tar --numeric-owner --recursive-unlink -C {target} -xpf {_saved_disk(saved_from)}"
+
+
+def _directory(allocation: str) -> str:
+    return f'"${{DATA_DIR:?}}"/{shlex.quote(f"alloc/{allocation}")}'
+
+
+def _saved_disk(allocation: str) -> str:
+    return f'"${{SAVE_DIR:?}}"/{shlex.quote(f"{allocation}.tar")}'
+
+
+def nomad_command(command: str, *arguments: str, **flags: str | bool) -> str:
+    """Return a command line that a shell splits into exactly these words. Names in it are untrusted."""
+    words = ["nomad", *command.split()]
+    for name, value in flags.items():
+        option = f"-{name.replace('_', '-')}"
+        if value is not True:
+            option += f"={value}"
+        words.append(option)
+    if any(argument.startswith("-") for argument in arguments):
+        words.append("--")
+    return shlex.join([*words, *arguments])

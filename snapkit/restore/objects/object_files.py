@@ -1,0 +1,194 @@
+"""Writes individual objects of a snapshot to files for the `nomad` command."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Unpack
+from urllib.parse import quote, unquote
+
+from snapkit._internal.display.html import plain
+from snapkit._internal.files import atomic, refuse_existing
+from snapkit._internal.parameters import check_arguments
+from snapkit._internal.remedies import remedy
+from snapkit._internal.schema.codec import Mask
+from snapkit.archive import Source
+from snapkit.archive.age import Identity
+from snapkit.client.transfer import translate_write_errors
+from snapkit.errors import SnapshotError, as_sentence
+from snapkit.restore.messages import nomad_command
+from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_to_send
+from snapkit.restore.objects.job_notes import job_file_notes, lost_tag_notes
+from snapkit.restore.objects.job_variables import JobVariables, job_variables
+from snapkit.restore.objects.selection import TableAndKey
+from snapkit.restore.options import ObjectOptions
+from snapkit.snapshot import Snapshot, enter_snapshot
+
+_SUBMITTED_WITH = {"env": "NOMAD_VAR_", "var-file": "-var-file", "var": "-var or NOMAD_VAR_"}
+
+
+class LeftOutError(SnapshotError):
+    """Some objects can't be recovered. The files of the others were written."""
+
+    files: Sequence[ObjectFile] = ()  # these files
+
+
+@dataclass(frozen=True, slots=True)
+class ObjectFile:
+    """A file with an object, for manual recovery."""
+
+    path: Path  #: The path of the file
+    table: str  #: The table of the object
+    key: tuple[str, ...]  #: The key of the object in the snapshot
+    command: str  #: The `nomad` command that loads the file. A shell comment for a job's source and its variables
+    notes: tuple[str, ...] = ()  #: What to know before you use the file, such as that the job is stopped
+
+    @property
+    def lines(self) -> list[str]:
+        """The command, and the notes as shell comments."""
+        name = f"{self.table} {'/'.join(self.key)}"
+        return [self.command, *(plain(f"# Note on {name}: {note}") for note in self.notes)]
+
+
+@check_arguments(ObjectOptions)
+def write_files(
+    src: Source | Snapshot,
+    objects: Iterable[TableAndKey],
+    folder: str | Path,
+    *,
+    overwrite: bool = False,
+    identity: Identity | None = None,
+    **options: Unpack[ObjectOptions],
+) -> list[ObjectFile]:
+    """Write objects of a snapshot to files for the `nomad` command. **They contain secrets.** Only you can read them.
+
+    Args:
+        src: The snapshot, or a server's data directory. See `recover()`.
+        objects: Tables and keys, such as `"jobs/shop/web"`, or patterns. See `recover()`.
+        folder: The directory of the files. It is created if necessary.
+        overwrite: Replace existing files.
+        identity: The age identity that decrypts the snapshot.
+        options: See `ObjectOptions`.
+
+    Raises:
+        NotInSnapshotError: The snapshot has no trace of an object.
+        KeyringError: The only object is a variable that can't be decrypted.
+        LeftOutError: Some objects can't be recovered. The files of the others were written.
+        TargetExistsError: A file exists, and `overwrite` is false. Nothing was written.
+        SourceError: The directory is not writable.
+    """
+    folder = Path(folder)
+    with ExitStack() as stack:
+        snapshot = enter_snapshot(stack, src, identity=identity)
+        converted = api_objects(snapshot, objects, **options)
+        recoverable = [obj for obj in converted if not obj.problem]
+        tag_notes = lost_tag_notes(snapshot, recoverable)
+        files: list[tuple[ObjectFile, bytes]] = []
+        for obj in recoverable:
+            if obj.live_key in tag_notes:
+                obj = replace(obj, notes=(*obj.notes, tag_notes[obj.live_key]))
+            files += _files_of(obj, folder, snapshot.mask)
+    with translate_write_errors(str(folder)):
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    for file, _ in files:
+        refuse_existing(file.path, overwrite, remedy("replace_directory"))
+    for file, content in files:
+        with atomic(file.path, overwrite) as stream:
+            stream.write(content)
+    written = [file for file, _ in files]
+    skipped = [f"{obj.table} {'/'.join(obj.key)}: {as_sentence(obj.problem)}" for obj in converted if obj.problem]
+    if skipped:
+        error = LeftOutError(" ".join(skipped), "", f"Files of the other objects: {len(written):,}")
+        error.files = written
+        raise error
+    return written
+
+
+def _stem(obj: ApiObject) -> str:
+    """Return the name of an object's files, without a suffix."""
+    stem = "_".join(quote(part, safe="") for part in obj.target)
+    # `nomad job run` parses its argument as a URL, and decodes it if Go would encode it the same way again.
+    if obj.table == "jobs" and quote(unquote(stem), safe="$&+,/:;=@") == stem:
+        return stem.replace("%", "=")
+    return stem
+
+
+def _variable_files(obj: ApiObject, variables: JobVariables, stem: Path) -> Iterator[tuple[ObjectFile, bytes]]:
+    """Yield the files with a job's variables. A later one overrides an earlier one."""
+    counts = Counter[str]()
+    for origin, content in variables.files:
+        counts[origin] += 1
+        number = f"-{counts[origin]}" if counts[origin] > 1 else ""
+        path = Path(f"{stem}-{origin}{number}.hcl")
+        comment = f"# The values that were submitted with {_SUBMITTED_WITH[origin]}: {shlex.quote(str(path))}"
+        yield ObjectFile(path, obj.table, obj.key, comment), content.encode()
+
+
+def _submitted_files(obj: ApiObject, stem: Path, mask: Mask) -> Iterator[tuple[ObjectFile, bytes]]:
+    """Yield the files with a job's variables, and last its job file, with the command that uses them all."""
+    assert obj.submission is not None
+    variables = job_variables(obj.submission, {} if obj.needs_parsing else obj.body)
+    words = [f"-namespace={obj.target[0]}"]
+    for file, content in _variable_files(obj, variables, stem):
+        words.append(f"-var-file={file.path}")
+        yield file, content
+    path = Path(f"{stem}.hcl")
+    if str(path).startswith("-"):
+        words.append("--")
+    arguments = shlex.join([*words, str(path)])
+    command = f"# To compare the submitted job file with the registered job: nomad job plan {arguments}"
+    notes = [*job_file_notes(obj, mask), *variables.notes]
+    if obj.needs_parsing:  # there is no job.json to prefer
+        if obj.target != obj.key:
+            notes.append("the job file is unchanged, so set the new name or namespace in it")
+        if obj.body.get("Stop"):
+            notes.append("a job file can't register a job as stopped")
+        command = f"nomad job {'plan' if notes else 'run'} {arguments}"
+        notes = list(dict.fromkeys([*obj.notes, *notes]))
+    yield ObjectFile(path, obj.table, obj.key, command, tuple(notes)), str(obj.submission["Source"]).encode()
+
+
+def _files_of(obj: ApiObject, folder: Path, mask: Mask) -> Iterator[tuple[ObjectFile, bytes]]:
+    """Yield the files of an object with their contents. Names are untrusted."""
+    stem = _stem(obj)
+    body = json.dumps(obj.body, indent=2, ensure_ascii=False)
+
+    def new_file(suffix: str, content: str, command: str, *words: str, **flags: Any) -> tuple[ObjectFile, bytes]:
+        path = folder / f"{stem}.{suffix}"
+        line = nomad_command(command, *words, str(path), **flags)
+        return ObjectFile(path, obj.table, obj.key, line, obj.notes), content.encode()
+
+    match obj.table:
+        case "jobs" if obj.needs_parsing:
+            assert obj.submission is not None
+            if obj.submission["Format"] == "json":
+                yield new_file("job.json", str(obj.submission["Source"]), "job run -json")
+            else:
+                yield from _submitted_files(obj, folder / f"{stem}.job", mask)
+        case "jobs":
+            yield new_file("job.json", json.dumps({"Job": job_to_send(obj)}, indent=2), "job run", json=True)
+            if obj.submission is not None and obj.submission["Format"] == "hcl2":
+                yield from _submitted_files(obj, folder / f"{stem}.submitted", mask)
+        case "variables":
+            file, content = new_file("var.json", body, "var put")
+            yield replace(file, command=nomad_command("var put -in json", f"@{file.path}")), content
+        case "acl_policies":
+            names = {"namespace": "Namespace", "job": "JobID", "group": "Group", "task": "Task"}
+            job = obj.body.get("JobACL") or {}
+            options = {"description": str(obj.body.get("Description") or "")}
+            options |= {option: str(job[name]) for option, name in names.items() if job.get(name)}
+            yield new_file("policy.hcl", str(obj.body["Rules"]), "acl policy apply", str(obj.body["Name"]), **options)
+        case "namespaces":
+            yield new_file("namespace.json", body, "namespace apply", json=True)
+        case "node_pools":
+            yield new_file("pool.json", body, "node pool apply", json=True)
+        case table:
+            kind = table.removeprefix("acl_").removesuffix("s").replace("_", "-")  # such as `auth-method`
+            file, content = new_file(f"{kind}.json", body, "operator api")
+            command = f"{nomad_command('operator api', f'/v1/acl/{kind}')} < {shlex.quote(str(file.path))}"
+            yield replace(file, command=command), content

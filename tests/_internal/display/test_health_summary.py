@@ -1,0 +1,30 @@
+"""The sentence that states the health of a cluster."""
+
+import pytest
+
+from snapkit._internal.display.health_summary import cluster_headline
+from snapkit.analysis.health.cluster_health import NodeHealth
+from snapkit.analysis.health.job_health import JobHealth
+
+DOWN = JobHealth("failed", "", is_down=True)
+FAILED = JobHealth("failed", "")
+DEGRADED = JobHealth("degraded", "")
+HEALTHY = JobHealth("healthy", "")
+FAILED_RUN = JobHealth("failed", "", parent="backup")
+
+
+@pytest.mark.parametrize(
+    ("jobs", "node_states", "headline"),
+    [
+        ([], [], "The cluster has no jobs"),
+        ([HEALTHY], ["ready", "draining"], "No job needs attention"),
+        ([HEALTHY], ["down"], "No job needs attention, but node a is down"),
+        ([HEALTHY, DEGRADED], [], "1 of 2 jobs needs attention"),
+        ([FAILED, FAILED_RUN, DEGRADED], [], "1 of 2 jobs failed"),
+        ([HEALTHY, FAILED_RUN], [], "1 run of a periodic or dispatched job needs attention"),
+        ([DOWN, DEGRADED], ["disconnected"], "1 of 2 jobs is down, and node a is disconnected"),
+        ([DOWN, DOWN, FAILED], ["down", "down"], "2 of 3 jobs are down, 1 failed, and 2 nodes are down"),
+    ],
+)
+def test_the_headline_has_the_worst_facts(jobs, node_states, headline):
+    assert cluster_headline(jobs, [NodeHealth("a", state, "", 0) for state in node_states]) == headline

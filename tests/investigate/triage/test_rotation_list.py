@@ -1,0 +1,180 @@
+"""The rotation list: the ACL objects that were written in a period, and then the probable secrets."""
+
+import re
+
+import pytest
+
+import snapkit
+from snapkit.analysis.access.rotation import _root_keys, delete_command, unseen_jobs
+from tests.conftest import DATA, path_of
+from tests.histories.operations import PUBLIC_KEY
+from tests.investigate.triage.stories import env, gone, job, policy, put, role, snapshots, template, token, variable
+from tests.runbooks.running import shell
+from tests.support.agents import binary, bootstrap, servers, wait_for_key
+
+WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday")]
+
+
+def rows(frame, step, *columns):
+    return list(frame[frame["Step"] == step][list(columns)].itertuples(index=False, name=None))
+
+
+def test_changed_acl_objects_are_reviewed_and_no_token_is_listed_twice():
+    listed = snapkit.rotation_list(*reversed(WEEK[:3]))
+    assert list(listed["Step"].unique()) == ["lock out", "review", "rotate", "check"]
+    names = [(kind, name.partition(" (")[0]) for kind, name in rows(listed, "review", "Kind", "Name")]
+    assert names[:3] == [("token", "intern"), ("token", "svc-backup"), ("auth method", "ci")]
+    assert names[3][0] == "binding rule"
+    assert names[4:] == [("policy", "shop-deploy"), ("policy", "anonymous")]
+    tokens = listed[listed["Kind"] == "token"]
+    everything = snapkit.secrets_to_rotate(WEEK[2])
+    assert sorted(tokens["Name"]) == sorted(everything["Name"][everything["Kind"] == "token"])
+    assert tokens["When"].str.startswith("2026-11-23 22:").all()
+
+
+def test_each_masked_field_of_a_job_is_listed_or_counted():
+    listed = snapkit.rotation_list(WEEK[-1])
+    jobs = listed[listed["Kind"] == "job"]
+    assert rows(jobs, "rotate", "Name", "What") == [("shop/web", "Env.DB_PASSWORD, Templates.EmbeddedTmpl")]
+    everything = snapkit.secrets_to_rotate(WEEK[-1])
+    masked = everything["What"][everything["Kind"] == "job"].str.split(", ").explode()
+    assert rows(jobs, "check", "What") == [(f"{len(masked) - 2} other masked fields",)]
+
+
+@pytest.mark.parametrize(
+    ("write", "fields"),
+    [
+        (env(DB_PASSWORD="hunter2", LOCALE="de_DE"), ["Env.DB_PASSWORD"]),
+        (env(DATABASE_URL="postgres://app:hunter2@db/shop"), ["Env.DATABASE_URL"]),
+        (env(DB_PASSWORD="${NOMAD_META_password}", USE_TOKEN="true"), []),
+        (job(config={"args": ["--password", "hunter2"]}), ["Config.args"]),
+        (job(config={"auth": [{"username": "ci", "password": "hunter2"}]}), ["auth.password"]),
+        (template("password = hunter2"), ["Templates.EmbeddedTmpl"]),
+        (template('{{ with nomadVar "app" }}URL=postgres://{{.user}}:{{.password}}@db{{ end }}'), []),
+    ],
+)
+def test_only_probable_secrets_of_a_job_are_listed(write, fields):
+    listed = snapkit.rotation_list(*snapshots([], write))
+    assert [what for kind, what in rows(listed, "rotate", "Kind", "What") if kind == "job"] == fields
+    assert "hunter2" not in listed.to_csv()
+
+
+def test_what_was_deleted_is_listed_only_if_it_stays_valid_elsewhere():
+    writes = [token("thief"), policy("write"), variable(password="x"), env(API_KEY="hunter2")]
+    listed = snapkit.rotation_list(*snapshots([], writes, [gone(write) for write in writes]))
+    assert rows(listed, "review", "Name") == []
+    assert {("variable", "default/app/db"), ("job", "default/web")} < set(rows(listed, "rotate", "Kind", "Name"))
+    assert not listed["Name"].str.contains("thief").any()
+
+
+def test_a_deleted_client_token_is_judged_by_the_last_snapshot_that_has_it():
+    listed = snapkit.rotation_list(*WEEK, token="ops dashboard")
+    assert {kind for (kind,) in rows(listed, "rotate", "Kind")} == {"job"}
+    with pytest.raises(snapkit.SnapshotError, match="nobody"):
+        snapkit.rotation_list(*WEEK, token="nobody")
+
+
+def test_a_log_adds_the_authors():
+    with snapkit.open_log(DATA / "who-did-it/server") as log:
+        listed = snapkit.rotation_list(DATA / "who-did-it/monday.snap", DATA / "who-did-it/friday.snap", log=log)
+    assert rows(listed, "review", "Name", "Why") == [("anonymous", "changed by svc-metrics")]
+
+
+def test_only_tokens_get_a_ready_deletion():
+    listed = snapkit.rotation_list(*snapshots([], [token("-x; y"), policy("write"), role("team")]))
+    assert rows(listed, "review", "Label", "Command") == [
+        ("-x; y", "nomad acl token delete -- '-x; y'"),
+        ("team", ""),
+        ("ops", ""),
+    ]
+    assert not listed["Command"].str.contains(":?}", regex=False).any()
+
+
+def test_a_policy_is_listed_if_it_differs_or_is_a_way_in():
+    same = policy("read", name="applied-daily")
+    ways_in = [
+        policy("read", name="anonymous"),
+        policy("read", name="for-web", JobACL={"Namespace": "default", "JobID": "web"}),
+        put("acl_policies", Name="backup", Rules='operator { capabilities = ["snapshot-save"] }'),
+        put("acl_auth_methods", Name="sso", Type="JWT"),
+    ]
+    series = snapshots([same, policy("read"), *ways_in], [same, policy("scale")], [same, policy("scale")])
+    review = dict(rows(snapkit.rotation_list(*series), "review", "Name", "What"))
+    assert set(review) == {"team", "anonymous", "for-web", "backup", "sso"}
+    assert review["team"].startswith("its tokens may now scale jobs in namespace default (before: see jobs")
+
+
+@pytest.mark.parametrize(("leaked", "expected"), [("root", True), ("ci", False)])
+def test_only_a_token_that_could_read_others_needs_the_lock_out(leaked, expected):
+    listed = snapkit.rotation_list(*snapshots([], job()), token=leaked)
+    assert ("lock out" in set(listed["Step"])) == expected
+
+
+def test_a_name_that_can_not_be_shown_gets_no_command():
+    assert delete_command("a\nb") == ""
+
+
+@pytest.mark.parametrize(
+    ("folder", "options"), [("v1.4.14", "-full"), ("v1.8.4", "-full -now"), ("v2.0.5", "-full -now")]
+)
+def test_the_key_is_rotated_with_the_options_of_its_release(folder, options):
+    with snapkit.open(path_of(f"{folder}/monday")) as snapshot:
+        commands = [key.command for key in _root_keys(snapshot, "")]
+    assert commands == [f"nomad operator root keyring rotate {options}"]
+
+
+def test_a_job_is_decoded_once_although_its_status_and_the_order_of_its_maps_differ():
+    writes = [env(A="1", B="2"), env(B="2", A="1"), env(A="1", B="3")]
+    seen, counts = set(), []
+    for write, status in zip(writes, ("pending", "running", "running"), strict=True):
+        [archive] = snapshots(write._replace(record=write.record | {"Status": status}))
+        with snapkit.open(archive) as snapshot:
+            counts.append([key for key, _ in unseen_jobs(snapshot, seen)].count(("default", "web")))
+    assert counts == [1, 0, 1]
+
+
+@pytest.mark.nomad
+def test_the_commands_work_on_a_real_server(tmp_path, each_release):
+    with servers(tmp_path, 1) as (server,):
+        secret = bootstrap(server.address)
+        client = snapkit.Client(server.address, token=secret)
+        wait_for_key(server.address, secret)
+        before = client.save(tmp_path / "before.snap").path
+        client.put("/v1/acl/policy/-wide", {"Name": "-wide", "Rules": 'node { policy = "write" }'})
+        client.put("/v1/acl/role", {"Name": "ops", "Policies": [{"Name": "-wide"}]})
+        client.put("/v1/acl/token", {"Name": "ci-deploy", "Type": "management"})
+        after = client.save(tmp_path / "after.snap").path
+        client.put("/v1/acl/token", {"Name": "newer than the evidence", "Type": "management"})
+        commands = "\n".join(snapkit.rotation_list(before, after)["Command"])
+        shell(commands, tmp_path, binary(), NOMAD_ADDR=server.address, NOMAD_TOKEN=secret)
+        saved = tmp_path / "incident-token.txt"
+        assert saved.stat().st_mode & 0o077 == 0
+        responder = client.with_token(re.findall(r"Secret ID += (\S+)", saved.read_text())[-1])
+        assert [each["Name"] for each in responder.get("/v1/acl/tokens").value] == ["incident-2"]
+        assert len(responder.get("/v1/operator/keyring/keys").value) == 2
+        assert len(responder.get("/v1/acl/policies").value) == len(responder.get("/v1/acl/roles").value) == 1
+
+
+@pytest.mark.nomad
+def test_every_way_back_in_is_listed_on_a_real_server(tmp_path):
+    with servers(tmp_path, 1) as (server,):
+        client = snapkit.Client(server.address, token=bootstrap(server.address))
+        for name in ("old", "widened"):
+            client.put(f"/v1/acl/policy/{name}", {"Name": name, "Rules": 'node { policy = "read" }'})
+        before = client.save(tmp_path / "before.snap").path
+        client.put("/v1/acl/token", {"Name": "ci-deploy", "Type": "management"})
+        client.put("/v1/acl/policy/widened", {"Name": "widened", "Rules": 'operator { policy = "write" }'})
+        client.put("/v1/acl/role", {"Name": "ops", "Policies": [{"Name": "widened"}]})
+        method = {"Name": "sso", "Type": "JWT", "TokenLocality": "local", "MaxTokenTTL": "1h"}
+        client.put("/v1/acl/auth-method", method | {"Config": {"JWTValidationPubKeys": [PUBLIC_KEY]}})
+        client.put("/v1/acl/binding-rule", {"AuthMethod": "sso", "BindType": "management"})
+        after = client.save(tmp_path / "after.snap").path
+    review = rows(snapkit.rotation_list(before, after), "review", "Kind", "Why", "What")
+    assert [row[:2] for row in review] == [
+        ("token", "created"),
+        ("auth method", "created"),
+        ("binding rule", "created"),
+        ("policy", "changed"),
+        ("role", "created"),
+    ]
+    assert review[2][2] == "logins with sso get management"

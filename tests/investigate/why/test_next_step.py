@@ -1,0 +1,86 @@
+"""Pastes the next step of `why` into a shell on a real cluster, and judges it by the processes that run afterwards."""
+
+from __future__ import annotations
+
+import os
+import pty
+import shlex
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+import pytest
+
+import snapkit
+from tests.cli import environment
+from tests.investigate.why.pasts import NAMESPACE, OUTAGES, PATIENCE, Job, World
+from tests.support import agents
+
+
+@pytest.fixture
+def world(tmp_path):
+    with ExitStack() as stack:
+        [server] = stack.enter_context(agents.servers(tmp_path, 1, server={"heartbeat_grace": "10m"}))
+        token = agents.bootstrap(server.address)
+        client = {"cpu_total_compute": 4000, "gc_disk_usage_threshold": 100, "gc_inode_usage_threshold": 100}
+        stack.enter_context(agents.real_client(tmp_path, f"127.0.0.1:{server.ports['rpc']}", client=client))
+        world = World(server.address, token, tmp_path)
+        world.request("PUT", f"namespace/{NAMESPACE}", {"Name": NAMESPACE})
+        agents.wait_for_key(server.address, token)
+        yield world
+
+
+def paste(world, command):
+    """Run a command on a terminal, and confirm its prompt with the cluster's address."""
+    programs = f'nomad() {{ {shlex.quote(agents.binary())} "$@"; }}\n'
+    programs += f'snapkit() {{ {shlex.quote(sys.executable)} -m snapkit "$@"; }}\n'
+    variables = environment(NOMAD_ADDR=world.address, NOMAD_TOKEN=world.token)
+    keyboard, terminal = pty.openpty()
+    try:
+        os.write(keyboard, f"{world.address}\n".encode())
+        shell = ["bash", "-c", programs + command]
+        done = subprocess.run(shell, env=variables, stdin=terminal, capture_output=True, timeout=PATIENCE, check=False)
+    finally:
+        os.close(keyboard)
+        os.close(terminal)
+    assert done.returncode == 0, (command, done.stdout, done.stderr)
+
+
+def staged(world, jobs, pool):
+    """Play all outages side by side. Return a snapshot from before them, and one from after them."""
+    stories = [story(job) for story, job in jobs.items()]
+    files = [world.folder / "before.snap", world.folder / "after.snap"]
+    list(pool.map(next, stories))
+    files[0].write_bytes(world.request("GET", "operator/snapshot").content)
+    list(pool.map(list, stories))
+    for job in jobs.values():
+        job.wait_for({})
+    files[1].write_bytes(world.request("GET", "operator/snapshot").content)
+    return files
+
+
+@pytest.mark.nomad
+def test_each_step_repairs_its_job_or_only_looks(world):
+    if agents.release() < (1, 9):
+        pytest.skip("snapshots have the keys of variables since Nomad 1.9")
+    jobs = {story: Job(world, story.__name__) for story in OUTAGES}
+    bystander = Job(world, "bystander")
+    bystander.register()
+    with ThreadPoolExecutor(len(jobs)) as pool:
+        files = staged(world, jobs, pool)
+        bystander.wait_for({1: 1})
+        others = world.processes()
+        with snapkit.open(files[0]) as before, snapkit.open(files[1]) as after:
+            answers = {story: snapkit.why((NAMESPACE, job.name), before, after) for story, job in jobs.items()}
+        print(*answers.values(), sep="\n\n")  # pytest shows it if the test fails
+        commands = [answer.command for answer in answers.values()]
+        assert all(commands)
+        looked_at = [jobs[story] for story, repaired in OUTAGES.items() if repaired is None]
+        versions = [job.get()["Version"] for job in looked_at]
+        list(pool.map(lambda command: paste(world, command), commands))
+    for story, repaired in OUTAGES.items():
+        jobs[story].wait_for(repaired or {})
+    assert [job.get()["Version"] for job in looked_at] == versions
+    assert world.request("GET", "var/nomad/jobs/variable_changed").json()["Items"] == {"password": "wrong"}
+    assert others.items() <= world.processes().items()

@@ -1,0 +1,54 @@
+"""Each module of ab110b6b imports by the path that it had there. `modules-ab110b6b.txt` lists those that have moved."""
+
+import pickle
+import subprocess
+import sys
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+import snapkit
+from snapkit._compat.moved_modules import current_path
+
+OLD_PATHS = Path(__file__).with_name("modules-ab110b6b.txt").read_text(encoding="utf-8").split()
+
+
+@pytest.mark.essential
+def test_an_old_path_has_the_same_objects():
+    for path in OLD_PATHS:
+        old = import_module(path)
+        current = import_module(current_path(path))
+        for name, value in vars(current).items():
+            if callable(value) and not name.startswith("_"):
+                assert getattr(old, name) is value, f"{path}.{name}"
+
+
+def test_an_old_pickle_finds_its_class():
+    assert pickle.loads(b"csnapkit.overview.incident\nBackups\n.") is snapkit.Backups
+
+
+def test_a_path_that_never_existed_is_not_found():
+    with pytest.raises(ModuleNotFoundError, match=r"snapkit\.fleet\.nothing"):
+        import_module("snapkit.fleet.nothing")
+    assert not hasattr(import_module("snapkit.fleet"), "nothing")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "program",
+    [
+        "from snapkit.overview.health import failures; assert failures is snapkit.failures",
+        "from snapkit.overview import health; assert health.failures is snapkit.failures",
+        "import snapkit.report.findings; assert snapkit.report.findings.Report is snapkit.findings.Report",
+        "assert snapkit.Catalog is snapkit.fleet.catalog.Catalog",
+        "assert snapkit.triage is snapkit.analysis.triage.triage",
+        "from snapkit.analysis.why import *; assert why is snapkit.why",
+    ],
+)
+def test_each_form_of_import_works_without_a_warning(program, tmp_path):
+    """In a checkout, `git pull` leaves the old directories behind, with their bytecode."""
+    for folder in ("overview", "report", "fleet"):
+        (tmp_path / folder / "__pycache__").mkdir(parents=True)
+    setup = f"import snapkit; snapkit.__path__.append({str(tmp_path)!r})"
+    subprocess.run([sys.executable, "-W", "error", "-c", f"{setup}; {program}"], check=True)
