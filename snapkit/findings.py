@@ -19,7 +19,7 @@ from snapkit._internal.display.html import page as html_page
 from snapkit._internal.display.html import plain, render
 from snapkit._internal.display.server_status import ServerStatus
 from snapkit._internal.display.text import counted
-from snapkit._internal.formats import REPORT, REPORTS
+from snapkit._internal.formats import REPORT_SCHEMA, REPORTS_SCHEMA
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.schema.types import format_version_range
 from snapkit.archive import Member
@@ -250,7 +250,7 @@ class Report:
     def to_json(self) -> dict[str, Any]:
         """Return the report as JSON-serializable data. Its `schema` is `snapkit.report/1`."""
         return {
-            "schema": REPORT.schema,
+            "schema": REPORT_SCHEMA,
             "source": plain(self.source),
             "ok": self.ok,
             "worst": self.worst,
@@ -338,7 +338,7 @@ def document(reports: Iterable[Report], unread: Iterable[UnreadableSource] = ())
     """Return one or more reports as JSON-serializable data. Its `schema` is `snapkit.reports/1`."""
     reports, unread = list(reports), list(unread)
     return {
-        "schema": REPORTS.schema,
+        "schema": REPORTS_SCHEMA,
         "ok": not unread and all(report.ok for report in reports),
         "reports": [report.to_json() for report in reports],
         "unread": [{"source": plain(u.source), "message": plain(u.message)} for u in unread],

@@ -75,8 +75,8 @@ COURSE = Format("course")
 #: replaces keywords that a valid job needs.
 REPLACEMENTS = Format("replacements", 2)
 
-# The JSON output of commands. Scripts compare its `schema`.
-REPORT = Format("report")  # the findings about one source
-REPORTS = Format("reports")  # those about several sources
-OVERVIEW = Format("overview")
-FLEET_CHECK = Format("fleet-check", 2)
+# The `schema` in the JSON output of commands. Scripts compare it, and snapkit never reads it.
+REPORT_SCHEMA = "snapkit.report/1"  # the findings about one source
+REPORTS_SCHEMA = "snapkit.reports/1"  # those about several sources
+OVERVIEW_SCHEMA = "snapkit.overview/1"
+FLEET_CHECK_SCHEMA = "snapkit.fleet-check/2"

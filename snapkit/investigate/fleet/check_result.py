@@ -27,7 +27,7 @@ from snapkit._internal.display.text import (
     wrapped,
 )
 from snapkit._internal.files import atomic
-from snapkit._internal.formats import FLEET_CHECK
+from snapkit._internal.formats import FLEET_CHECK_SCHEMA
 from snapkit._internal.remedies import remedy
 from snapkit.errors import as_sentence, requires
 from snapkit.findings import Finding, Report, junit
@@ -182,7 +182,7 @@ class FleetCheck:
         names = ("kind", "cluster", "file", "message", "advice")
         problems = [{name: plain(getattr(problem, name)) for name in names} for problem in self.problems]
         return {
-            "schema": FLEET_CHECK.schema,
+            "schema": FLEET_CHECK_SCHEMA,
             "status": self.status,
             "now": self.now.isoformat(),
             "clusters": [_summary(cluster) for cluster in self.clusters],

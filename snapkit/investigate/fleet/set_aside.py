@@ -96,6 +96,8 @@ def _named_by_hand(dated: Sequence[Backup]) -> list[Backup]:
     named = []
     for backup in rare:
         stands_out = bool(scheduled) and not any(_is_variant(backup, usual) for usual in scheduled)
+        if re.search(r"\d", backup.name) and not _DATE_OR_ID.search(backup.name):
+            stands_out = False  # `_marks()` judges names such as `new-49`, which a schedule may count up
         if stands_out or _words(backup) & _OCCASION:
             named.append(backup)
 

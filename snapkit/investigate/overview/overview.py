@@ -20,7 +20,7 @@ from snapkit._internal.display.health_summary import cluster_headline
 from snapkit._internal.display.html import AMBER, RED, brief, plain, render
 from snapkit._internal.display.text import aligned, counted, duration_text, format_time, listed
 from snapkit._internal.display.theme import SIZES, text_colour, tone_of
-from snapkit._internal.formats import OVERVIEW
+from snapkit._internal.formats import OVERVIEW_SCHEMA
 from snapkit._internal.schema.types import format_version_range
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.permissions import Access
@@ -173,7 +173,7 @@ class Overview:
     def to_json(self) -> dict[str, Any]:
         """Return the overview as JSON-serializable data."""
         return {
-            "schema": OVERVIEW.schema,
+            "schema": OVERVIEW_SCHEMA,
             "source": self.source,
             "created": self.created and self.created.isoformat(),
             "headline": self.headline,

@@ -438,6 +438,6 @@ def test_an_old_failure_does_not_hide_why_the_new_version_is_blocked():
     ],
 )
 def test_staged_outages_have_the_decisive_fact(name, state, fact):
-    row = snapkit.health(HERE.parent / "why/recorded/day3.snap").loc[("default", name)]
+    row = snapkit.health(HERE.parents[1] / "investigate/why/recorded/day3.snap").loc[("default", name)]
     assert row.State == state
     assert fact in row.Why
