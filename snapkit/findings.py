@@ -16,7 +16,7 @@ from xml.etree import ElementTree as ET
 from snapkit._compat import with_old_arguments, with_old_attributes
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import page as html_page
-from snapkit._internal.display.html import plain, render
+from snapkit._internal.display.html import plain_line, render
 from snapkit._internal.display.server_status import ServerStatus
 from snapkit._internal.display.text import counted
 from snapkit._internal.formats import REPORT_SCHEMA, REPORTS_SCHEMA
@@ -90,7 +90,7 @@ class Finding:
     def __str__(self) -> str:
         """Return `<severity>: <check>: <place>: <message> <advice>` as one line."""
         parts = ": ".join(part for part in (self.severity, self.check, self.located) if part)
-        return plain(f"{as_sentence(parts, capital=False)} {as_sentence(self.advice)}".strip())
+        return plain_line(f"{as_sentence(parts, capital=False)} {as_sentence(self.advice)}".strip())
 
 
 def findings_frame(findings: Iterable[Finding]) -> pd.DataFrame:
@@ -242,7 +242,7 @@ class Report:
         return f"The state is correct, but {idle:,} jobs are not running."
 
     def __repr__(self) -> str:
-        return plain(f"<Report {self.source}: {self.summary}>")
+        return plain_line(f"<Report {self.source}: {self.summary}>")
 
     def _count(self, severity: Severity) -> int:
         return sum(finding.severity == severity for finding in self.finding_list)
@@ -251,17 +251,17 @@ class Report:
         """Return the report as JSON-serializable data. Its `schema` is `snapkit.report/1`."""
         return {
             "schema": REPORT_SCHEMA,
-            "source": plain(self.source),
+            "source": plain_line(self.source),
             "ok": self.ok,
             "worst": self.worst,
             "counts": {name: self._count(name) for name in SEVERITIES},
-            "target": plain(self.target),
-            "snapshot_id": plain(self.snapshot_id),
-            "version_range": plain(self.version_range),
-            "levels": [plain(level) for level in self.levels],
-            "checks": [plain(check) for check in self.checks],
-            "members": [{"name": plain(m.name), "size": m.size, "sha256": m.sha256} for m in self.members],
-            "findings": [{name: plain(getattr(f, name)) for name in FIELDS} for f in self.finding_list],
+            "target": plain_line(self.target),
+            "snapshot_id": plain_line(self.snapshot_id),
+            "version_range": plain_line(self.version_range),
+            "levels": [plain_line(level) for level in self.levels],
+            "checks": [plain_line(check) for check in self.checks],
+            "members": [{"name": plain_line(m.name), "size": m.size, "sha256": m.sha256} for m in self.members],
+            "findings": [{name: plain_line(getattr(f, name)) for name in FIELDS} for f in self.finding_list],
             **({"server": self.server.to_json()} if self.server else {}),
         }
 
@@ -289,7 +289,7 @@ class Report:
                 lines.append(f"not checked: {self.not_checked}")
         if self.server is not None:
             lines += self.server.lines()
-        return "\n".join(map(plain, lines)) + "\n"
+        return "\n".join(map(plain_line, lines)) + "\n"
 
     def to_line(self) -> str:
         """Return the verdict and the first error in one line, without a trailing newline."""
@@ -297,7 +297,7 @@ class Report:
         copies = [f"; {finding.message}" for finding in self.finding_list if finding.check == COPY]
         first = next(iter(errors + copies), "")
         server = f"; {self.server.verdict}" if self.server else ""
-        return plain(f"{self.source}: {self.summary}{server}{first}")
+        return plain_line(f"{self.source}: {self.summary}{server}{first}")
 
     def to_junit(self, *, fail_on: Severity = "error", now: datetime | None = None) -> str:
         """Return the report as JUnit XML with one suite. See `junit()`."""
@@ -341,7 +341,7 @@ def document(reports: Iterable[Report], unread: Iterable[UnreadableSource] = ())
         "schema": REPORTS_SCHEMA,
         "ok": not unread and all(report.ok for report in reports),
         "reports": [report.to_json() for report in reports],
-        "unread": [{"source": plain(u.source), "message": plain(u.message)} for u in unread],
+        "unread": [{"source": plain_line(u.source), "message": plain_line(u.message)} for u in unread],
     }
 
 
@@ -371,7 +371,7 @@ def junit(
         suite = _suite(root, source, timestamp, tests=1, failures=0, errors=1)
         ET.SubElement(suite, "properties")
         case = ET.SubElement(suite, "testcase", name="source", classname="snapkit.verify", time="0")
-        ET.SubElement(case, "error", type="unread", message=plain(message)).text = plain(message)
+        ET.SubElement(case, "error", type="unread", message=plain_line(message)).text = plain_line(message)
         _outputs(suite, [])
     ET.indent(root)
     body = ET.tostring(root, encoding="us-ascii").decode("ascii")  # non-ASCII becomes character references
@@ -387,11 +387,11 @@ def _report_suite(root: ET.Element, report: Report, fail_on: Severity, timestamp
     suite = _suite(root, report.source, timestamp, tests=len(names), failures=len(failing), errors=0)
     properties = ET.SubElement(suite, "properties")
     for name, value in (*report.facts(), *((f"sha256 {member.name}", member.sha256) for member in report.members)):
-        ET.SubElement(properties, "property", name=_token(name), value=plain(value))
+        ET.SubElement(properties, "property", name=_token(name), value=plain_line(value))
     for name in names:
         case = ET.SubElement(suite, "testcase", name=name, classname="snapkit.verify", time="0")
         if failed := failing.get(name):
-            message = plain(failed[0].located)
+            message = plain_line(failed[0].located)
             if len(failed) > 1:
                 message += f" (and {len(failed) - 1:,} more)"
             failure = ET.SubElement(case, "failure", type=failed[0].severity, message=message)
@@ -407,7 +407,7 @@ def _suite(root: ET.Element, source: str, timestamp: str, *, tests: int, failure
 
 def _token(text: str) -> str:
     """Return a string as a token of XML Schema: not empty, and with only single spaces between words."""
-    return " ".join(plain(text).split()) or "unnamed"
+    return " ".join(plain_line(text).split()) or "unnamed"
 
 
 def _outputs(suite: ET.Element, lines: Sequence[str]) -> None:

@@ -14,7 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit.archive import Member
 from snapkit.findings import (
     JOB_IDLE,
@@ -438,7 +438,7 @@ def test_generated_reports_are_well_formed_and_reproducible(report: Report) -> N
     assert bool(list(suites.iter("failure"))) is not report.ok
     Page(report.to_html())
     data: Any = report.to_json()
-    assert [f["message"] for f in data["findings"]] == [plain(f.message) for f in report.finding_list]
+    assert [f["message"] for f in data["findings"]] == [plain_line(f.message) for f in report.finding_list]
 
 
 @pytest.mark.parametrize(

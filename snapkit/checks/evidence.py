@@ -21,7 +21,7 @@ import msgspec
 
 from snapkit import archive
 from snapkit._compat import with_old_arguments
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.files import read_errors
 from snapkit._internal.formats import EVIDENCE
 from snapkit._internal.hash_chain import (
@@ -75,7 +75,7 @@ class EvidenceProblem:
     message: str
 
     def __str__(self) -> str:
-        return plain(f"{self.severity}: {self.kind}: {self.place}: {self.message}")
+        return plain_line(f"{self.severity}: {self.kind}: {self.place}: {self.message}")
 
 
 # -- writing

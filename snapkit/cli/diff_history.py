@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
-from snapkit._internal.display.html import escaped, page, plain
+from snapkit._internal.display.html import escaped, page, plain_line
 from snapkit._internal.display.html import table as html_table
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.memory import gc_paused
@@ -208,13 +208,13 @@ def _show_actions(changes: Changes, done: list[Action], snapshots: list[Snapshot
     verdict = verdict or "no user actions found"
     if later_count := _count_of_actions(later):
         verdict += f". After {newest.meta.source}, the Raft log has {later_count}"
-    print_prose(f"{plain(f'{changes.a.source} to {changes.b.source}: {verdict}')}\n")
+    print_prose(f"{plain_line(f'{changes.a.source} to {changes.b.source}: {verdict}')}\n")
     for finding in changes.finding_list:
         if finding.check == "compare.order":  # its advice is about the changed objects
             advice = "The actions are listed as they happened. In the counts below, additions were removals."
             finding = replace(finding, advice=f"{advice} Pass the earlier snapshot first.")
         if finding.severity != "note" or not finding.place:  # the actions cover the notes about objects
-            print_prose(f"{plain(str(finding))}\n")
+            print_prose(f"{plain_line(str(finding))}\n")
     draw_actions(between, snapshots, log)
     touched = {(action.table, action.key) for action in between}
     if different and {(item.kind.table, item.key) for item in different} != touched:
@@ -224,7 +224,7 @@ def _show_actions(changes: Changes, done: list[Action], snapshots: list[Snapshot
         echo(f"To assess these actions: snapkit triage {files}")
     echo(f"{changes.headline}{' (--all lists them)' if len(changes) else ''}")
     if later and log is not None:
-        echo("", plain(f"After {newest.meta.source}, from the Raft log to index {log.last:,}:"))
+        echo("", plain_line(f"After {newest.meta.source}, from the Raft log to index {log.last:,}:"))
         draw_actions(later, snapshots, log)
 
 

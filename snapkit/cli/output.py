@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
-from snapkit._internal.display.html import brief, plain
+from snapkit._internal.display.html import brief, plain_line
 from snapkit._internal.display.shell import with_ascii_words
 from snapkit._internal.display.text import printable_json
 from snapkit._internal.progress import paused
@@ -62,7 +62,7 @@ def prompt(question: str) -> str:
 
 def echo(*lines: object, err: bool = False) -> None:
     """Print lines. Newlines in values are replaced, so that a value can't spoof a snapkit message."""
-    print_text("".join(f"{plain(str(line))}\n" for line in lines), err=err)
+    print_text("".join(f"{plain_line(str(line))}\n" for line in lines), err=err)
 
 
 def note(*messages: object, kind: str = "note") -> None:
@@ -77,7 +77,7 @@ def printable(text: str) -> str:
 
 def cell(text: str) -> str:
     """Truncate a string to one line for a table cell."""
-    return plain(brief(text, 2_000))
+    return plain_line(brief(text, 2_000))
 
 
 def note_warnings(archive: Archive, tallies: dict[int, TypeCount] | None = None) -> None:

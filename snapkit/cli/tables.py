@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from textwrap import wrap
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
-from snapkit._internal.display.html import brief, plain
+from snapkit._internal.display.html import brief, plain_line
 from snapkit._internal.display.text import aligned, counted
 from snapkit.cli.output import cell, echo, print_json, print_text, width
 
@@ -112,7 +112,7 @@ def _text(value: Any, name: str, is_key: bool) -> str:
     if isinstance(value, tuple):
         return cell("/".join(str(part) for part in value))
     if isinstance(value, dict | list):
-        return plain(brief(json.dumps(value, ensure_ascii=False), 60))  # --json shows all
+        return plain_line(brief(json.dumps(value, ensure_ascii=False), 60))  # --json shows all
     return cell(FRACTIONAL_TIME.sub(r"\1Z", str(value)))
 
 
@@ -141,7 +141,7 @@ def _chosen(columns: str, names: list[str], keys: Sequence[str], rows: list[_Row
 
 def _titles(names: list[str], rows: list[_Row]) -> list[str] | None:
     """Return the titles of columns, on two lines if necessary. None: even with wrapped cells, the table is too wide."""
-    in_one_line = [plain(name) for name in names]
+    in_one_line = [plain_line(name) for name in names]
     in_two_lines = [re.sub(r"(?<=[a-z])(?=[A-Z])", "\n", name) for name in names]  # such as `NodeName`
     if not sys.stdout.isatty():
         return in_one_line

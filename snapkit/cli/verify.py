@@ -284,12 +284,12 @@ class Extra(NamedTuple):
 
 def _rehearsal(rehearsals: dict[str, Rehearsal], files: int, nomad: str, release: str) -> Extra:
     """Summarize the rehearsals. Damaged sources are not rehearsed."""
-    from snapkit._internal.display.html import plain
+    from snapkit._internal.display.html import plain_line
 
     lines = [f"A temporary server ({release}, {nomad}) tried {len(rehearsals)} of {files} files"]
     results = []
     for source, done in rehearsals.items():
-        lines.append(plain(f"  {source}: {done}" if files > 1 else f"  {done}"))
+        lines.append(plain_line(f"  {source}: {done}" if files > 1 else f"  {done}"))
         details = {name: value for name, value in asdict(done).items() if name != "findings"}
         results.append({"source": source, "ok": done.ok, **details})
     summary: dict[str, object] = {"binary": nomad, "release": release, "sources": list(rehearsals), "results": results}

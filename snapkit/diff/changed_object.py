@@ -8,7 +8,7 @@ from functools import cached_property
 from typing import Any, Literal, TypeAlias
 
 from snapkit._compat import with_old_attributes
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import key_text
 from snapkit._internal.schema.codec import NIL, is_list, is_map, pick, split_map, text_field, unpack
 from snapkit._internal.schema.types import RecordType, names_set_by_server, set_by_server
@@ -46,7 +46,7 @@ class ChangedObject:
 
     def __repr__(self) -> str:
         """Omit the records, whose secrets are not masked."""
-        return plain(f"<ChangedObject {self.kind.table}/{key_text(self.key)}: {self.change}>")
+        return plain_line(f"<ChangedObject {self.kind.table}/{key_text(self.key)}: {self.change}>")
 
     @cached_property
     def fields(self) -> tuple[FieldChange, ...]:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import groupby
 from typing import Any
 
-from snapkit._internal.display.html import escaped, plain
+from snapkit._internal.display.html import escaped, plain_line
 from snapkit.diff.result import field_html, field_lines
 
 #: The path of the task that a field belongs to, or else that of its group.
@@ -32,7 +32,7 @@ def grouped_lines(fields: Iterable[Field]) -> Iterator[str]:
         indent = ""
         if path:
             indent = "  "
-            yield plain(f"    {path}:")
+            yield plain_line(f"    {path}:")
         for field in members:
             yield from (indent + line for line in field_lines(field))
 

@@ -13,7 +13,7 @@ from typing import Any
 import pandas as pd
 
 from snapkit._internal.display.frames import own_frame
-from snapkit._internal.display.html import escaped, plain, table
+from snapkit._internal.display.html import escaped, plain_line, table
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import Mask
@@ -128,9 +128,9 @@ class ActionTable:
         """Return each action, and below it the snapshots around it and the fields that it changed."""
         lines = []
         for position, line in enumerate(self.lines):
-            lines.append(plain("  ".join(line)))
+            lines.append(plain_line("  ".join(line)))
             if between := _between(*self.files(position)):
-                lines.append(plain(f"    {between}"))
+                lines.append(plain_line(f"    {between}"))
             lines += grouped_lines(self.changes(position))
         return "".join(f"{line}\n" for line in lines)
 

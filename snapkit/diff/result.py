@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit._compat import with_old_attributes
 from snapkit._internal.display.frames import TIME, typed_frame
-from snapkit._internal.display.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, page, plain, render
+from snapkit._internal.display.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, page, plain_line, render
 from snapkit._internal.display.text import counted, format_time, key_text
 from snapkit._internal.schema.codec import NIL, GoTime, Mask, go_duration, pick, to_json, unpack
 from snapkit._internal.schema.task_events import with_masked_events
@@ -240,7 +240,7 @@ class Changes:
         return title
 
     def __repr__(self) -> str:
-        return plain(f"<Changes {self.a.source} to {self.b.source}: {self.headline}>")
+        return plain_line(f"<Changes {self.a.source} to {self.b.source}: {self.headline}>")
 
     @cached_property
     def _by_job(self) -> dict[tuple[Any, ...], list[ChangedObject]]:
@@ -272,7 +272,7 @@ class Changes:
             "b": _side(self.b),
             "same": not self._objects,
             "findings": [
-                {"check": f.check, "severity": f.severity, "place": plain(f.place), "message": f.message}
+                {"check": f.check, "severity": f.severity, "place": plain_line(f.place), "message": f.message}
                 for f in self.finding_list
             ],
             "summary": list(records(self.summary)),
@@ -286,13 +286,13 @@ class Changes:
         return "".join(f"{line}\n" for line in self._lines())
 
     def _lines(self) -> Iterator[str]:
-        yield plain(f"--- {_title(self.a)}")
-        yield plain(f"+++ {_title(self.b)}")
+        yield plain_line(f"--- {_title(self.a)}")
+        yield plain_line(f"+++ {_title(self.b)}")
         for finding in self.finding_list:
             yield str(finding)
         for item in self._objects:
             sign = {"added": "+", "removed": "-", "changed": "~"}[item.change]
-            yield plain(f"{sign} {self.title_of(item, ' ')}")
+            yield plain_line(f"{sign} {self.title_of(item, ' ')}")
             for row in self._readable_rows(item, self._with_noise):
                 yield from field_lines(row)
         yield self.headline
@@ -426,7 +426,7 @@ def text_diff(before: Any, after: Any) -> str:
 def _side(meta: Meta) -> dict[str, Any]:
     created = meta.taken and meta.taken.isoformat()
     details = {"id": meta.id, "index": meta.index, "created": created, "cluster_id": meta.cluster_id}
-    return {"source": plain(meta.source)} | details
+    return {"source": plain_line(meta.source)} | details
 
 
 def _title(meta: Meta) -> str:
@@ -438,15 +438,15 @@ def short_value(value: Any) -> str:
     """Return a value as one line of at most `MAX_VALUE_LENGTH` characters, without control characters."""
     if not isinstance(value, str):
         value = json.dumps(value, ensure_ascii=False)
-    return brief(plain(value), MAX_VALUE_LENGTH)
+    return brief(plain_line(value), MAX_VALUE_LENGTH)
 
 
 def field_lines(row: Mapping[str, Any]) -> Iterator[str]:
     """Yield a changed field as lines of a diff."""
     path, before, after = (short_value(row[name]) for name in ("Path", "Before", "After"))
     if row["Diff"]:
-        yield plain(f"    {path}:")
-        yield from (f"      {plain(line)}" for line in row["Diff"].splitlines())
+        yield plain_line(f"    {path}:")
+        yield from (f"      {plain_line(line)}" for line in row["Diff"].splitlines())
         return
     lines = {
         "added": f"+ {path}: {after}",
@@ -455,7 +455,7 @@ def field_lines(row: Mapping[str, Any]) -> Iterator[str]:
         "moved": f"{path}: order {before} → {after}",
         "summary": f"{path}: {after}",
     }
-    yield plain(f"    {lines[row['Change']]}")
+    yield plain_line(f"    {lines[row['Change']]}")
 
 
 def _value_html(row: Mapping[str, Any]) -> str:

@@ -11,7 +11,7 @@ from typing import NamedTuple, Self, cast
 import pandas as pd
 
 from snapkit._internal.display.frames import typed_frame
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted, key_text
 from snapkit._internal.parameters import as_count, as_text, normalize_arguments
 from snapkit._internal.schema.types import BY_TABLE
@@ -124,7 +124,7 @@ class Backups(OpenSeries):
         text = f"{counted(len(self.snapshots), 'backup')}, from {first} to {last}"
         if damaged or older:
             text += f". Not examined: {damaged:,} damaged, {older:,} older"
-        return plain(". ".join([text, *self._notes]))
+        return plain_line(". ".join([text, *self._notes]))
 
     def __enter__(self) -> Self:
         return self
@@ -212,7 +212,7 @@ class Backups(OpenSeries):
             rows = [(tokens.get(action.accessor, ""), action.accessor, "Nomad recorded this token")]
         else:
             rows = list(self.who_could(action)[columns].itertuples(index=False, name=None))
-        change = "" if action is None else plain(summary(action, tokens))
+        change = "" if action is None else plain_line(summary(action, tokens))
         return typed_frame([*columns, "Change"], [(*row, change) for row in rows])
 
     def secrets_to_rotate(self, action: Action | None) -> pd.DataFrame:

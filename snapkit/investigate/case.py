@@ -17,7 +17,7 @@ from typing import Any, NamedTuple, TypedDict
 import msgspec
 
 from snapkit import archive
-from snapkit._internal.display.html import brief, page, plain, render
+from snapkit._internal.display.html import brief, page, plain_line, render
 from snapkit._internal.display.text import counted, format_time
 from snapkit._internal.files import atomic
 from snapkit._internal.formats import CASE
@@ -156,7 +156,7 @@ class Case:
             writer.append({**entry})
 
     def __repr__(self) -> str:
-        return plain(f"<Case {self.path}: {counted(len(self.entries), 'entry')}>")
+        return plain_line(f"<Case {self.path}: {counted(len(self.entries), 'entry')}>")
 
     def to_text(self, entries: Sequence[Mapping[str, Any]] | None = None) -> str:
         """Return entries for a terminal. Default: all."""
@@ -164,7 +164,7 @@ class Case:
         for entry in self.entries if entries is None else entries:
             lines.append(f"{entry['number']}. {entry['time']} {entry['title']}")
             lines += [f"   {text}" for text in (entry["note"], *(f["source"] for f in entry["snapshots"])) if text]
-        return "".join(f"{plain(line)}\n" for line in lines)
+        return "".join(f"{plain_line(line)}\n" for line in lines)
 
     def altered(self) -> list[str]:
         """Return the snapshots whose files are missing, or changed since they were examined."""

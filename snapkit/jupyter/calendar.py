@@ -14,7 +14,7 @@ from typing import NamedTuple
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
-from snapkit._internal.display.html import COLOURS, RED, brief, escaped, label, plain, table
+from snapkit._internal.display.html import COLOURS, RED, brief, escaped, label, plain_line, table
 from snapkit.investigate.case import Examined, Mark
 from snapkit.investigate.fleet.backup import Backup, created_at, day_of
 from snapkit.investigate.fleet.catalog import Catalog
@@ -124,7 +124,7 @@ class BackupCalendar(Browser):
         return f"<p><b>Backups: {', '.join(parts) or 'none'}</b>{''.join(undated[:MAX_LISTED])}</p>{more}"
 
     def __repr__(self) -> str:
-        return plain(f"<BackupCalendar of {len(self._calendar):,} weeks>")
+        return plain_line(f"<BackupCalendar of {len(self._calendar):,} weeks>")
 
     def to_html(self) -> str:
         rows = []

@@ -11,7 +11,7 @@ from typing import Any
 
 import pandas as pd
 
-from snapkit._internal.display.html import COLOURS, brief, escaped, label, plain, time_element
+from snapkit._internal.display.html import COLOURS, brief, escaped, label, plain_line, time_element
 from snapkit._internal.display.text import counted
 from snapkit.analysis.access.who import who_could_write
 from snapkit.analysis.actions import ACL_TABLES
@@ -312,7 +312,9 @@ class ChangesBrowser(Browser):
         return page
 
     def __repr__(self) -> str:
-        return plain(f"<ChangesBrowser {self.changes.a.source} to {self.changes.b.source}: {self.changes.headline}>")
+        return plain_line(
+            f"<ChangesBrowser {self.changes.a.source} to {self.changes.b.source}: {self.changes.headline}>"
+        )
 
     def to_html(self) -> str:
         rows = f"{self._header.value}{self._rows.to_html(self.grid.positions.tolist())}"

@@ -18,7 +18,7 @@ import numpy.typing as npt
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
-from snapkit._internal.display.html import brief, escaped, plain, render, time_element
+from snapkit._internal.display.html import brief, escaped, plain_line, render, time_element
 from snapkit._internal.display.text import format_time
 from snapkit._internal.display.theme import LIGHT
 from snapkit.analysis.actions.clock import NAT, nanoseconds
@@ -302,7 +302,7 @@ class TimelineBrowser(Browser):
             first, last = times.span(self.grid.selected)
             selected = {"lane": self._lanes[self.grid.selected], "first": first / 1e3, "last": last / 1e3}
         # The key of a `snapshot.taken` is the name of the file, as in ("friday.snap",).
-        files = [plain("".join(key[:1])[:MAX_LABEL]) for key in self._events["Key"][times.taken]]
+        files = [plain_line("".join(key[:1])[:MAX_LABEL]) for key in self._events["Key"][times.taken]]
         self.picture.send(
             {
                 "tell": "view",
@@ -340,7 +340,7 @@ class TimelineBrowser(Browser):
         largest = symbols.nlargest(MAX_SYMBOLS, "count").sort_values("position").to_dict("records")
         for symbol in largest:
             if symbol["count"] == 1:
-                symbol["text"] = plain(self._events["Message"][symbol["position"]][:MAX_LABEL])
+                symbol["text"] = plain_line(self._events["Message"][symbol["position"]][:MAX_LABEL])
         return largest
 
     def __repr__(self) -> str:

@@ -18,7 +18,7 @@ from typing import Any
 
 import pandas as pd
 
-from snapkit._internal.display.html import AMBER, RED, brief, escaped, plain, time_element
+from snapkit._internal.display.html import AMBER, RED, brief, escaped, plain_line, time_element
 from snapkit._internal.display.text import counted, listed, size_text
 from snapkit._internal.schema.types import TYPES, format_version_range, table_type
 from snapkit.analysis.health.cluster_health import ClusterHealth
@@ -231,7 +231,7 @@ class SnapshotBrowser(Browser):
         widgets.set_visible(self.explanation, bool(place.why))
         widgets.set_visible(self.grid.widget, not is_overview and not place.why)
         widgets.set_visible(self.everything, place.table in self._counts)
-        label = place.table or f"Matches for {plain(place.query)}"
+        label = place.table or f"Matches for {plain_line(place.query)}"
         self.grid.show(rows.frame, label, filter=place.filter, by_health=rows.by_health)
         chosen = OVERVIEW if is_overview else place.table
         self.tables.select(position_of(chosen, self.tables.frame.index))
@@ -477,7 +477,7 @@ class SnapshotBrowser(Browser):
         self.head.value = f'{self._heading()} · <b role="alert" style="color:{RED}">{escaped(text)}</b>'
 
     def __repr__(self) -> str:
-        return plain(f"<SnapshotBrowser {self._snapshot.meta.source}: {len(self._counts)} tables>")
+        return plain_line(f"<SnapshotBrowser {self._snapshot.meta.source}: {len(self._counts)} tables>")
 
     def to_html(self) -> str:
         head = " · ".join([f"<b>{escaped(self._snapshot.meta.source)}</b>", *self._warnings()])

@@ -10,7 +10,7 @@ from typing import Any
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
-from snapkit._internal.display.html import COLOURS, brief, escaped, label, plain, render
+from snapkit._internal.display.html import COLOURS, brief, escaped, label, plain_line, render
 from snapkit._internal.display.text import counted
 from snapkit.findings import SEVERITIES, Finding, Report, Severity, by_kind
 from snapkit.investigate.case import Examined, Mark
@@ -97,7 +97,7 @@ class ReportBrowser(Browser):
         return Mark(title, facts, [Examined(self.report.source, self.report.snapshot_id)])
 
     def __repr__(self) -> str:
-        return plain(f"<ReportBrowser {self.report.source}: {self.report.summary}>")
+        return plain_line(f"<ReportBrowser {self.report.source}: {self.report.summary}>")
 
     def to_html(self) -> str:
         parts = [_header(self.report)]

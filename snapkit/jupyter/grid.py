@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from snapkit._internal.display.html import brief, escaped, plain, table
+from snapkit._internal.display.html import brief, escaped, plain_line, table
 from snapkit._internal.display.spreadsheets import sanitize_cell
 from snapkit.errors import SnapshotError
 from snapkit.jupyter.grid_columns import (
@@ -161,7 +161,7 @@ class Grid:
         try:
             self.matches = matching(self._columns, len(self.frame), self._filter)
         except SnapshotError as error:
-            self.error = plain(brief(str(error)))
+            self.error = plain_line(brief(str(error)))
         order = np.arange(len(self.frame))
         if self._sort is not None:
             column, descending = self._sort

@@ -19,7 +19,7 @@ import numpy.typing as npt
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import size_text
 from snapkit._internal.schema.codec import go_duration
 from snapkit.errors import SnapshotError, suggest
@@ -229,7 +229,7 @@ def is_condition(filter: str) -> bool:
 def _cell_of_text(value: Any) -> Cell:
     """Format a value as a cell. A long one is truncated, with its length, and the tooltip shows more."""
     if isinstance(value, str):  # it can have megabytes, and only the visible part is sanitized
-        text, count = plain(value[:MAX_TOOLTIP]), len(value)
+        text, count = plain_line(value[:MAX_TOOLTIP]), len(value)
     else:
         text = text_of(value)
         count = len(text)
@@ -247,15 +247,15 @@ def text_of(value: Any) -> str:
         case bool() | np.bool_():
             return str(value).lower()
         case str():
-            return plain(value)
+            return plain_line(value)
         case bytes():
             return _bytes(value)
         case tuple():
             return "/".join(map(text_of, value))
         case list() if all(isinstance(each, str) for each in value):
-            return ", ".join(map(plain, value))
+            return ", ".join(map(plain_line, value))
         case list() | dict():
-            return plain(json.dumps(value, ensure_ascii=False, default=str))
+            return plain_line(json.dumps(value, ensure_ascii=False, default=str))
         case float() | np.floating():
             if value != value:  # NaN
                 return ""
@@ -265,7 +265,7 @@ def text_of(value: Any) -> str:
             return go_duration(seconds * 10**9 + value.microseconds * 1_000 + getattr(value, "nanoseconds", 0))
     if value is pd.NA or value is pd.NaT:
         return ""
-    return plain(str(value))
+    return plain_line(str(value))
 
 
 def _leaves(value: Any) -> Iterator[str]:

@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 
 import pandas as pd
 
-from snapkit._internal.display.html import brief, plain
+from snapkit._internal.display.html import brief, plain_line
 from snapkit.errors import NotInSnapshotError
 from snapkit.investigate.overview.health_tables import TONES
 from snapkit.snapshot import Snapshot
@@ -244,12 +244,12 @@ def _section(title: str, frame: pd.DataFrame, limit: int = MAX_ROWS, count: int 
 
 def _cell(column: object, value: Any) -> dict[str, Any]:
     if isinstance(value, Link):
-        return {"text": plain(brief(value.text, MAX_LENGTH)), "link": value.target}
+        return {"text": plain_line(brief(value.text, MAX_LENGTH)), "link": value.target}
     if not pd.api.types.is_scalar(value) or pd.isna(value):
         return {"text": "-"}
     if not isinstance(value, str):
         return {"text": f"{value:,.0f}", "is_number": True}
-    cell = {"text": plain(brief(value, MAX_LENGTH))}
+    cell = {"text": plain_line(brief(value, MAX_LENGTH))}
     if column in ("Status", "State") and value in TONES:
         cell["tone"] = TONES[value]
     return cell

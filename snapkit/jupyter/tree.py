@@ -17,7 +17,7 @@ import numpy as np
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
-from snapkit._internal.display.html import brief, plain
+from snapkit._internal.display.html import brief, plain_line
 from snapkit._internal.display.text import size_text
 from snapkit._internal.display.theme import tone_of
 from snapkit._internal.schema.codec import go_duration
@@ -104,14 +104,14 @@ class RecordReader:
         tree = TreeBuilder(partial(self._find_link, record), self._reveal)
         state, tone, reason = self._health(record, value)
         return {
-            "title": plain(brief(str(self._with_name(record)))),
-            "table": plain(record.table),
+            "title": plain_line(brief(str(self._with_name(record)))),
+            "table": plain_line(record.table),
             "trail": [
-                [plain(brief(f"{each.table} {self._with_name(each)}")), [each.table, *each.key]] for each in trail
+                [plain_line(brief(f"{each.table} {self._with_name(each)}")), [each.table, *each.key]] for each in trail
             ],
-            "state": plain(state),
+            "state": plain_line(state),
             "tone": tone,
-            "note": plain(brief(reason)),
+            "note": plain_line(brief(reason)),
             "related": related_tables,
             "summary": self._summary(record),
             "nodes": tree.build(value, record_kind(record.table)),
@@ -272,7 +272,7 @@ class TreeBuilder:
 
     def _node(self, name: str, value: Any, spec: Spec, namespace: str, depth: int) -> Node:
         """Return the node of an entry, with those inside it."""
-        node: Node = {"name": plain(brief(name))}
+        node: Node = {"name": plain_line(brief(name))}
         if isinstance(value, dict | list):
             return node | {"text": _summary(value), "nodes": self._nodes(value, spec, namespace, depth - 1)}
         node |= _scalar(value, spec, self._reveal)
@@ -280,8 +280,8 @@ class TreeBuilder:
         if target is not None:
             node["link"] = [target.table, *target.key]
             if target.name:
-                node["text"] = plain(brief(str(target)))
-            node["hint"] = plain(f"open {brief('/'.join(target.key))} of {target.table}")
+                node["text"] = plain_line(brief(str(target)))
+            node["hint"] = plain_line(f"open {brief('/'.join(target.key))} of {target.table}")
         return node
 
 
@@ -308,13 +308,13 @@ def _summary(value: Any) -> str:
         return "1 entry"
     for name in ("Name", "ID", "Path", "Type"):
         if isinstance(value.get(name), str) and value[name]:
-            return plain(value[name][:80])
+            return plain_line(value[name][:80])
     return _few(list(value))
 
 
 def _few(values: Sequence[Any]) -> str:
     """Return the first of some values or names."""
-    few = ", ".join(plain(brief(str(each))) for each in values[:4])
+    few = ", ".join(plain_line(brief(str(each))) for each in values[:4])
     if len(values) > 4 or len(few) > 80:
         return f"{few[:80]}, …"
     return few
@@ -339,7 +339,7 @@ def _scalar(value: Any, spec: Spec, reveal: bool) -> Node:
             return _time_node(value, "")
         case str():
             return _text(value, reveal)
-    return {"text": plain(str(value))}
+    return {"text": plain_line(str(value))}
 
 
 def _time_node(value: Any, unit: str) -> Node:
@@ -350,7 +350,7 @@ def _time_node(value: Any, unit: str) -> Node:
         else:
             stamp = pd.Timestamp(value).tz_convert("UTC")
     except (ValueError, OverflowError, TypeError):
-        return {"text": plain(str(value))}
+        return {"text": plain_line(str(value))}
     full = stamp.isoformat().replace("+00:00", "Z")
     return {"text": stamp.strftime("%Y-%m-%dT%H:%M:%SZ"), "hint": full, "moment": stamp.timestamp() * 1000}
 
@@ -360,10 +360,10 @@ def _text(value: str, reveal: bool) -> Node:
     if not value:
         return {"text": '""'}
     if not reveal and value.startswith("masked:"):
-        return {"text": plain(value[:MAX_LENGTH]), "hint": "a secret: browse(snapshot, reveal=True) shows it"}
+        return {"text": plain_line(value[:MAX_LENGTH]), "hint": "a secret: browse(snapshot, reveal=True) shows it"}
     shown = truncate(value, MAX_LENGTH)
     if "\n" in value.strip():
-        block = "\n".join(plain(line.replace("\t", "    ")) for line in shown.split("\n"))
+        block = "\n".join(plain_line(line.replace("\t", "    ")) for line in shown.split("\n"))
         count = value.count("\n") + 1
         return {"text": f"{count:,} lines", "block": block}
-    return {"text": plain(shown)}
+    return {"text": plain_line(shown)}

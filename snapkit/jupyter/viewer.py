@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from snapkit._internal.bundled import notebook_metadata
-from snapkit._internal.display.html import escaped, plain
+from snapkit._internal.display.html import escaped, plain_line
 from snapkit._internal.files import atomic
 from snapkit.archive import age
 from snapkit.checks import verify
@@ -115,7 +115,7 @@ def write_notebook() -> Any:
     from IPython.display import JSON
 
     browser, names = _page
-    title = plain(", ".join(Path(name).name for name in names))
+    title = plain_line(", ".join(Path(name).name for name in names))
     title = re.sub(r"([^\w\s])", r"\\\1", title, flags=re.ASCII)  # Markdown's special characters
     introduction = f"# {title}\n\nTo run all cells, choose **Run All Cells** in the menu **Run**."
     cells: list[dict[str, Any]] = [{"cell_type": "markdown", "id": "about", "metadata": {}, "source": introduction}]

@@ -13,7 +13,7 @@ from typing import Any, cast
 import msgspec
 import pandas as pd
 
-from snapkit._internal.display.html import plain, render
+from snapkit._internal.display.html import plain_line, render
 from snapkit._internal.hash_chain import ChainError
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
@@ -51,7 +51,7 @@ class Outcome:
     _screen: OutcomeScreen | None = field(default=None, repr=False, compare=False)
 
     def __repr__(self) -> str:
-        return plain(f"<Outcome {self.status}: {self.message}>")
+        return plain_line(f"<Outcome {self.status}: {self.message}>")
 
     def _repr_html_(self) -> str:
         return render("outcome.html", outcome=self)

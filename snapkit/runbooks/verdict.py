@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, TypeAlias
 
-from snapkit._internal.display.html import AMBER, BLUE, GREEN, RED, plain, render
+from snapkit._internal.display.html import AMBER, BLUE, GREEN, RED, plain_line, render
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.findings import SEVERITIES, Finding, by_kind
 
@@ -93,7 +93,7 @@ class Verdict:
         return FOLLOW_UP if self.status == "ok" else STILL_TO_DO
 
     def __repr__(self) -> str:
-        return "\n".join(map(plain, self._lines()))
+        return "\n".join(map(plain_line, self._lines()))
 
     def _lines(self) -> Iterator[str]:
         yield f"{self.label}: {self.text}"

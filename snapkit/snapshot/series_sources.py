@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeAlias, TypeGuard, overload
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.parameters import expand_home
 from snapkit.archive import Source
 from snapkit.archive.age import Identity
@@ -104,7 +104,7 @@ def is_collection(argument: object) -> TypeGuard[Iterable[Any]]:
 
 def warn(note: str) -> None:
     """Show a note on each call, and without the temporary path of a notebook's cell."""
-    warnings.warn_explicit(plain(note), SeriesWarning, "snapkit", 0)
+    warnings.warn_explicit(plain_line(note), SeriesWarning, "snapkit", 0)
 
 
 def _is_name(item: object) -> TypeGuard[str | os.PathLike[str]]:

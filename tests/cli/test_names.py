@@ -1,6 +1,6 @@
 """Commands find an object by the names that people type, and show names as they were written."""
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.spreadsheets import sanitize_cell
 from snapkit.archive.other_files import quoted
 from tests.cli import output_of, run
@@ -20,7 +20,7 @@ def test_ids_can_be_in_capitals():
 
 
 def test_an_emoji_keeps_its_joiner():
-    for shown in (plain, sanitize_cell):
+    for shown in (plain_line, sanitize_cell):
         assert shown("\U0001f469\u200d\U0001f4bb a\u200db") == "\U0001f469\u200d\U0001f4bb a\ufffdb"
 
 

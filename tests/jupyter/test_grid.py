@@ -99,7 +99,7 @@ def test_only_the_visible_part_of_a_long_text_is_processed(monkeypatch: pytest.M
         looked.append(len(text))
         return text
 
-    monkeypatch.setattr("snapkit.jupyter.grid_columns.plain", plain)
+    monkeypatch.setattr("snapkit.jupyter.grid_columns.plain_line", plain)
     [[cell]] = Grid(pd.DataFrame({"Name": pd.array(["x" * 3_000_000], dtype=STR)})).rows(0, 1)
     told = "… (3,000,000 characters)"
     assert cell == ("x" * MAX_CELL + told, None, "x" * MAX_TOOLTIP + told)

@@ -21,12 +21,7 @@ from typing import Any
 
 import pandas as pd
 import pytest
-
-import snapkit
-from snapkit import formats, training
-from snapkit.analysis.log import audit as log_audit
 from snapkit.analysis.triage import load_rules
-from snapkit.errors import SnapshotError
 from snapkit.fleet.check import REPORTED
 from snapkit.fleet.check import check as check_fleet
 from snapkit.fleet.store import Store
@@ -36,9 +31,14 @@ from snapkit.redact.pseudonyms import Pseudonyms
 from snapkit.redact.redactor import redact
 from snapkit.report import evidence
 from snapkit.report.hash_chain import canonical
+from snapkit.schema.codec import unpack
+
+import snapkit
+from snapkit import formats, training
+from snapkit.analysis.log import audit as log_audit
+from snapkit.errors import SnapshotError
 from snapkit.restore import journal
 from snapkit.restore.restore import Plan, resume, rollback
-from snapkit.schema.codec import unpack
 from snapkit.training.learner import PROGRESS, CourseFolder
 from tests.cli import output_of, run
 

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
+from snapkit.fleet.store import Store
 
 import snapkit
-from snapkit.fleet.store import Store
 from snapkit.restore import journal
 from snapkit.restore.restore import Plan, journal_html
 from tests.cli import output_of, run

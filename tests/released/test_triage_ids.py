@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 
 import pytest
+from snapkit.analysis.triage import load_rules
 
 import snapkit
-from snapkit.analysis.triage import load_rules
 from snapkit.snapshot.edit import Edits, edited
 
 from ..cli import run

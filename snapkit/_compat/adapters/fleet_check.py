@@ -17,7 +17,7 @@ from snapkit._compat.adapters.backups import (
     is_outdated,
 )
 from snapkit._internal.display.frames import typed_frame
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit.findings import SEVERITIES, Report
 from snapkit.investigate.fleet.backup import Backup, created_at
 from snapkit.investigate.fleet.check_result import FleetCheck
@@ -76,7 +76,7 @@ def to_json(call: Callable[..., dict[str, Any]], /, result: FleetCheck) -> dict[
 
 def _add_old_keys(lists: dict[str, list[dict[str, Any]]], result: FleetCheck) -> None:
     """Add the keys that each problem had in its list."""
-    backups = {plain(backup.file): backup for backup in _listed(result)}
+    backups = {plain_line(backup.file): backup for backup in _listed(result)}
     for problem in lists["bad"]:
         if backup := backups.get(problem["file"]):
             problem |= Report(backup.file, backup.findings, backup.target, version_range=backup.version).to_json()
@@ -84,10 +84,10 @@ def _add_old_keys(lists: dict[str, list[dict[str, Any]]], result: FleetCheck) ->
     for problem in lists["went_back"]:
         problem |= steps_back.get(problem["file"], {})
     for cluster in result.clusters:
-        gaps = [problem for problem in lists["gaps"] if problem["cluster"] == plain(cluster.name)]
+        gaps = [problem for problem in lists["gaps"] if problem["cluster"] == plain_line(cluster.name)]
         for problem, row in zip(gaps, records(typed_frame(GAPS, _gap_rows(cluster))), strict=False):
             problem |= row
-        for problem in (problem for problem in lists["mixed"] if problem["cluster"] == plain(cluster.name)):
+        for problem in (problem for problem in lists["mixed"] if problem["cluster"] == plain_line(cluster.name)):
             problem |= {
                 "Source": problem["file"],
                 "Folder": problem["file"].rpartition("/")[0],

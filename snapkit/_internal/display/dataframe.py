@@ -99,7 +99,7 @@ class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
 
 def _printable(display: str) -> str:
     """Replace the control characters in a display. pandas escapes only tabs and line breaks."""
-    return "\n".join(html.plain(line) for line in display.split("\n"))
+    return "\n".join(html.plain_line(line) for line in display.split("\n"))
 
 
 def _replace_column(frame: Any, position: int, column: pd.Series[Any]) -> None:

@@ -43,7 +43,7 @@ _EMOJI = "[\u2190-\u2bff\ufe0f\U0001f000-\U0001faff]"
 _JOINER_OF_EMOJI = re.compile(f"(?<={_EMOJI}){_JOINER}(?={_EMOJI})")  # elsewhere it makes different names look equal
 
 
-def plain(text: str) -> str:
+def plain_line(text: str) -> str:
     """Return a string as one line. U+FFFD replaces control characters, including bidirectional ones."""
     if text.isprintable():
         return text
@@ -73,7 +73,7 @@ def _environment() -> Environment:
         loader=jinja2.PackageLoader("snapkit._internal.display"),
         autoescape=True,
         undefined=jinja2.StrictUndefined,
-        finalize=lambda value: value if hasattr(value, "__html__") else plain(str(value)),
+        finalize=lambda value: value if hasattr(value, "__html__") else plain_line(str(value)),
     )
     environment.globals["COLOURS"] = COLOURS
     environment.filters["brief"] = brief
@@ -110,7 +110,7 @@ def without_math(fragment: str) -> str:
 
 def escaped(text: str) -> str:
     """Return one line of text as HTML."""
-    return html.escape(plain(text))
+    return html.escape(plain_line(text))
 
 
 def label(text: str, colour: str = "") -> str:

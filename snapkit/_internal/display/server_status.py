@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from typing import Any, Literal, TypeAlias
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 
 Starts: TypeAlias = Literal["yes", "no", "unknown"]
 _VERDICTS = {"yes": "will start", "no": "will not start", "unknown": "may or may not start"}
@@ -78,7 +78,7 @@ def _plain_data(value: Any) -> Any:
         return [_plain_data(item) for item in value]
     if isinstance(value, dict):
         return {name: _plain_data(item) for name, item in value.items()}
-    return plain(value) if isinstance(value, str) else value
+    return plain_line(value) if isinstance(value, str) else value
 
 
 def most_advanced(servers: Mapping[str, ServerStatus]) -> list[str]:
@@ -104,7 +104,7 @@ def comparison(servers: Mapping[str, ServerStatus]) -> str:
         lines.append("The Raft configuration has outdated addresses:")
         lines += [f"  {peer.address} has moved to {peer.new_address}" for peer in moved]
         lines.append("`snapkit verify DIR … --peers peers.json` writes a Raft configuration with the new addresses.")
-    return "\n".join(map(plain, lines))
+    return "\n".join(map(plain_line, lines))
 
 
 def current_peers(servers: Mapping[str, ServerStatus]) -> list[RaftPeer]:

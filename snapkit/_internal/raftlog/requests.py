@@ -160,10 +160,10 @@ def fields_of(entry: Entry) -> Mapping[str, Buffer]:
 
 def field_of(fields: Mapping[str, Buffer], name: str) -> Any:
     """Return an unpacked field of a request, with bytes decoded to str. None if it is missing."""
-    return plain(unpack(fields.get(name, b"\xc0")))  # a packed None
+    return text_if_bytes(unpack(fields.get(name, b"\xc0")))  # a packed None
 
 
-def plain(value: Any) -> Any:
+def text_if_bytes(value: Any) -> Any:
     """Decode bytes to str, and return any other value unchanged."""
     if isinstance(value, bytes):
         return text(value)

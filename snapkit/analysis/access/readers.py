@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.who import who_could
 from snapkit.analysis.records.packed import Key
@@ -24,5 +24,5 @@ def readers_of(snapshot: Snapshot, table: str, key: Key) -> tuple[str, ...]:
     for kind, description in _READERS.items():
         for actor in actors[actors["Type"] == kind].itertuples():
             reader = description.format(actor.Name or str(actor.AccessorID)[:8])
-            readers.append(plain(reader if actor.Could == "yes" else f"maybe {reader}"))
+            readers.append(plain_line(reader if actor.Could == "yes" else f"maybe {reader}"))
     return tuple(dict.fromkeys(readers))

@@ -25,7 +25,7 @@ import msgspec
 import numpy as np
 
 from snapkit._internal.display.frames import TIME, typed_frame
-from snapkit._internal.raftlog.requests import plain
+from snapkit._internal.raftlog.requests import text_if_bytes
 from snapkit._internal.schema.codec import MSGSPEC_ERRORS, Buffer, pick, split_list
 from snapkit._internal.schema.types import BY_TABLE, fields
 from snapkit.analysis.records.packed import MAX_SECONDS, REPLICATED, number, replicates_acls, time_of
@@ -325,7 +325,7 @@ def _pairs_in_table(snapshot: Snapshot, table: str, kinds: Sequence[IndexTimePai
                 location = f"{BY_TABLE[table].name} records, field {name.decode()}"
                 raise RecordError(f"The value is not a number: {value!r:.60}", location)
         for kind in kinds:
-            if kind.unless and plain(values.get(kind.unless[0].encode())) == kind.unless[1]:
+            if kind.unless and text_if_bytes(values.get(kind.unless[0].encode())) == kind.unless[1]:
                 continue
             index, time = number(values, kind.index), time_of(values, kind.time) or 0
             if index and 0 < time < _MAX_TIME:

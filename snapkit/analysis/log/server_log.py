@@ -9,7 +9,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, Self, TypeAlias, overload
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
 from snapkit._internal.parameters import as_text, normalize_arguments
 from snapkit._internal.progress import with_progress
@@ -124,7 +124,7 @@ class LogWrite(NamedTuple):
     summary: str = ""  # a sentence without its subject, such as `registered shop/web, version 4`
 
     def __repr__(self) -> str:
-        return plain(f"<LogWrite {self.entry.index}: {self.summary or self.type}>")
+        return plain_line(f"<LogWrite {self.entry.index}: {self.summary or self.type}>")
 
     @property
     def was_refused(self) -> bool:
@@ -165,7 +165,9 @@ class Log:
         self._extended: Log | None = None  # the last result of `_with_snapshots()`
 
     def __repr__(self) -> str:
-        return plain(f"<Log {self.source}: entries {self.first:,} to {self.last:,}, {counted(len(self.gaps), 'gap')}>")
+        return plain_line(
+            f"<Log {self.source}: entries {self.first:,} to {self.last:,}, {counted(len(self.gaps), 'gap')}>"
+        )
 
     def __enter__(self) -> Self:
         return self

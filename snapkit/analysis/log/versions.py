@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 import msgpack
 
 from snapkit._internal.display.text import key_text
-from snapkit._internal.raftlog.requests import REQUEST, RequestType, field_of, plain
+from snapkit._internal.raftlog.requests import REQUEST, RequestType, field_of, text_if_bytes
 from snapkit._internal.raftlog.verbs import Phrase, Verb
 from snapkit._internal.schema.codec import (
     EMPTY_MAP,
@@ -188,7 +188,7 @@ def _keys_and_records(request: RequestType, values: Mapping[str, Buffer]) -> Ite
     namespace = [str(field_of(values, "Namespace") or "default")] if "Namespace" in kind.key else []
     for item in split_list(content) if is_list(memoryview(content)[0]) else [content]:
         if not is_map(memoryview(item)[0]):  # an ID, as in `JobID: "web"` or `Names: ["ops", "dev"]`
-            yield (*namespace, str(plain(unpack(item)))), None
+            yield (*namespace, str(text_if_bytes(unpack(item)))), None
         elif request.field in _PARTS_OF_OBJECTS:
             yield (*namespace, str(field_of(split_map(item), _PARTS_OF_OBJECTS[request.field]))), None
         else:  # an object, as in `Node: {"ID": "n1", …}` or `Policies: [{"Name": "ops", …}]`
@@ -204,8 +204,10 @@ def _jobs(packed: Buffer) -> dict[tuple[str, str], dict[str, Any]]:
     jobs = {}
     try:
         for key, options in msgpack.unpackb(packed, raw=True, strict_map_key=False, object_pairs_hook=list) or ():
-            job = {name: plain(value) for name, value in key}
-            jobs[job[b"Namespace"], job[b"ID"]] = {plain(name): plain(value) for name, value in options or ()}
+            job = {name: text_if_bytes(value) for name, value in key}
+            jobs[job[b"Namespace"], job[b"ID"]] = {
+                text_if_bytes(name): text_if_bytes(value) for name, value in options or ()
+            }
     except (ValueError, TypeError, KeyError, msgpack.UnpackException) as error:
         raise RecordError("The request has no map of jobs.") from error
     return jobs
@@ -226,7 +228,7 @@ def request_json(values: Mapping[str, Buffer], mask: Mask) -> dict[str, Any]:
         if name == "Alloc" and isinstance(value, list):  # a client's updates, with task events
             value = [unpack(alloc) for alloc in with_masked_events("allocs", map(pack, value), mask)]
         if name in _IDS_OR_OBJECTS and isinstance(value, list) and all(isinstance(item, bytes) for item in value):
-            request[name] = [plain(item) for item in value]
+            request[name] = [text_if_bytes(item) for item in value]
         else:
             request |= to_json({name.encode(): value}, REQUEST, mask)
     return request

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from snapkit._internal.display import theme
 from snapkit._internal.display.frames import own_frame
-from snapkit._internal.display.html import escaped, plain
+from snapkit._internal.display.html import escaped, plain_line
 from snapkit._internal.display.text import counted
 from snapkit._internal.files import atomic
 from snapkit._internal.parameters import normalize_arguments
@@ -108,7 +108,7 @@ class Chart:
         return file.getvalue()
 
     def __repr__(self) -> str:
-        return plain(f"<Chart {self._title}>")
+        return plain_line(f"<Chart {self._title}>")
 
     def to_html(self) -> str:
         """Return the chart as an `<svg>` element for a page. It is self-contained, and shrinks to the page's width."""
@@ -142,7 +142,7 @@ class Chart:
             return
         self._has_warned = True
         count = counted(len(self._without_font), "character")
-        examples = plain("".join(sorted(self._without_font)[:5]))
+        examples = plain_line("".join(sorted(self._without_font)[:5]))
         problem = f"No installed font has {count} of this chart, such as {examples}, so a PNG shows boxes."
         warnings.warn(f"{problem} Install a font like Noto Sans CJK, or save the chart as SVG.", stacklevel=stacklevel)
 

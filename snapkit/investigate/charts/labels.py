@@ -11,7 +11,7 @@ from functools import lru_cache
 from pathlib import PurePath
 from typing import NamedTuple
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 
 FAMILY = "DejaVu Sans"
 MAX_LENGTH = 400  # characters. No label has room for more
@@ -70,7 +70,7 @@ def _advance(character: str, is_bold: bool) -> float:
 
 def short(text: str, limit: int = 36) -> str:
     """Return a string from a snapshot as a label: one line, truncated in the middle, where names differ least."""
-    text = plain(text)
+    text = plain_line(text)
     if len(text) <= limit:
         return text
     return f"{text[: limit // 2]}…{text[-(limit - limit // 2 - 1) :]}"

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 from typing import Any, Literal, TypeAlias
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit.archive.locations import Location, version_of
 from snapkit.findings import Finding
 from snapkit.snapshot.cluster_identity import server_ids
@@ -64,7 +64,7 @@ class Backup:
     since: int | None = None  # the time of the first backup of its generation, which may be deleted by now
 
     def __repr__(self) -> str:
-        return plain(f"<Backup {self.file}: {self.verdict}>")
+        return plain_line(f"<Backup {self.file}: {self.verdict}>")
 
     @property
     def server_ids(self) -> frozenset[str]:
@@ -112,7 +112,7 @@ class Backup:
 
 def servers_text(meta: Mapping[str, Any]) -> str:
     """Return `Backup.servers` for the content of a meta.json."""
-    return plain(" ".join(sorted(server_ids(meta.get("Configuration", {}).get("Servers")))))
+    return plain_line(" ".join(sorted(server_ids(meta.get("Configuration", {}).get("Servers")))))
 
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)

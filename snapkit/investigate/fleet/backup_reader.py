@@ -8,7 +8,7 @@ from dataclasses import astuple, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.schema.codec import text_field
 from snapkit._internal.schema.types import BY_TABLE, record_type, type_name
 from snapkit.archive import STATE, Progress, created_milliseconds
@@ -90,7 +90,7 @@ def unread(task: Task, reason: str) -> Reading:
     if not reason.startswith(location.file):
         reason = f"{location.file}: {reason}"
     return Reading(
-        Backup(location.path, location.file, location.size, location.modified, location.etag, error=plain(reason))
+        Backup(location.path, location.file, location.size, location.modified, location.etag, error=plain_line(reason))
     )
 
 
@@ -111,11 +111,11 @@ class _Tables:
         try:
             ids, records = self._stored.finish()
         except SnapshotError as error:
-            return Reading(replace(backup, skipped=plain(str(error))))
+            return Reading(replace(backup, skipped=plain_line(str(error))))
         try:
             row_ids, rows = self._flat.finish()
         except SnapshotError as error:
-            return Reading(backup, ids, records, flat_error=plain(str(error)))
+            return Reading(backup, ids, records, flat_error=plain_line(str(error)))
         return Reading(backup, ids | row_ids, records | rows)
 
 
@@ -195,7 +195,7 @@ def _read(task: Task, location: Location) -> Reading:
 def _summary_line(finding: Finding, file: str) -> str:
     """Return a finding as one line without the name of the file."""
     location = finding.place.removeprefix(file).removeprefix(": ")
-    return plain(f"{location}: {finding.message}".removeprefix(": "))
+    return plain_line(f"{location}: {finding.message}".removeprefix(": "))
 
 
 def _metadata(subject: CheckInput) -> dict[str, Any]:
@@ -219,7 +219,7 @@ def _metadata(subject: CheckInput) -> dict[str, Any]:
     with suppress(SnapshotError):  # a finding reports that the record can't be decoded
         metadata |= {"cluster_id": subject.meta.cluster_id or "", "version": subject.meta.version_range}
         job = next(subject.state.first_records.objects("jobs", {"Region": None}), {})
-        metadata["region"] = plain(text_field(job.get("Region")))
+        metadata["region"] = plain_line(text_field(job.get("Region")))
     return metadata
 
 

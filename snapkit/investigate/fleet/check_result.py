@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from snapkit._compat import with_old_attributes
 from snapkit._internal import formats
 from snapkit._internal.display.frames import typed_frame
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import (
     aligned,
     counted,
@@ -56,7 +56,7 @@ class Problem:
 
     def __str__(self) -> str:
         sentences = " ".join(as_sentence(text) for text in (self.message, self.advice) if text)
-        return plain(f"{self.cluster}: {sentences}")
+        return plain_line(f"{self.cluster}: {sentences}")
 
     @property
     def key(self) -> str:
@@ -115,10 +115,10 @@ class FleetCheck:
             lines += ["", *_table(self.clusters)]
         sections = {"Errors": self.errors, "Problems": list(self._problem_messages()), "Notes": self.notes}
         for title in (title for title in sections if sections[title]):
-            lines += ["", f"{title}:", *(line for text in sections[title] for line in wrapped(plain(text)))]
+            lines += ["", f"{title}:", *(line for text in sections[title] for line in wrapped(plain_line(text)))]
         if self.would_remove and not self.only_new:
             lines += ["", f"{remedy('prune')} would remove:", *self._preview()]
-        return "\n".join([*lines, "", *wrapped(plain(self._counts()))]) + "\n"
+        return "\n".join([*lines, "", *wrapped(plain_line(self._counts()))]) + "\n"
 
     def _preview(self) -> list[str]:
         """Return a line for each backup that pruning would delete."""
@@ -126,7 +126,7 @@ class FleetCheck:
         for backup in self.would_remove:
             taken = format_time(created_at(backup), seconds=False)
             remark = "" if backup.verdict == "ok" else f" ({backup.verdict})"
-            rows.append((taken, size_text(backup.size or 0), plain(backup.file) + remark))
+            rows.append((taken, size_text(backup.size or 0), plain_line(backup.file) + remark))
         return [f"  {line.rstrip()}" for line in aligned(rows, right=[1])]
 
     def _verdict(self) -> Iterator[str]:
@@ -151,7 +151,7 @@ class FleetCheck:
         }
         for title, names in titles.items():
             if names:
-                yield textwrap.shorten(plain(f"{title}: {', '.join(sorted(names))}"), WIDTH)
+                yield textwrap.shorten(plain_line(f"{title}: {', '.join(sorted(names))}"), WIDTH)
 
     def _problem_messages(self) -> Iterator[str]:
         for (cluster, kind), group in groupby(self.problems, key=lambda problem: (problem.cluster, problem.kind)):
@@ -180,19 +180,19 @@ class FleetCheck:
     def to_json(self) -> dict[str, Any]:
         """Return JSON-serializable data."""
         names = ("kind", "cluster", "file", "message", "advice")
-        problems = [{name: plain(getattr(problem, name)) for name in names} for problem in self.problems]
+        problems = [{name: plain_line(getattr(problem, name)) for name in names} for problem in self.problems]
         return {
             "schema": FLEET_CHECK_SCHEMA,
             "status": self.status,
             "now": self.now.isoformat(),
             "clusters": [_summary(cluster) for cluster in self.clusters],
             "problems": problems,
-            "errors": list(map(plain, self.errors)),
-            "without_keys": list(map(plain, self.without_keys)),
-            "age_not_checked": list(map(plain, self.age_not_checked)),
-            "notes": list(map(plain, self.notes)),
+            "errors": list(map(plain_line, self.errors)),
+            "without_keys": list(map(plain_line, self.without_keys)),
+            "age_not_checked": list(map(plain_line, self.age_not_checked)),
+            "notes": list(map(plain_line, self.notes)),
             "retention": [
-                {"file": plain(backup.file), "keep": keep, "reason": reason, "removed": backup.path in self.pruned}
+                {"file": plain_line(backup.file), "keep": keep, "reason": reason, "removed": backup.path in self.pruned}
                 for backup, keep, reason in self.decisions
             ],
         }
@@ -258,7 +258,7 @@ class FleetCheck:
 def _summary(cluster: Cluster) -> dict[str, Any]:
     """Return the row of a cluster in the JSON."""
     summary: dict[str, Any] = {
-        "name": plain(cluster.name),
+        "name": plain_line(cluster.name),
         "newest_good": None,
         "created": None,
         "age_seconds": None,
@@ -270,7 +270,7 @@ def _summary(cluster: Cluster) -> dict[str, Any]:
     }
     good, age = cluster.newest_good, cluster.age
     if good is not None and age is not None:
-        summary |= {"newest_good": plain(good.file), "created": created_at(good).isoformat()}
+        summary |= {"newest_good": plain_line(good.file), "created": created_at(good).isoformat()}
         summary |= {"age_seconds": round(age.total_seconds()), "state_bytes": good.state_bytes}
     return summary
 
@@ -286,14 +286,14 @@ def _table(clusters: Iterable[Cluster]) -> list[str]:
             label = ""
             if good.gone:
                 label = "gone: "
-            file = label + shortened(plain(good.name), 30 - len(label), 0)  # names end with the date
+            file = label + shortened(plain_line(good.name), 30 - len(label), 0)  # names end with the date
             age, state = duration_text(cluster.age), size_text(good.state_bytes or 0)
         if (growth := cluster.weekly_growth) is not None:
             change = size_text(growth)
             if growth > 0:
                 change = f"+{change}"
         numbers = [f"{number:,}" if number else "-" for number in (cluster.missing, damaged)]
-        rows.append((shortened(plain(cluster.name), 20), file, age, numbers[0], numbers[1], state, change))
+        rows.append((shortened(plain_line(cluster.name), 20), file, age, numbers[0], numbers[1], state, change))
     return [line.rstrip() for line in aligned(rows, right=range(2, 7))]
 
 

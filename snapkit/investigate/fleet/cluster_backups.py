@@ -10,7 +10,7 @@ from functools import cached_property
 from itertools import combinations, dropwhile
 from typing import NamedTuple
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
 from snapkit.investigate.fleet.backup import Backup, by_time, created_at, from_future
 from snapkit.investigate.fleet.gaps import Gap, find_gaps
@@ -40,7 +40,7 @@ class Cluster:
     safeguards: Safeguards = field(default_factory=Safeguards, compare=False)
 
     def __repr__(self) -> str:
-        return plain(f"<Cluster {self.name}: {counted(len(self.backups), 'backup')}>")
+        return plain_line(f"<Cluster {self.name}: {counted(len(self.backups), 'backup')}>")
 
     @property
     def listed(self) -> list[Backup]:

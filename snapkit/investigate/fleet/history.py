@@ -19,7 +19,7 @@ import msgpack
 import pandas as pd
 
 from snapkit._internal.display.frames import TIME, typed_frame
-from snapkit._internal.display.html import plain, render
+from snapkit._internal.display.html import plain_line, render
 from snapkit._internal.display.text import counted, format_time, key_text
 from snapkit._internal.schema.codec import GoTime, pack
 from snapkit._internal.schema.credentials import Mask
@@ -166,7 +166,7 @@ class History:
         return self.state_list[number].record
 
     def __repr__(self) -> str:
-        return plain(f"<History of {self.name}: {len(self.state_list)} states>")
+        return plain_line(f"<History of {self.name}: {len(self.state_list)} states>")
 
     def to_text(self) -> str:
         """Return the states as text, each with its changes and the file from which to restore it."""
@@ -183,7 +183,7 @@ class History:
                     )
                 for row in self._changes(state):
                     lines += field_lines(row | {"Change": "changed"})  # so an added field shows that it had no value
-        return "".join(f"{plain(line)}\n" for line in lines)
+        return "".join(f"{plain_line(line)}\n" for line in lines)
 
     def _repr_html_(self) -> str:
         states = [
@@ -199,7 +199,7 @@ class History:
 
         return {
             "schema": "snapkit.history/2",
-            "object": plain(self.name),
+            "object": plain_line(self.name),
             "states": list(records(self.states)),
             "changes": list(records(self.changes)),
         }

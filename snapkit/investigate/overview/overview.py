@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 import pandas as pd
 
 from snapkit._internal.display.health_summary import cluster_headline
-from snapkit._internal.display.html import AMBER, RED, brief, plain, render
+from snapkit._internal.display.html import AMBER, RED, brief, plain_line, render
 from snapkit._internal.display.text import aligned, counted, duration_text, format_time, listed
 from snapkit._internal.display.theme import SIZES, text_colour, tone_of
 from snapkit._internal.formats import OVERVIEW_SCHEMA
@@ -105,7 +105,7 @@ class OverviewPart:
     caption: str = ""  # shown instead of `headline`, if it is not empty
 
     def __repr__(self) -> str:
-        return plain(f"<OverviewPart {self.heading}: {self.caption or self.headline}>")
+        return plain_line(f"<OverviewPart {self.heading}: {self.caption or self.headline}>")
 
     @property
     def heading(self) -> str:
@@ -134,7 +134,7 @@ class Overview:
 
     def __repr__(self) -> str:
         headlines = "; ".join(f"{part.heading}: {part.caption or part.headline}" for part in self.parts)
-        return plain(f"<Overview {self.source}. {headlines}>")
+        return plain_line(f"<Overview {self.source}. {headlines}>")
 
     def to_text(self, now: datetime | None = None) -> str:
         """Return the overview as text. `now` adds the age of the snapshot."""
@@ -148,7 +148,7 @@ class Overview:
                 lines += [f"  {line}" for line in aligned(cells)]
             if part.count > len(part.rows):
                 lines.append(f"  and {part.count - len(part.rows):,} more")
-        return "".join(f"{plain(line).rstrip()}\n" for line in lines)
+        return "".join(f"{plain_line(line).rstrip()}\n" for line in lines)
 
     def to_html(self, now: datetime | None = None, *, links: bool = False) -> str:
         """Return an HTML fragment, with the headline first. With `links`, names are buttons for the viewer."""
@@ -411,7 +411,7 @@ def _described(actor: PossibleActor, scope: str, capability: str) -> str:
 
 def _target(link: Sequence[str]) -> str:
     """Return a link as an HTML attribute value."""
-    return html.escape(json.dumps([plain(part) for part in link]))
+    return html.escape(json.dumps([plain_line(part) for part in link]))
 
 
 def _age(created: datetime, now: datetime) -> str:

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, get_args
 from snapkit import archive
 from snapkit._compat import with_old_attributes
 from snapkit._internal.display.frames import typed_frame
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
 from snapkit._internal.files import refuse_existing
 from snapkit._internal.formats import REPLACEMENTS
@@ -82,7 +82,7 @@ class Redaction:
 
     def __repr__(self) -> str:
         counts = f"{counted(sum(self.counts.values()), 'value')} replaced, {counted(len(self.notes), 'note')}"
-        return plain(f"<Redaction {self.path}: profile {self.profile}, {counts}>")
+        return plain_line(f"<Redaction {self.path}: profile {self.profile}, {counts}>")
 
     @property
     def replaced(self) -> pd.DataFrame:

@@ -14,7 +14,7 @@ from datetime import datetime
 from typing import Any
 
 from snapkit._compat import with_old_arguments
-from snapkit._internal.display.html import brief, plain
+from snapkit._internal.display.html import brief, plain_line
 from snapkit._internal.files import atomic
 from snapkit._internal.memory import gc_relaxed
 from snapkit._internal.parameters import check_arguments, normalize_arguments
@@ -68,7 +68,7 @@ class Handout:
             f"{report.source}: {'DAMAGED; ' * bool(damage)}{report.summary}"
             for report, damage in zip(self.reports, self.damage, strict=True)
         )
-        return plain(" | ".join(results))
+        return plain_line(" | ".join(results))
 
     def __repr__(self) -> str:
         return f"<Handout {self.headline}>"
@@ -81,19 +81,19 @@ class Handout:
         """Return a summary of the page as JSON-serializable data. Its `schema` is `snapkit.handout/1`."""
         return {
             "schema": "snapkit.handout/1",
-            "title": plain(self.title),
+            "title": plain_line(self.title),
             "ok": self.ok,
             "snapshots": [
                 {
-                    "source": plain(report.source),
-                    "snapshot_id": plain(report.snapshot_id),
+                    "source": plain_line(report.source),
+                    "snapshot_id": plain_line(report.snapshot_id),
                     "ok": report.ok,
                     "summary": report.summary,
-                    "damage": plain(damage),
+                    "damage": plain_line(damage),
                 }
                 for report, damage in zip(self.reports, self.damage, strict=True)
             ],
-            "sections": [asdict(section) | {"problem": plain(section.problem)} for section in self.sections],
+            "sections": [asdict(section) | {"problem": plain_line(section.problem)} for section in self.sections],
             "bytes": len(self._html),
         }
 
@@ -208,7 +208,7 @@ def write_handout(writer: SectionWriter, skipped: Sequence[CheckedSource] = ()) 
         written = list(writer.write(timeline))
         html = page_html(story, evidence_files(checked, snapshots, skipped), written, writer.max_rows)
     return Handout(
-        plain(title),
+        plain_line(title),
         tuple(source.report for source in checked),
         tuple(source.damage for source in checked),
         tuple(section for section, _ in written),

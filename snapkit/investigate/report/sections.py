@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 import pandas as pd
 
-from snapkit._internal.display.html import AMBER, BLUE, COLOURS, GREEN, RED, brief, escaped, label, plain, render
+from snapkit._internal.display.html import AMBER, BLUE, COLOURS, GREEN, RED, brief, escaped, label, plain_line, render
 from snapkit._internal.progress import phase
 from snapkit._internal.schema.types import format_version_range
 from snapkit.analysis.access import who
@@ -83,7 +83,7 @@ class CheckedSource(NamedTuple):
     @property
     def argument(self) -> str:
         """The source as an argument of a command, quoted for a shell."""
-        return shlex.quote(plain(self.report.source))
+        return shlex.quote(plain_line(self.report.source))
 
 
 class _HtmlTable(NamedTuple):

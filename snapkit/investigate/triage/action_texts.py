@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from functools import cached_property
 from itertools import takewhile
 
-from snapkit._internal.display.html import brief, plain
+from snapkit._internal.display.html import brief, plain_line
 from snapkit._internal.display.text import listed
 from snapkit._internal.raftlog.verbs import Verb, with_object
 from snapkit._internal.schema.codec import EMPTY_MAP, Buffer, GoTime, entries, pick, text_field
@@ -86,13 +86,13 @@ class ActionTexts:
         if not action.accessor or is_by_nomad(action):
             return None
         name = self._cluster.distinct_names.get(action.accessor) or action.accessor[:8]
-        return RecordedToken(action.accessor, plain(name))
+        return RecordedToken(action.accessor, plain_line(name))
 
     def known_author(self, action: Action) -> str:
         """Return the name of an action's author. Empty if it is unknown."""
         if not action.accessor and not action.sender and not is_by_nomad(action):
             return ""
-        return plain(author_of(action, self._cluster.distinct_names))
+        return plain_line(author_of(action, self._cluster.distinct_names))
 
     def _time(self, action: Action) -> str:
         """Return the time of an action as text: a timestamp or a time range."""
@@ -115,7 +115,7 @@ class ActionTexts:
             if step.accessor != accessor:
                 author = self._author(step) if step.accessor or step.sender else "unknown user"
             lines.append(f"  {self._time(step)}: {author} {brief(self._summary(step), MAX_LENGTH)}")
-        return list(map(plain, lines))
+        return list(map(plain_line, lines))
 
     def sentence(self, action: Action) -> str:
         """Return an action with its author, its time, and where a job ran."""
@@ -198,8 +198,8 @@ class ActionTexts:
 
     def _author(self, action: Action) -> str:
         if name := self._cluster.tokens.get(action.accessor):
-            return f'"{plain(name)}"'
-        return plain(action.accessor[:8] or action.sender) or "unknown"
+            return f'"{plain_line(name)}"'
+        return plain_line(action.accessor[:8] or action.sender) or "unknown"
 
     def _author_note(self, action: Action) -> str:
         """Return ` (new management token, created 2026-12-24 01:54:50)`. Empty for an ordinary token."""
@@ -234,12 +234,12 @@ class ActionTexts:
             if len(actions) > 1:
                 line += f" ({self._time_after(actions[0], action)})"
             lines += [line, *(f"  {each}" for each in self._details(action) if each)]
-        return "\n".join(map(plain, lines))
+        return "\n".join(map(plain_line, lines))
 
     def names_with_times(self, actions: Sequence[Action], first: Action) -> str:
         """Return the objects of actions, each with its time. See `_time_after()` for `first`."""
         names = [f"{name_of(each, self._cluster.tokens)} ({self._time_after(first, each)})" for each in actions]
-        return plain(listed(names, MAX_NAMES))
+        return plain_line(listed(names, MAX_NAMES))
 
     def _details(self, action: Action) -> Iterator[str]:
         """Yield the changes, indicators and context of an action, one line each."""
@@ -283,10 +283,10 @@ class ActionTexts:
         indicators = [each for each in self._finder.indicators(action) if each.id in named]
         for indicator in indicators:
             if "{}" in INDICATORS[indicator.id]:
-                return plain(indicator.described(self._cluster.mask))
+                return plain_line(indicator.described(self._cluster.mask))
         if paths := dict.fromkeys(_short(each.path) for each in indicators if each.path):
-            return plain(mask_credentials(f"in {listed(list(paths), MAX_REMARKS)}", self._cluster.mask))
-        return "" if action.after is None else plain(self.values.detail(action))
+            return plain_line(mask_credentials(f"in {listed(list(paths), MAX_REMARKS)}", self._cluster.mask))
+        return "" if action.after is None else plain_line(self.values.detail(action))
 
     def brief_evidence(self, action: Action) -> Sequence[str]:
         """Return the few indicators of an action that decide most, for its line. Those that rules name come first."""

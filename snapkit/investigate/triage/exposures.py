@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, cached_property
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pick
 from snapkit.analysis.actions import Action
@@ -99,7 +99,7 @@ class Exposures:
             if (accessor in self._cluster.management) != (token_type == "management"):
                 continue
             uses = tuple(use for use in self._uses.get(accessor, ()) if use.latest_index > index)
-            name = plain(self._cluster.distinct_names.get(accessor) or accessor[:8])
+            name = plain_line(self._cluster.distinct_names.get(accessor) or accessor[:8])
             tokens.append(ExposedToken(accessor, name, self._is_revoked(accessor), uses))
         return tokens
 

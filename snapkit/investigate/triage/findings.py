@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from snapkit._compat import with_old_arguments
 from snapkit._internal.display.frames import typed_frame
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted, numbered
 from snapkit._internal.parameters import normalize_arguments
 from snapkit.archive.locations import shown
@@ -111,7 +111,7 @@ class TriageFinding(Finding):
         return self.check in ("triage.holds-management-secret", "triage.holds-secret")
 
     def __repr__(self) -> str:
-        return plain(f"<TriageFinding {self.check}, {self.severity}: {self.title} ({self.place})>")
+        return plain_line(f"<TriageFinding {self.check}, {self.severity}: {self.title} ({self.place})>")
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +127,7 @@ class Triage(Report):
     skipped_rules: tuple[str, ...] = ()  # the IDs of the rules that could not run without an earlier snapshot
 
     def __repr__(self) -> str:
-        return plain(f"<Triage {self.source}: {self.summary}>")
+        return plain_line(f"<Triage {self.source}: {self.summary}>")
 
     @property
     def ok(self) -> bool:
@@ -159,10 +159,10 @@ class Triage(Report):
             more = f" {counted(len(errors) - 1, 'more error')} below." if errors[1:] else ""
             if first.token_made:
                 more = f" The token then made {numbered('finding', first.token_made)}.{more}"
-            return plain(f"{lead}: {first.named_title or first.title}.{more}")
+            return plain_line(f"{lead}: {first.named_title or first.title}.{more}")
         for finding in self.finding_list:
             if finding.severity == "warning" and not finding.is_history:
-                return plain(f"No rule found hard evidence. Review first: {finding.named_title or finding.title}.")
+                return plain_line(f"No rule found hard evidence. Review first: {finding.named_title or finding.title}.")
         if any(finding.is_history for finding in self.finding_list):
             return "Nothing is urgent: the exposed tokens were revoked. Rules miss some attacks, so read the list."
         if self.lines:

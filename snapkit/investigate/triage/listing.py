@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from typing import NamedTuple
 
-from snapkit._internal.display.html import brief, plain
+from snapkit._internal.display.html import brief, plain_line
 from snapkit._internal.display.text import counted, key_text, listed, numbered
 from snapkit._internal.raftlog.verbs import Verb, with_object
 from snapkit.analysis.actions import Action, name_of
@@ -110,8 +110,8 @@ class ListWriter:
             title="",
             when=self._texts.period(in_order),
             who=who,
-            what=plain(what),
-            place=plain(key_text((actions[0].table, *actions[0].key))),
+            what=plain_line(what),
+            place=plain_line(key_text((actions[0].table, *actions[0].key))),
             steps=tuple(map(self._step, in_order)),
             actions=tuple(in_order),
         )
@@ -120,7 +120,7 @@ class ListWriter:
         what = with_object(action.action, name_of(action, self._cluster.tokens))
         if details := self._details(action, limit=None):
             what += f": {details}"
-        return Step(self._texts.period([action]), self._texts.known_author(action), kind_of(action), plain(what))
+        return Step(self._texts.period([action]), self._texts.known_author(action), kind_of(action), plain_line(what))
 
     def _what(self, actions: Sequence[Action]) -> str:
         """Return the actions on one object: `registered job shop/web: version 3, Count 2 → 4; then stopped`."""

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
 from snapkit.investigate.triage.lines import Line, count_kinds
 
@@ -24,7 +24,7 @@ MAX_TITLES = 3  # of additional rules in the text of a finding
 def as_text(triage: Triage, *, details: bool, hint: str) -> str:
     """Return what `Triage.to_text()` does."""
     text = _Text(triage, details, hint)
-    return "".join(f"{plain(line)}\n" for line in text.lines())
+    return "".join(f"{plain_line(line)}\n" for line in text.lines())
 
 
 class _Text:

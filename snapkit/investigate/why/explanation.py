@@ -188,7 +188,7 @@ class Explanation:
             lines += [f"   Why:   {change.link}", f"   When:  {change.when}", f"   Token: {change.token}"]
         if ending := self._ending():
             lines += ["", *ending]
-        return "".join(f"{html.plain(line)}\n" for line in lines)
+        return "".join(f"{html.plain_line(line)}\n" for line in lines)
 
     def __repr__(self) -> str:
         return self.to_text().rstrip("\n")

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Unpack
 from urllib.parse import quote, unquote
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.files import atomic, refuse_existing
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.remedies import remedy
@@ -52,7 +52,7 @@ class ObjectFile:
     def lines(self) -> list[str]:
         """The command, and the notes as shell comments."""
         name = f"{self.table} {'/'.join(self.key)}"
-        return [self.command, *(plain(f"# Note on {name}: {note}") for note in self.notes)]
+        return [self.command, *(plain_line(f"# Note on {name}: {note}") for note in self.notes)]
 
 
 @check_arguments(ObjectOptions)

@@ -11,7 +11,7 @@ import pandas as pd
 
 from snapkit._compat import with_old_attributes
 from snapkit._internal.display.frames import typed_frame
-from snapkit._internal.display.html import plain, render
+from snapkit._internal.display.html import plain_line, render
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.remedies import remedy
@@ -87,7 +87,7 @@ class Step:
 
     def __repr__(self) -> str:
         result = f": {self.result}" if self.result else ""
-        return plain(f"<Step {self.action} {_name(self)}{result}>")
+        return plain_line(f"<Step {self.action} {_name(self)}{result}>")
 
 
 class Recovery:
@@ -153,7 +153,7 @@ class Recovery:
         return frame
 
     def __repr__(self) -> str:
-        return plain(f"<Recovery of {self.source} into {self.address}: {self.summary}>")
+        return plain_line(f"<Recovery of {self.source} into {self.address}: {self.summary}>")
 
     @property
     def summary(self) -> str:

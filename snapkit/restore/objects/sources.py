@@ -6,7 +6,7 @@ import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit.archive.copy_marks import describe_copy, kind_of_copy
 from snapkit.errors import NotInSnapshotError
 from snapkit.restore.objects.recovery_result import Step, joined
@@ -52,7 +52,7 @@ def copy_warning(snapshot: Snapshot) -> str:
     description = describe_copy(snapshot.archive.meta)
     if not description:
         return ""
-    return plain(f"{snapshot.meta.source} is {description}. Recover from the original if you have it.")
+    return plain_line(f"{snapshot.meta.source} is {description}. Recover from the original if you have it.")
 
 
 def note_copy(snapshot: Snapshot, steps: Sequence[Step], *, dry_run: bool) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import key_text, listed
 from snapkit.restore.planning.screen import Line, laid_out
 
@@ -34,7 +34,7 @@ class OutcomeScreen:
             lines.append(f"The commands are in {file}")
         elif self.commands:
             lines += ["", *self.commands]
-        return [plain(line) for line in lines]
+        return [plain_line(line) for line in lines]
 
 
 def short_names(jobs: Iterable[tuple[str, str]], most: int) -> str:

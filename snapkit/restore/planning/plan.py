@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypedDict, Unpack
 import msgspec
 
 from snapkit._internal.display.frames import typed_frame
-from snapkit._internal.display.html import display, page, plain, render
+from snapkit._internal.display.html import display, page, plain_line, render
 from snapkit._internal.display.text import counted, format_time
 from snapkit._internal.files import atomic
 from snapkit._internal.formats import PLAN
@@ -157,7 +157,9 @@ class Plan:
         return ", ".join(parts) or "0 objects will be changed"
 
     def __repr__(self) -> str:
-        return plain(f"<Plan {self.id[:12]}: {self.archive['source']} into {self.live['address']}: {self.summary}>")
+        return plain_line(
+            f"<Plan {self.id[:12]}: {self.archive['source']} into {self.live['address']}: {self.summary}>"
+        )
 
     @normalize_arguments
     def to_text(self, *, details: bool = False) -> str:
@@ -167,7 +169,7 @@ class Plan:
             details: Add every job, command, object, finding and fact, for example for a change ticket.
         """
         lines = plan_screen(self, every_job=details).lines(all_commands=details)
-        return "".join(f"{plain(line)}\n" for line in (*lines, *closing_lines(self, details)))
+        return "".join(f"{plain_line(line)}\n" for line in (*lines, *closing_lines(self, details)))
 
     def _details(self) -> Iterator[str]:
         yield f"Plan ID: {self.id}"

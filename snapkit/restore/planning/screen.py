@@ -9,7 +9,7 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from snapkit._internal.display.html import plain, render
+from snapkit._internal.display.html import plain_line, render
 from snapkit._internal.display.text import aligned
 from snapkit._internal.remedies import remedy
 from snapkit.restore.planning.job_table import JobTable
@@ -64,7 +64,7 @@ class Screen:
         ]
         lines = []
         for paragraph in filter(None, paragraphs):
-            lines += [*map(plain, paragraph), ""]
+            lines += [*map(plain_line, paragraph), ""]
         return lines[:-1]
 
     def fragment(self) -> str:
@@ -75,7 +75,10 @@ class Screen:
         if not self.table.rows:
             return
         header = [name.upper() for name in self.table.columns]
-        rows = [[f"{mark:1} {plain(name)}", *map(plain, cells)] for mark, name, *cells in (header, *self.table.rows)]
+        rows = [
+            [f"{mark:1} {plain_line(name)}", *map(plain_line, cells)]
+            for mark, name, *cells in (header, *self.table.rows)
+        ]
         for line in aligned(_fitted(rows, width) if width else rows, gap=GAP):
             yield line.rstrip()
 
@@ -108,7 +111,7 @@ def _fitted(rows: Sequence[Sequence[str]], width: int) -> list[Sequence[str]]:
 
 def laid_out(lines: Iterable[Line], width: int) -> Iterator[str]:
     for text, kind in lines:
-        line = _PREFIXES[kind] + plain(text)
+        line = _PREFIXES[kind] + plain_line(text)
         if not width or kind == "command":
             yield line
         else:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import listed
 from snapkit._internal.files import temporary_name
 from snapkit._internal.remedies import remedy
@@ -125,7 +125,7 @@ def _require_planned_effects(run: RestoreRun, live: Snapshot, backup: Snapshot) 
     current_plan = replace(run.plan, effects=tuple(effects(live, backup)))
     if current_plan.id != run.plan.id:  # it is a hash of the effects
         error = _plan_changed(run, current_plan)
-        run.journal.write("preflight", "failed", plan_id=current_plan.id, words=plain(str(error)))
+        run.journal.write("preflight", "failed", plan_id=current_plan.id, words=plain_line(str(error)))
         raise error
     return details_of(live, run.journal)
 

@@ -14,7 +14,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Literal, Self, TypeAlias
 
-from snapkit._internal.display.html import plain
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy, resuming_with
 from snapkit.archive import RereadableSource
@@ -93,12 +93,12 @@ class Replacement:
             unsaved = self._count_unsaved(server_snapshot)
             journal.write(step, "done", status=200, unsaved=unsaved, seconds=seconds)
         elif isinstance(error, ServerError) and not is_rejection(error):
-            response = {"status": error.status, "words": plain(error.message), "answer": plain(error.body)}
+            response = {"status": error.status, "words": plain_line(error.message), "answer": plain_line(error.body)}
             journal.write(step, "failed", **response, seconds=seconds)
             self._resolve_ambiguous_upload(error)
         else:  # Nomad rejected the upload or received only part of it, so the cluster is unchanged
             status = getattr(error, "status", 0)
-            journal.write(step, "failed", status=status, words=plain(str(error)), seconds=seconds)
+            journal.write(step, "failed", status=status, words=plain_line(str(error)), seconds=seconds)
             self._record_rejection(error)
             raise error
 
@@ -110,7 +110,7 @@ class Replacement:
         with self.run.journal.step(f"{self.prefix}read-back") as journal_entry:
             time_left = self.run.time_left(f"{self.prefix}upload")
             state, reason = self.identify_state(time_left)
-            journal_entry.update(where=state, words=plain(reason))
+            journal_entry.update(where=state, words=plain_line(reason))
         if state == "unreadable":
             raise self._state_error(state, reason)
         return state == "sent"
@@ -122,7 +122,7 @@ class Replacement:
         if self.is_rollback:
             self.run.journal.repeat_end()
             return
-        message = plain(str(error))
+        message = plain_line(str(error))
         if isinstance(error, ServerError):
             message = f"The cluster has not changed. {message}"
         self.run.journal.end("unchanged", message)
@@ -146,7 +146,7 @@ class Replacement:
             elif may_still_apply:
                 time_left = max(deadline - time.monotonic(), PAUSE)
                 state, reason = self.identify_state(time_left)
-            journal_entry.update(where=state, words=plain(reason))
+            journal_entry.update(where=state, words=plain_line(reason))
         if state != "sent":
             advice = "" if may_still_apply else error.advice
             raise self._state_error(state, reason or error.message, advice)
@@ -169,7 +169,7 @@ class Replacement:
 
     def _state_error(self, state: StateOrigin, reason: str, advice: str = "") -> RestoreError:
         """Return the error for a cluster that has not applied the snapshot, or is unreadable."""
-        self.run.journal.write("unclear", "done", where=state, words=plain(reason))
+        self.run.journal.write("unclear", "done", where=state, words=plain_line(reason))
         if state == "unreadable":
             message = f"The state of the cluster can't be read. {as_sentence(reason)}"
             advice = f"If this server stays down, set {remedy('address')} to another one."
