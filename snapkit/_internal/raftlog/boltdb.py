@@ -75,7 +75,7 @@ class Subtree(NamedTuple):
     high: bytes | None = None  # the first key after it; None at the end of the tree
 
 
-class Node(NamedTuple):
+class TreeNode(NamedTuple):
     """An intact leaf or branch."""
 
     pairs: list[Pair]  # of a leaf
@@ -91,7 +91,7 @@ class DamagedPage(NamedTuple):
 
 
 #: The leaves of earlier attempts to read a file. Raft only changes both ends of its log, so the others stay valid.
-LeafCache: TypeAlias = dict[Subtree, Node]
+LeafCache: TypeAlias = dict[Subtree, TreeNode]
 
 
 def read_bucket(path: Path, name: bytes, *, only_ends: bool = False) -> list[Pair]:
@@ -169,7 +169,7 @@ class BoltFile:
             buckets.update(leaf.pairs)
         return buckets
 
-    def bucket(self, name: bytes, *, only_ends: bool = False) -> Iterator[Node | DamagedPage]:
+    def bucket(self, name: bytes, *, only_ends: bool = False) -> Iterator[TreeNode | DamagedPage]:
         """Yield the leaves of a bucket and its damaged pages, in the order of their keys."""
         if isinstance(self.buckets, DamagedPage):
             yield self.buckets
@@ -189,7 +189,7 @@ class BoltFile:
             inline = _parse(header[_BUCKET.size :])
             yield inline if inline and not inline.children else DamagedPage(Subtree(parent), _damaged(parent))
 
-    def _leaves(self, root: int, only_ends: bool = False) -> Iterator[Node | DamagedPage]:
+    def _leaves(self, root: int, only_ends: bool = False) -> Iterator[TreeNode | DamagedPage]:
         stack = [Subtree(root)]
         while stack:
             subtree = stack.pop()
@@ -203,7 +203,7 @@ class BoltFile:
             else:
                 yield node
 
-    def _node_of(self, subtree: Subtree) -> Node | None:
+    def _node_of(self, subtree: Subtree) -> TreeNode | None:
         """Return the page of a subtree, and mark it as used. None if it is damaged, or belongs elsewhere."""
         number, low, high = subtree
         node = (self._cache or {}).get(subtree) or self.node(number)
@@ -222,7 +222,7 @@ class BoltFile:
             return f"The file is truncated before page {number}."
         return _damaged(number)
 
-    def node(self, number: int) -> Node | None:
+    def node(self, number: int) -> TreeNode | None:
         """Return a page as a leaf or a branch. None if it is neither, or is damaged."""
         page = self._read(number)
         node = _parse(page)
@@ -299,7 +299,7 @@ def _meta_at(file: BinaryIO, offset: int) -> MetaPage | None:
     return None
 
 
-def _parse(page: memoryview) -> Node | None:
+def _parse(page: memoryview) -> TreeNode | None:
     """Return the elements of a leaf or a branch. None if bbolt does not write a page like this."""
     if len(page) < _PAGE.size:
         return None
@@ -307,7 +307,7 @@ def _parse(page: memoryview) -> Node | None:
     end = _PAGE.size + count * _LEAF.size  # an entry of a branch has the same size
     if flags not in (LEAF, BRANCH) or end > len(page) or (flags == BRANCH and not count):
         return None
-    node, previous = Node([], [], 1), b""
+    node, previous = TreeNode([], [], 1), b""
     table = (_LEAF if flags == LEAF else _CHILD).iter_unpack(page[_PAGE.size : end])
     for offset, fields in zip(range(_PAGE.size, end, _LEAF.size), table, strict=True):
         if flags == LEAF:

@@ -43,7 +43,7 @@ UNCHECKED_DELETIONS = (
 
 
 @dataclass
-class Evidence:
+class OutcomeEvidence:
     """Facts from a whole log and its snapshots that decide the outcomes of individual writes."""
 
     evaluations: set[str] = field(default_factory=set)  # the IDs of those that are known to have existed
@@ -51,7 +51,7 @@ class Evidence:
     pools_of_nodes: set[Key] = field(default_factory=set)  # the node pools that a node may have created
 
     @classmethod
-    def of(cls, entries: Iterable[Entry], snapshots: Sequence[Snapshot]) -> Evidence:
+    def of(cls, entries: Iterable[Entry], snapshots: Sequence[Snapshot]) -> OutcomeEvidence:
         """Collect the evidence. A damaged entry is skipped, and is reported when it is listed."""
         evidence = cls()
         for entry in entries:

@@ -21,7 +21,7 @@ from snapkit._internal.schema.codec import to_json, unpack
 from snapkit._internal.schema.types import ANY, BY_TABLE, Type
 from snapkit.analysis.log.authors import SERVER, UNKNOWN, Author, Authors, is_user_write
 from snapkit.analysis.log.frames import frame_of, is_token
-from snapkit.analysis.log.outcomes import Evidence
+from snapkit.analysis.log.outcomes import OutcomeEvidence
 from snapkit.analysis.log.summaries import describe_write
 from snapkit.analysis.log.versions import DELETIONS, REJECTED, ObjectVersions, ObjectWrite, objects_of, request_json
 from snapkit.analysis.records.names import names_in
@@ -222,8 +222,8 @@ class Log:
         return Authors(tuple(self._entries.values()), self.snapshots, self._mask)
 
     @cached_property
-    def _evidence(self) -> Evidence:
-        return Evidence.of(self._entries.values(), self.snapshots)
+    def _evidence(self) -> OutcomeEvidence:
+        return OutcomeEvidence.of(self._entries.values(), self.snapshots)
 
     @cached_property
     def writes(self) -> pd.DataFrame:

@@ -39,7 +39,7 @@ from snapkit.analysis.log.outcomes import (
     MISSING,
     PERHAPS_MISSING,
     UNCHECKED_DELETIONS,
-    Evidence,
+    OutcomeEvidence,
     VariableState,
     WriteVerdict,
     later_verdict,
@@ -252,7 +252,7 @@ class ObjectVersions:
     It begins with the newest snapshot before a write, and adds the writes since then.
     """
 
-    def __init__(self, snapshots: Sequence[Snapshot], complete: range, evidence: Evidence) -> None:
+    def __init__(self, snapshots: Sequence[Snapshot], complete: range, evidence: OutcomeEvidence) -> None:
         """Initialize. The log has every entry in the range `complete`. If that starts at 1, it has all objects."""
         self._snapshots = snapshots  # the newest last
         self._complete = complete

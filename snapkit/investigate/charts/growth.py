@@ -23,7 +23,7 @@ MAX_DOTS = 15  # on a line. With more points and no gap, it has none
 _ADVICE = "Pass a DataFrame with times as its index, and a column of numbers for each line."
 
 
-class Line(NamedTuple):
+class Curve(NamedTuple):
     name: str
     numbers: Any  # one for each time, or NaN
     first: float
@@ -84,7 +84,7 @@ def growth_chart(values: pd.DataFrame, title: str = "") -> Chart:
     return canvas_chart(draw, title or finding, ". ".join(notes), values)
 
 
-def _lines(values: pd.DataFrame) -> tuple[Any, list[Line]]:
+def _lines(values: pd.DataFrame) -> tuple[Any, list[Curve]]:
     """Return the times in order, and a line for each column that has a number. The largest change is first."""
     if values.empty:
         return [], []
@@ -101,11 +101,11 @@ def _lines(values: pd.DataFrame) -> tuple[Any, list[Line]]:
         known = numbers[is_known]
         if len(known):
             last_time = int(times[is_known][-1])
-            lines.append(Line(label_text(name), np.where(is_known, numbers, np.nan), known[0], known[-1], last_time))
+            lines.append(Curve(label_text(name), np.where(is_known, numbers, np.nan), known[0], known[-1], last_time))
     return times, sorted(lines, key=lambda line: -abs(line.change))
 
 
-def _finding(lines: Sequence[Line], times: int) -> str:
+def _finding(lines: Sequence[Curve], times: int) -> str:
     line = lines[0]
     if times == 1:
         return "One point in time shows no growth"
@@ -120,7 +120,7 @@ def _finding(lines: Sequence[Line], times: int) -> str:
     return f"{line.name} {verb}: from {first} to {last}"
 
 
-def _value_ticks(lines: Sequence[Line]) -> dict[float, str]:
+def _value_ticks(lines: Sequence[Curve]) -> dict[float, str]:
     """Return round values that enclose zero and all lines, with their labels."""
     from matplotlib.ticker import MaxNLocator
 
@@ -132,7 +132,7 @@ def _value_ticks(lines: Sequence[Line]) -> dict[float, str]:
     return {tick: number_text(tick) for tick in ticks}
 
 
-def _label_lines(canvas: Canvas, plot: TimePlot, lines: Sequence[Line]) -> None:
+def _label_lines(canvas: Canvas, plot: TimePlot, lines: Sequence[Curve]) -> None:
     """Write the last value and the name of each line at its end. Labels that would overlap move apart."""
     low, high = plot.axes.get_ylim()
     lowest_first = sorted(lines, key=lambda line: line.last)

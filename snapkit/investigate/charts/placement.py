@@ -16,7 +16,7 @@ from snapkit.investigate.charts.canvas import GAP, LABEL, LEFT, LINE, PAINT, POI
 from snapkit.investigate.charts.chart import Chart, canvas_chart, empty_chart, require_rows
 from snapkit.investigate.charts.node_columns import Column, distinguishing_parts, node_colour, node_columns
 from snapkit.investigate.charts.placement_frame import placement_frame
-from snapkit.investigate.charts.placement_rows import Row, placement_rows
+from snapkit.investigate.charts.placement_rows import PlacementRow, placement_rows
 from snapkit.snapshot import Snapshot, enter_snapshot
 
 STATE_WIDTH = 78  # pixels, as all widths here
@@ -157,7 +157,7 @@ def _draw_column_lines(canvas: Canvas, grid: Grid, tops: Sequence[float], bottom
         axes.vlines(number, tops[number], bottom, color=PAINT["down" if is_lost else "rule"], linewidth=POINT)
 
 
-def _draw_cells(canvas: Canvas, grid: Grid, y: float, row: Row, column_of: Mapping[str, int]) -> None:
+def _draw_cells(canvas: Canvas, grid: Grid, y: float, row: PlacementRow, column_of: Mapping[str, int]) -> None:
     if not row.allocations and grid.columns:
         middle = (grid.left + grid.right) / 2
         canvas.cover(middle, y, SMALL.width(UNPLACED))

@@ -20,7 +20,7 @@ SUM_WORDS = {"down": "critical", "impaired": "impaired", "healthy": "fine"}  # f
 Allocations = Counter[tuple[str, str]]  # by node ID and tone
 
 
-class Row(NamedTuple):
+class PlacementRow(NamedTuple):
     """A job, or the sum of several."""
 
     name: str
@@ -30,7 +30,7 @@ class Row(NamedTuple):
     allocations: Allocations
 
 
-def placement_rows(workload: ClusterHealth, limit: int) -> list[Row]:
+def placement_rows(workload: ClusterHealth, limit: int) -> list[PlacementRow]:
     """Return a row for each unhealthy job, then for the largest others. The jobs beyond `limit` are summed by tone."""
     health = workload.jobs
     unhealthy = {key for key, job in health.items() if job.state in NOT_FINE}
@@ -52,7 +52,7 @@ def placement_rows(workload: ClusterHealth, limit: int) -> list[Row]:
     for key in keys[:limit]:
         job = health[key]
         tone, word = _state(job)
-        rows.append(Row("/".join(key), tone, word, job.why if key in unhealthy else "", allocations[key]))
+        rows.append(PlacementRow("/".join(key), tone, word, job.why if key in unhealthy else "", allocations[key]))
     return rows + _sums(keys[limit:], health, allocations)
 
 
@@ -96,7 +96,7 @@ def _allocations(workload: ClusterHealth, unhealthy: set[JobKey]) -> dict[JobKey
 
 def _sums(
     keys: Sequence[JobKey], health: Mapping[JobKey, JobHealth], allocations: Mapping[JobKey, Allocations]
-) -> list[Row]:
+) -> list[PlacementRow]:
     words: dict[str, Counter[str]] = defaultdict(Counter)
     totals: dict[str, Allocations] = defaultdict(Counter)
     for key in keys:
@@ -108,8 +108,8 @@ def _sums(
     for group, counts in words.items():
         name = counted(counts.total(), "other job")
         if len(counts) == 1:
-            rows.append(Row(name, group, next(iter(counts)), "", totals[group]))
+            rows.append(PlacementRow(name, group, next(iter(counts)), "", totals[group]))
         else:
             why = ", ".join(f"{count:,} {word}" for word, count in counts.most_common())
-            rows.append(Row(name, group, SUM_WORDS[group], why, totals[group]))
+            rows.append(PlacementRow(name, group, SUM_WORDS[group], why, totals[group]))
     return rows

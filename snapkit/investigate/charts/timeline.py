@@ -42,7 +42,7 @@ SUBJECTS = (
 WORDS = {"acl": "ACL", "csi": "CSI", "alloc": "allocation", "eval": "evaluation"}  # for the parts of a kind
 
 
-class Row(NamedTuple):
+class TimelineRow(NamedTuple):
     name: str
     colour: str
     events: pd.DataFrame  # with the columns of `_periods()`
@@ -140,15 +140,15 @@ def _time_range(periods: pd.DataFrame, snapshots: Sequence[tuple[int, str]]) -> 
     return first, max(int(periods["Latest"][is_near].max()), taken)
 
 
-def _rows(events: pd.DataFrame) -> list[Row]:
+def _rows(events: pd.DataFrame) -> list[TimelineRow]:
     subject_of = {kind: _subject(kind) for kind in events["Kind"].unique()}
     rows = []
     for subject in SUBJECTS:
         kinds = sorted(kind for kind in subject_of if subject_of[kind] is subject)
         if len(subject_of) <= len(SUBJECTS):
-            rows += [Row(_in_words(kind), subject.colour, events[events["Kind"] == kind]) for kind in kinds]
+            rows += [TimelineRow(_in_words(kind), subject.colour, events[events["Kind"] == kind]) for kind in kinds]
         elif kinds:
-            rows.append(Row(subject.name, subject.colour, events[events["Kind"].isin(kinds)]))
+            rows.append(TimelineRow(subject.name, subject.colour, events[events["Kind"].isin(kinds)]))
     return rows
 
 
@@ -163,7 +163,7 @@ def _in_words(kind: str) -> str:
     return capitalized(" ".join(words)) or "Other"
 
 
-def _finding(rows: Sequence[Row], events: pd.DataFrame, snapshots: Sequence[tuple[int, str]]) -> str:
+def _finding(rows: Sequence[TimelineRow], events: pd.DataFrame, snapshots: Sequence[tuple[int, str]]) -> str:
     """Return the period between two snapshots that has the most events, or else the row that has."""
     total = counted(len(events), "event")
     by_period = []
@@ -181,7 +181,7 @@ def _finding(rows: Sequence[Row], events: pd.DataFrame, snapshots: Sequence[tupl
     return f"{total}, and no kind is more frequent than all others"
 
 
-def _draw_row(canvas: Canvas, plot: TimePlot, y: float, row: Row, name_width: float) -> None:
+def _draw_row(canvas: Canvas, plot: TimePlot, y: float, row: TimelineRow, name_width: float) -> None:
     exact = row.events[row.events["IsExact"]]
     inexact = row.events[~row.events["IsExact"]]
     canvas.text(LEFT, y, LABEL.fit(row.name, name_width), "ink", LABEL)
@@ -191,7 +191,7 @@ def _draw_row(canvas: Canvas, plot: TimePlot, y: float, row: Row, name_width: fl
     canvas.text(RIGHT, y, f"{len(row.events):,}", "ink", SMALL, "right")
 
 
-def _legend(rows: Sequence[Row], events: pd.DataFrame) -> list[Key]:
+def _legend(rows: Sequence[TimelineRow], events: pd.DataFrame) -> list[Key]:
     keys = []
     if events["IsExact"].any():
         keys.append(Key("exact time (larger: more events)", "faint", "o"))

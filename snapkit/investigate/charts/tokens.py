@@ -33,7 +33,7 @@ INDENT = 34  # pixels before an action, for the number of its finding
 _UUID = re.compile(r"\b([0-9a-f]{8})(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b")
 
 
-class Mark(NamedTuple):
+class ActionMark(NamedTuple):
     """An action in the chart."""
 
     lane: str
@@ -44,12 +44,12 @@ class Mark(NamedTuple):
     severity: str = ""
 
 
-class Row(NamedTuple):
+class TokenRow(NamedTuple):
     """The heading of a lane, with the actions that have no row of their own, or one action."""
 
     lane: str
     text: str
-    marks: Sequence[Mark]
+    marks: Sequence[ActionMark]
     is_heading: bool = False
 
 
@@ -102,7 +102,7 @@ def token_chart(
     return canvas_chart(draw, _finding(marks), subtitle, data)
 
 
-def _finding(marks: Sequence[Mark]) -> str:
+def _finding(marks: Sequence[ActionMark]) -> str:
     """Return how many actions need a review, and the token of the most urgent one that has a token."""
     total = counted(len(marks), "action")
     suspicious = [mark for mark in marks if mark.severity in ("error", "warning")]
@@ -119,7 +119,7 @@ def _finding(marks: Sequence[Mark]) -> str:
     return f"{lead}, {counts[lane]:,} by {short(lane)}"
 
 
-def _marks(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None) -> tuple[list[Mark], int]:
+def _marks(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None) -> tuple[list[ActionMark], int]:
     """Return the user actions in chronological order, and the number omitted because their time is unknown."""
     between = find_actions_between(snapshots, log)
     actions = {_identity(action): action for action in between if action.action not in BY_NOMAD}
@@ -137,7 +137,7 @@ def _marks(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None)
         if earliest is not None and latest is not None:
             lane = tokens.get(action.accessor) or action.accessor[:8] or action.sender or UNKNOWN
             text = with_object(action.action, name_of(action, tokens))
-            marks.append(Mark(lane, text, earliest, latest, *findings.get(identity, (0, ""))))
+            marks.append(ActionMark(lane, text, earliest, latest, *findings.get(identity, (0, ""))))
     return sorted(marks, key=lambda mark: (mark.latest, mark.earliest)), len(actions) - len(marks)
 
 
@@ -145,7 +145,7 @@ def _identity(action: Action) -> tuple[object, ...]:
     return action.table, action.key, action.latest_index
 
 
-def _rows(marks: Sequence[Mark], limit: int) -> Iterator[Row]:
+def _rows(marks: Sequence[ActionMark], limit: int) -> Iterator[TokenRow]:
     """Yield the rows of each lane: its heading, and one for each important action."""
     labelled = set(marks)
     if len(marks) > limit:
@@ -157,14 +157,14 @@ def _rows(marks: Sequence[Mark], limit: int) -> Iterator[Row]:
         text = counted(len(others), "other action" if own_rows else "action") if others else ""
         if suspicious := sum(bool(mark.finding) for mark in others):
             text += f", {suspicious:,} in findings"
-        yield Row(lane, text, others, is_heading=True)
+        yield TokenRow(lane, text, others, is_heading=True)
         for mark in own_rows:
-            yield Row(lane, _UUID.sub(r"\1", mark.text), [mark])
+            yield TokenRow(lane, _UUID.sub(r"\1", mark.text), [mark])
 
 
-def _lanes(marks: Sequence[Mark]) -> Mapping[str, Sequence[Mark]]:
+def _lanes(marks: Sequence[ActionMark]) -> Mapping[str, Sequence[ActionMark]]:
     """Return the actions of each token: first the tokens with the most urgent findings, then the busiest."""
-    by_token: dict[str, list[Mark]] = defaultdict(list)
+    by_token: dict[str, list[ActionMark]] = defaultdict(list)
     for mark in marks:
         by_token[mark.lane].append(mark)
 
@@ -180,7 +180,7 @@ def _lanes(marks: Sequence[Mark]) -> Mapping[str, Sequence[Mark]]:
     return lanes | {f"{len(tokens) - MAX_LANES:,} other tokens": others}
 
 
-def _draw_label(canvas: Canvas, y: float, row: Row, width: float) -> None:
+def _draw_label(canvas: Canvas, y: float, row: TokenRow, width: float) -> None:
     if row.is_heading:
         room = width - SMALL.width(row.text) - GAP
         canvas.rule((LEFT, y - ROW / 2), (RIGHT, y - ROW / 2))
@@ -196,7 +196,7 @@ def _draw_label(canvas: Canvas, y: float, row: Row, width: float) -> None:
         canvas.text(LEFT + 14, y, str(mark.finding), "paper" if is_urgent else colour, SMALL, "center")
 
 
-def _draw_marks(canvas: Canvas, plot: TimePlot, y: float, marks: Sequence[Mark]) -> None:
+def _draw_marks(canvas: Canvas, plot: TimePlot, y: float, marks: Sequence[ActionMark]) -> None:
     if marks:
         canvas.rule((plot.left, y), (plot.right, y), "wash", 2)
     for severities, colour in ((("", "note"), "faint"), (("warning",), "change"), (("error",), "change")):
@@ -206,7 +206,7 @@ def _draw_marks(canvas: Canvas, plot: TimePlot, y: float, marks: Sequence[Mark])
         plot.dots(y, exact, colour, is_filled="warning" not in severities)
 
 
-def _legend(marks: Sequence[Mark]) -> list[Key]:
+def _legend(marks: Sequence[ActionMark]) -> list[Key]:
     keys = []
     for severity, text in SEVERITIES.items():
         if any(mark.severity == severity for mark in marks):

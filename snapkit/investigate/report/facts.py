@@ -54,7 +54,7 @@ class Ending(NamedTuple):
 
 
 @dataclass
-class JobStory:
+class JobFacts:
     """A job in all snapshots. A periodic or parameterized job stands for its runs."""
 
     key: JobKey
@@ -102,14 +102,14 @@ class JobStory:
 
 
 @dataclass
-class Story:
+class Incident:
     """What happened in a cluster, according to its intact snapshots."""
 
     snapshots: Sequence[Snapshot]  # the oldest first. Empty if none is intact
     log: Log | None = None
     triage: Triage | None = None  # None: it failed
     triage_problem: str = ""
-    jobs: list[JobStory] = field(default_factory=list)  # the worst first
+    jobs: list[JobFacts] = field(default_factory=list)  # the worst first
     jobs_problem: str = ""  # why the health of the jobs is unknown
     workload: ClusterHealth | None = None  # of the last snapshot
     node_count: int = 0
@@ -171,34 +171,34 @@ class Story:
         return [finding for finding in self.findings if finding.severity == "error"]
 
     @property
-    def present(self) -> list[JobStory]:
+    def present(self) -> list[JobFacts]:
         return [job for job in self.jobs if job.now != ABSENT]
 
     @property
-    def in_trouble(self) -> list[JobStory]:
+    def in_trouble(self) -> list[JobFacts]:
         """The jobs that are down, failed or impaired in the last snapshot."""
         return [job for job in self.jobs if job.is_in_trouble]
 
     @property
-    def down(self) -> list[JobStory]:
+    def down(self) -> list[JobFacts]:
         return [job for job in self.jobs if job.now == DOWN]
 
     @property
-    def failed(self) -> list[JobStory]:
+    def failed(self) -> list[JobFacts]:
         """The jobs that have failed, but are not down, such as batch jobs."""
         return [job for job in self.jobs if job.now.tone == "down" and job.now != DOWN]
 
     @property
-    def impaired(self) -> list[JobStory]:
+    def impaired(self) -> list[JobFacts]:
         return [job for job in self.jobs if job.now.tone == "impaired"]
 
     @property
-    def down_earlier(self) -> list[JobStory]:
+    def down_earlier(self) -> list[JobFacts]:
         """The jobs that were down in an earlier snapshot, and are in no trouble in the last one."""
         return [job for job in self.jobs if job.last_down is not None and not job.is_in_trouble]
 
     @property
-    def ended(self) -> list[JobStory]:
+    def ended(self) -> list[JobFacts]:
         """The services that no longer run. It is normal that a batch job disappears."""
         return [job for job in self.jobs if job.is_service and job.has_ended]
 
@@ -215,61 +215,63 @@ class Story:
         has_new_outage = any(not self.was_so_throughout(job) for job in (*self.down, *self.failed))
         return not self.to_review or has_new_outage or bool(self.down_earlier)
 
-    def was_so_throughout(self, job: JobStory) -> bool:
+    def was_so_throughout(self, job: JobFacts) -> bool:
         """Whether several snapshots all show a job in the same tone, so that this is no news."""
         return job.duration == len(self.snapshots) > 1
 
 
 @phase("Writing the report: What happened")
-def tell(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None, max_rows: int | None = None) -> Story:
-    """Return the story of intact snapshots, the oldest first.
+def gather_facts(
+    snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None, max_rows: int | None = None
+) -> Incident:
+    """Return the facts from intact snapshots, the oldest first.
 
     `found` is the result of triage, if it is known. `max_rows` limits the folded rows of jobs.
     """
-    story = Story(snapshots)
+    incident = Incident(snapshots)
     if not snapshots:
-        return story
-    story.has_tokens = has_tokens(snapshots)
+        return incident
+    incident.has_tokens = has_tokens(snapshots)
     try:
         require_one_cluster(snapshots, log)
-        story.log = log
-        story.triage = triage(*snapshots, log=log) if found is None else found
+        incident.log = log
+        incident.triage = triage(*snapshots, log=log) if found is None else found
     except SnapshotError as error:
-        story.triage_problem = str(error)
-    _add_jobs(story, SnapshotSeries(snapshots, story.log, reveal=False, whole_ledger=True), max_rows)
-    return story
+        incident.triage_problem = str(error)
+    _add_jobs(incident, SnapshotSeries(snapshots, incident.log, reveal=False, whole_ledger=True), max_rows)
+    return incident
 
 
-def _add_jobs(story: Story, series: SnapshotSeries, max_rows: int | None) -> None:
-    """Add the jobs and the nodes to a story, and explain the worst outages."""
-    story.workload = series.latest
+def _add_jobs(incident: Incident, series: SnapshotSeries, max_rows: int | None) -> None:
+    """Add the jobs and the nodes to an incident, and explain the worst outages."""
+    incident.workload = series.latest
     try:
-        story.jobs = _job_stories(series, {finding.place for finding in story.to_review.values()}, max_rows)
+        incident.jobs = _job_facts(series, {finding.place for finding in incident.to_review.values()}, max_rows)
         nodes = series.latest.nodes
     except SnapshotError as error:
-        story.jobs, story.jobs_problem = [], str(error)
+        incident.jobs, incident.jobs_problem = [], str(error)
         return
-    story.node_count = len(nodes)
-    story.lost_nodes = [node.name or id for id, node in nodes.items() if node.state in ("down", "disconnected")]
-    examined = {job.key for job in story.in_trouble[:MAX_EXPLAINED]}
-    _explain(story.in_trouble[:MAX_EXPLAINED], series)
+    incident.node_count = len(nodes)
+    incident.lost_nodes = [node.name or id for id, node in nodes.items() if node.state in ("down", "disconnected")]
+    examined = {job.key for job in incident.in_trouble[:MAX_EXPLAINED]}
+    _explain(incident.in_trouble[:MAX_EXPLAINED], series)
     # The longest outage comes first, so that the picture is a staircase.
-    story.jobs.sort(key=lambda job: _order(job) if job.key in examined else (3, 0))
-    if not story.is_dense:
-        _explain_earlier_outages(story)
+    incident.jobs.sort(key=lambda job: _order(job) if job.key in examined else (3, 0))
+    if not incident.is_dense:
+        _explain_earlier_outages(incident)
     with suppress(SnapshotError):  # Triage reads the same actions, and reports the error.
         # A batch job that had finished does not count as ended, but a finding can be about its purge.
-        ended = [job for job in story.jobs if job.has_ended or (job.now == ABSENT and job.place in story.flagged)]
-        _add_endings(ended, series, story.log)
+        ended = [job for job in incident.jobs if job.has_ended or (job.now == ABSENT and job.place in incident.flagged)]
+        _add_endings(ended, series, incident.log)
 
 
-def _job_stories(series: SnapshotSeries, flagged: Container[str], max_rows: int | None) -> list[JobStory]:
+def _job_facts(series: SnapshotSeries, flagged: Container[str], max_rows: int | None) -> list[JobFacts]:
     """Return the jobs of all snapshots, the worst in the last snapshot first. `flagged`: the places of findings."""
     count = len(series.snapshots)
-    jobs: dict[JobKey, JobStory] = {}
+    jobs: dict[JobKey, JobFacts] = {}
     batch_jobs = 0
     for key, health in ranked(_without_runs(series.latest.jobs)):
-        job = jobs[key] = JobStory(key, [ABSENT] * count, health.type in _SERVICES, health.why)
+        job = jobs[key] = JobFacts(key, [ABSENT] * count, health.type in _SERVICES, health.why)
         job.states[-1] = _state(health.state, health.is_down)
         batch_jobs += not job.is_service
         job.is_followed = job.is_service or batch_jobs <= MAX_BATCH_JOBS or job.place in flagged
@@ -280,7 +282,7 @@ def _job_stories(series: SnapshotSeries, flagged: Container[str], max_rows: int 
         healths = cluster.jobs if cluster is series.latest else _health_without(cluster, unfollowed, only_if_down)
         for key, health in _without_runs(healths).items():
             if key not in jobs:
-                jobs[key] = JobStory(key, [ABSENT] * count)
+                jobs[key] = JobFacts(key, [ABSENT] * count)
             job = jobs[key]
             job.states[position] = _state(health.state, health.is_down)
             job.is_service |= health.type in _SERVICES
@@ -289,7 +291,7 @@ def _job_stories(series: SnapshotSeries, flagged: Container[str], max_rows: int 
     return list(jobs.values())
 
 
-def _without_row(jobs: Sequence[JobStory], max_rows: int | None) -> set[JobKey]:
+def _without_row(jobs: Sequence[JobFacts], max_rows: int | None) -> set[JobKey]:
     """Return the healthy services, if jobs in trouble fill all rows. The page then only counts their outages."""
     in_trouble = sum(job.is_followed and job.is_in_trouble for job in jobs)
     if max_rows is None or in_trouble <= MAX_EXPLAINED + max_rows:
@@ -319,28 +321,28 @@ def _state(state: str, is_down: bool) -> State:
     return State(*tone_of(state, is_down))
 
 
-def _order(job: JobStory) -> tuple[int, int]:
+def _order(job: JobFacts) -> tuple[int, int]:
     if job.now == DOWN:
         return 0, -job.duration
     return 1 if job.now.tone == "down" else 2, -job.duration
 
 
-def _explain(jobs: Iterable[JobStory], series: SnapshotSeries) -> None:
+def _explain(jobs: Iterable[JobFacts], series: SnapshotSeries) -> None:
     for job in jobs:
         with suppress(SnapshotError):  # The page counts the job as not examined.
             job.explanation = explain(series, job.key)
 
 
-def _explain_earlier_outages(story: Story) -> None:
+def _explain_earlier_outages(incident: Incident) -> None:
     """Explain each outage that is over, from the snapshots up to its end."""
-    by_end: dict[int, list[JobStory]] = {}
-    for job in story.down_earlier:
+    by_end: dict[int, list[JobFacts]] = {}
+    for job in incident.down_earlier:
         by_end.setdefault(job.last_down or 0, []).append(job)
     for end, jobs in by_end.items():
-        _explain(jobs, SnapshotSeries(story.snapshots[: end + 1], story.log, reveal=False))
+        _explain(jobs, SnapshotSeries(incident.snapshots[: end + 1], incident.log, reveal=False))
 
 
-def _add_endings(jobs: Sequence[JobStory], series: SnapshotSeries, log: Log | None) -> None:
+def _add_endings(jobs: Sequence[JobFacts], series: SnapshotSeries, log: Log | None) -> None:
     """Add the action with which each job stopped running."""
     if not jobs:
         return

@@ -8,10 +8,10 @@ from snapkit._internal.display.html import as_ascii, page_style, render, style_s
 from snapkit._internal.display.incident_picture import key_of
 from snapkit._internal.display.text import counted, listed
 from snapkit.investigate.report.evidence_files import EvidenceFile
-from snapkit.investigate.report.facts import Story
+from snapkit.investigate.report.facts import Incident
 from snapkit.investigate.report.headline import answers, headline
 from snapkit.investigate.report.job_rows import job_rows
-from snapkit.investigate.report.next_steps import NO_LIMIT, lock_out_of, plans
+from snapkit.investigate.report.next_steps import NO_LIMIT, checklists, lock_out_of
 from snapkit.investigate.report.sections import Section
 from snapkit.investigate.report.what_to_do import what_to_do
 from snapkit.investigate.triage.display import MAX_OPEN, finding_rows, fold_title, split_rows
@@ -22,93 +22,93 @@ NAME_WIDTHS = (100, 230)  # pixels of the column with the names of jobs, at leas
 
 
 def page_html(
-    story: Story, files: Sequence[EvidenceFile], sections: Sequence[tuple[Section, str]], limit: int | None
+    incident: Incident, files: Sequence[EvidenceFile], sections: Sequence[tuple[Section, str]], limit: int | None
 ) -> str:
     """Return the report. `sections` have their HTML, and `limit` is the number of rows of a fold."""
     style = page_style() + style_sheet("snapkit.investigate.report", "page.css")
-    lock_out = lock_out_of(story)
+    lock_out = lock_out_of(incident)
     page = render(
         "handout.html",
         style=style,
-        cluster=_cluster(story),
-        period=_period(story),
-        extent=_extent(story, files),
-        headline=headline(story, files),
-        answers=answers(story, files),
-        what_to_do=what_to_do(story, files),
-        picture=_picture(story, limit) if story.snapshots else "",
-        plans=plans(story, files, lock_out, limit),
+        cluster=_cluster(incident),
+        period=_period(incident),
+        extent=_extent(incident, files),
+        headline=headline(incident, files),
+        answers=answers(incident, files),
+        what_to_do=what_to_do(incident, files),
+        picture=_picture(incident, limit) if incident.snapshots else "",
+        checklists=checklists(incident, files, lock_out, limit),
         rotation=lock_out.rotation.rows,
         limit=limit,
         no_limit=NO_LIMIT,
         files=files,
-        story=story,
-        explained=[job for job in story.jobs if job.explanation is not None],
+        incident=incident,
+        explained=[job for job in incident.jobs if job.explanation is not None],
         sections=sections,
         version=__version__,
     )
     return as_ascii(page)
 
 
-def _picture(story: Story, limit: int | None) -> str:
+def _picture(incident: Incident, limit: int | None) -> str:
     room = MAX_OPEN
-    if story.is_dense:
-        room = 1 if story.leads_with_jobs else MAX_OPEN_WHEN_DENSE
-    open_count = min(len(story.to_review), room)
-    shown, folded = split_rows(finding_rows(story.findings, story.axis), open_count)
-    jobs = job_rows(story, 2 * open_count, limit)
+    if incident.is_dense:
+        room = 1 if incident.leads_with_jobs else MAX_OPEN_WHEN_DENSE
+    open_count = min(len(incident.to_review), room)
+    shown, folded = split_rows(finding_rows(incident.findings, incident.axis), open_count)
+    jobs = job_rows(incident, 2 * open_count, limit)
     longest_name = max((len(row.job.name) for row in jobs.shown), default=30)
     narrowest, widest = NAME_WIDTHS
     return render(
         "incident.html",
-        story=story,
-        axis=story.axis,
+        incident=incident,
+        axis=incident.axis,
         name_width=min(max(9 * longest_name + 20, narrowest), widest),
         open_findings=shown,
         folded_findings=folded[:limit],
         findings_title=fold_title(folded, limit),
-        harmed=_harmed_jobs(story),
+        harmed=_harmed_jobs(incident),
         jobs=jobs,
         shapes=key_of([row.lane for row in shown] + [row.lane for row in jobs.shown]),
     )
 
 
-def _harmed_jobs(story: Story) -> dict[int, str]:
+def _harmed_jobs(incident: Incident) -> dict[int, str]:
     """Return the names of the jobs that have a finding as their cause, by the number of the finding."""
     names: dict[int, list[str]] = {}
-    for job in story.jobs:
-        if number := story.flagged_causes.get(job.key):
+    for job in incident.jobs:
+        if number := incident.flagged_causes.get(job.key):
             names.setdefault(number, []).append(job.name)
     return {number: listed(jobs, 3) for number, jobs in names.items()}
 
 
-def _cluster(story: Story) -> str:
-    cluster_id = story.snapshots[-1].meta.cluster_id if story.snapshots else None
+def _cluster(incident: Incident) -> str:
+    cluster_id = incident.snapshots[-1].meta.cluster_id if incident.snapshots else None
     return f"Nomad cluster {cluster_id[:8]}" if cluster_id else "Nomad cluster"
 
 
-def _period(story: Story) -> str:
+def _period(incident: Incident) -> str:
     """Return when the snapshots were taken: `26 Dec 2026, 07:19 to 07:20 UTC`. Empty if that is unknown."""
-    times = sorted(snapshot.meta.taken for snapshot in story.snapshots if snapshot.meta.taken is not None)
+    times = sorted(snapshot.meta.taken for snapshot in incident.snapshots if snapshot.meta.taken is not None)
     if not times:
         return ""
     first, last = (f"{time.day} {time:%b %Y, %H:%M}" for time in (times[0], times[-1]))
     if first == last:
         return f"{first} UTC"
-    if story.axis.is_one_day:
+    if incident.axis.is_one_day:
         return f"{first} to {times[-1]:%H:%M} UTC"
     return f"{first} to {last} UTC"
 
 
-def _extent(story: Story, files: Sequence[EvidenceFile]) -> list[str]:
-    if not story.snapshots:
+def _extent(incident: Incident, files: Sequence[EvidenceFile]) -> list[str]:
+    if not incident.snapshots:
         return [counted(len(files), "file")]
-    snapshots = counted(len(story.snapshots), "snapshot")
-    if story.log is not None:
+    snapshots = counted(len(incident.snapshots), "snapshot")
+    if incident.log is not None:
         snapshots += " and a Raft log"
-    if story.jobs_problem:
+    if incident.jobs_problem:
         return [snapshots]
-    nodes = counted(story.node_count, "node")
-    if story.lost_nodes:
-        nodes += f", {len(story.lost_nodes):,} unreachable"
+    nodes = counted(incident.node_count, "node")
+    if incident.lost_nodes:
+        nodes += f", {len(incident.lost_nodes):,} unreachable"
     return [snapshots, nodes]

@@ -8,7 +8,7 @@ from snapkit._internal.display.incident_picture import short_job_name
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.records.packed import Key
-from snapkit.investigate.report.facts import ABSENT, Story
+from snapkit.investigate.report.facts import ABSENT, Incident
 from snapkit.investigate.triage.action_index import is_first_version
 
 
@@ -18,13 +18,13 @@ class FlaggedJob(NamedTuple):
     is_new: bool  # whether it has no earlier version to go back to
 
 
-def flagged_jobs(story: Story) -> list[FlaggedJob]:
+def flagged_jobs(incident: Incident) -> list[FlaggedJob]:
     """Return the jobs with a flagged version or run that nobody has undone, in the order of the findings."""
-    active: set[Key] = {job.key for job in story.present if job.now.word != "stopped"}
-    added: set[Key] = {job.key for job in story.present if job.is_followed and job.states[0] == ABSENT}
-    last_index = story.snapshots[-1].meta.index or 0
+    active: set[Key] = {job.key for job in incident.present if job.now.word != "stopped"}
+    added: set[Key] = {job.key for job in incident.present if job.is_followed and job.states[0] == ABSENT}
+    last_index = incident.snapshots[-1].meta.index or 0
     jobs: dict[Key, FlaggedJob] = {}
-    for number, finding in story.to_review.items():
+    for number, finding in incident.to_review.items():
         if finding.is_history or finding.outcome == "undone":
             continue
         for action in finding.actions:

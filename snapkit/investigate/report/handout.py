@@ -25,7 +25,7 @@ from snapkit.checks import verify
 from snapkit.errors import SnapshotError
 from snapkit.findings import Report
 from snapkit.investigate.report.evidence_files import evidence_files, usable_snapshots
-from snapkit.investigate.report.facts import tell
+from snapkit.investigate.report.facts import gather_facts
 from snapkit.investigate.report.first_screen import page_html
 from snapkit.investigate.report.sections import ROWS, CheckedSource, Section, SectionWriter
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -203,10 +203,10 @@ def write_handout(writer: SectionWriter, skipped: Sequence[CheckedSource] = ()) 
     uses_all = len(snapshots) == sum(source.snapshot is not None for source in checked)
     with gc_relaxed():
         timeline = writer.write_timeline()
-        story = tell(snapshots, writer.log, writer.found if uses_all else None, writer.max_rows)
-        writer = replace(writer, found=story.triage if uses_all else writer.found, workload=story.workload)
+        incident = gather_facts(snapshots, writer.log, writer.found if uses_all else None, writer.max_rows)
+        writer = replace(writer, found=incident.triage if uses_all else writer.found, workload=incident.workload)
         written = list(writer.write(timeline))
-        html = page_html(story, evidence_files(checked, snapshots, skipped), written, writer.max_rows)
+        html = page_html(incident, evidence_files(checked, snapshots, skipped), written, writer.max_rows)
     return Handout(
         plain_line(title),
         tuple(source.report for source in checked),

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from snapkit._internal.display.incident_picture import capitalized
 from snapkit._internal.display.text import counted, listed
 from snapkit.investigate.report.evidence_files import EvidenceFile
-from snapkit.investigate.report.facts import JobStory, Story
+from snapkit.investigate.report.facts import Incident, JobFacts
 from snapkit.investigate.triage.findings import TriageFinding
 
 MAX_NAMES = 3  # of jobs in a sentence
@@ -26,12 +26,12 @@ class Answer(NamedTuple):
     colour: str = "rule"  # a name in the palette
 
 
-def headline(story: Story, files: Sequence[EvidenceFile]) -> str:
+def headline(incident: Incident, files: Sequence[EvidenceFile]) -> str:
     """Return what happened. A flaw in the evidence is always added."""
-    if not story.snapshots:
+    if not incident.snapshots:
         subject = "No file is intact" if len(files) > 1 else "The file is damaged"
         return f"{subject}, so the state of the cluster is unknown."
-    facts = _facts(story)[:2]
+    facts = _facts(incident)[:2]
     verdicts = Counter(file.verdict for file in files)
     if damaged := verdicts["damaged"]:
         facts.append(f"{counted(damaged, 'snapshot file')} {'is' if damaged == 1 else 'are'} damaged")
@@ -42,26 +42,26 @@ def headline(story: Story, files: Sequence[EvidenceFile]) -> str:
     return ". ".join(facts) + "."
 
 
-def _facts(story: Story) -> list[str]:
+def _facts(incident: Incident) -> list[str]:
     """Return the facts that could be in the headline, the most important first."""
     by_rule: dict[str, str] = {}
     # What is new, and still there in the last snapshot, comes first.
-    for finding in sorted(story.urgent, key=lambda finding: (finding.is_standing, finding.outcome == "undone")):
+    for finding in sorted(incident.urgent, key=lambda finding: (finding.is_standing, finding.outcome == "undone")):
         by_rule.setdefault(finding.check, _title(finding))
     titles = list(by_rule.values())
-    trouble = _trouble(story)
+    trouble = _trouble(incident)
     if titles:
-        return [titles[0], trouble] if story.down else titles
-    if story.triage_problem:
-        return [trouble or _calm(story), "The changes could not be examined"]
-    if count := len(story.to_review):
+        return [titles[0], trouble] if incident.down else titles
+    if incident.triage_problem:
+        return [trouble or _calm(incident), "The changes could not be examined"]
+    if count := len(incident.to_review):
         review = f"{counted(count, 'change')} {'needs' if count == 1 else 'need'} review"
-        if story.down and not story.leads_with_jobs:
+        if incident.down and not incident.leads_with_jobs:
             return [review, trouble]
-        return [trouble or _calm(story), review]
+        return [trouble or _calm(incident), review]
     if trouble:
         return [trouble]
-    return [_calm(story), "No change was flagged for review"]
+    return [_calm(incident), "No change was flagged for review"]
 
 
 def _title(finding: TriageFinding) -> str:
@@ -70,46 +70,47 @@ def _title(finding: TriageFinding) -> str:
     return finding.named_title if 0 < len(finding.named_title) <= MAX_CLAUSE else finding.title
 
 
-def _calm(story: Story) -> str:
-    if not story.present:
-        return f"The cluster had no job {moment(story)}"
-    return f"No job was down {moment(story)}"
+def _calm(incident: Incident) -> str:
+    if not incident.present:
+        return f"The cluster had no job {moment(incident)}"
+    return f"No job was down {moment(incident)}"
 
 
-def _trouble(story: Story) -> str:
+def _trouble(incident: Incident) -> str:
     """Return the worst fact about the jobs and the nodes. Empty if there is none."""
-    if story.jobs_problem:
+    if incident.jobs_problem:
         return "The health of the jobs is unknown"
-    if story.down:
-        when = "in every snapshot" if all(map(story.was_so_throughout, story.down)) else moment(story)
-        predicate = f"{_was(story.down)} down {when}"
-        if story.urgent:  # The finding takes most of the line.
-            return f"{counted(len(story.down), 'job')} {predicate}"
-        return f"{_subject(story.down, len(story.present))} {predicate}{_shared_cause(story.down)}"
-    if story.down_earlier:
-        return _earlier_outage(story)
-    if story.failed:
-        return f"{_calm(story)}, but {named_jobs(story.failed)} had failed"
-    if story.ended:
-        return f"{_calm(story)}, but {named_jobs(story.ended)} had been {how_ended(story.ended)}"
-    if story.impaired:
-        return f"{_calm(story)}, but {named_jobs(story.impaired)} did not fully work"
-    if story.lost_nodes:
-        return f"{_calm(story)}, but {counted(len(story.lost_nodes), 'node')} {_was(story.lost_nodes)} unreachable"
+    if incident.down:
+        when = "in every snapshot" if all(map(incident.was_so_throughout, incident.down)) else moment(incident)
+        predicate = f"{_was(incident.down)} down {when}"
+        if incident.urgent:  # The finding takes most of the line.
+            return f"{counted(len(incident.down), 'job')} {predicate}"
+        return f"{_subject(incident.down, len(incident.present))} {predicate}{_shared_cause(incident.down)}"
+    if incident.down_earlier:
+        return _earlier_outage(incident)
+    if incident.failed:
+        return f"{_calm(incident)}, but {named_jobs(incident.failed)} had failed"
+    if incident.ended:
+        return f"{_calm(incident)}, but {named_jobs(incident.ended)} had been {how_ended(incident.ended)}"
+    if incident.impaired:
+        return f"{_calm(incident)}, but {named_jobs(incident.impaired)} did not fully work"
+    if incident.lost_nodes:
+        nodes = counted(len(incident.lost_nodes), "node")
+        return f"{_calm(incident)}, but {nodes} {_was(incident.lost_nodes)} unreachable"
     return ""
 
 
-def _earlier_outage(story: Story) -> str:
-    jobs = story.down_earlier
+def _earlier_outage(incident: Incident) -> str:
+    jobs = incident.down_earlier
     ends = {job.last_down or 0 for job in jobs}
-    when = moment(story, min(ends)) if len(ends) == 1 else "in earlier snapshots"
+    when = moment(incident, min(ends)) if len(ends) == 1 else "in earlier snapshots"
     fact = f"{capitalized(named_jobs(jobs))} {_was(jobs)} down {when}"
     if all(job.now.tone == "healthy" for job in jobs):
         return f"{fact}, and {_was(jobs)} back by the last snapshot"
     return f"{fact}. No job was down in the last snapshot"
 
 
-def _shared_cause(jobs: Sequence[JobStory]) -> str:
+def _shared_cause(jobs: Sequence[JobFacts]) -> str:
     """Return `, because ...` if one change explains all of these jobs."""
     causes = [job.explanation.cause if job.explanation else None for job in jobs]
     first = causes[0]
@@ -126,17 +127,17 @@ def _shared_cause(jobs: Sequence[JobStory]) -> str:
     return f", {word} {first.headline}"
 
 
-def _subject(jobs: Sequence[JobStory], total: int) -> str:
+def _subject(jobs: Sequence[JobFacts], total: int) -> str:
     if _are_nameable(jobs):
         return capitalized(named_jobs(jobs))
     return f"{len(jobs):,} of {counted(total, 'job')}"
 
 
-def _are_nameable(jobs: Sequence[JobStory]) -> bool:
+def _are_nameable(jobs: Sequence[JobFacts]) -> bool:
     return len(jobs) <= MAX_NAMES and sum(len(job.name) for job in jobs) <= MAX_NAMES_LENGTH
 
 
-def named_jobs(jobs: Sequence[JobStory]) -> str:
+def named_jobs(jobs: Sequence[JobFacts]) -> str:
     """Return `job web`, `jobs web and db`, or `12 jobs`."""
     if not _are_nameable(jobs):
         return counted(len(jobs), "job")
@@ -148,22 +149,22 @@ def _was(subjects: Sequence[object]) -> str:
     return "was" if len(subjects) == 1 else "were"
 
 
-def how_ended(jobs: Sequence[JobStory]) -> str:
+def how_ended(jobs: Sequence[JobFacts]) -> str:
     """Return `stopped`, or `removed or stopped`."""
     *others, last = sorted({_ending_word(job) for job in jobs})
     return f"{', '.join(others)} or {last}" if others else last
 
 
-def _ending_word(job: JobStory) -> str:
+def _ending_word(job: JobFacts) -> str:
     return "removed" if job.now.tone == "absent" else job.now.word
 
 
-def moment(story: Story, position: int = -1) -> str:
+def moment(incident: Incident, position: int = -1) -> str:
     """Return when a snapshot was taken: `at 07:20`, or `on 26 Dec at 07:20` if the snapshots span several days."""
-    taken = story.snapshots[position].meta.taken
+    taken = incident.snapshots[position].meta.taken
     if taken is None:
         return "in the last snapshot" if position == -1 else f"in snapshot {position + 1}"
-    if story.axis.is_one_day:
+    if incident.axis.is_one_day:
         return f"at {taken:%H:%M}"
     return f"on {taken.day} {taken:%b} at {taken:%H:%M}"
 
@@ -171,37 +172,37 @@ def moment(story: Story, position: int = -1) -> str:
 # -- the three answers
 
 
-def answers(story: Story, files: Sequence[EvidenceFile]) -> list[Answer]:
+def answers(incident: Incident, files: Sequence[EvidenceFile]) -> list[Answer]:
     """Return the answers about the jobs, the changes and the evidence, in the order of the picture."""
-    if not story.snapshots:
+    if not incident.snapshots:
         limit = "It takes an intact snapshot to tell."
         return [_evidence(files), Answer("Jobs", "Unknown", limit), Answer("Suspicious changes", "Unknown", limit)]
-    if story.leads_with_jobs:
-        return [_jobs(story), _changes(story), _evidence(files)]
-    return [_changes(story), _jobs(story), _evidence(files)]
+    if incident.leads_with_jobs:
+        return [_jobs(incident), _changes(incident), _evidence(files)]
+    return [_changes(incident), _jobs(incident), _evidence(files)]
 
 
-def _jobs(story: Story) -> Answer:
-    if story.jobs_problem:
+def _jobs(incident: Incident) -> Answer:
+    if incident.jobs_problem:
         return Answer("Jobs", "Unknown", "A record can't be read.", "impaired")
-    question = f"{counted(len(story.present), 'job')}, in the last snapshot"
-    counts = {"failed": len(story.failed), "impaired": len(story.impaired)}
-    answer = f"{len(story.down):,} down" if story.down else "None down"
+    question = f"{counted(len(incident.present), 'job')}, in the last snapshot"
+    counts = {"failed": len(incident.failed), "impaired": len(incident.impaired)}
+    answer = f"{len(incident.down):,} down" if incident.down else "None down"
     answer = ", ".join([answer, *_counted_words(counts)])
-    if story.in_trouble:
-        colour = "down" if story.down or story.failed else "impaired"
-        return Answer(question, answer, _certainty(story.in_trouble), colour)
+    if incident.in_trouble:
+        colour = "down" if incident.down or incident.failed else "impaired"
+        return Answer(question, answer, _certainty(incident.in_trouble), colour)
     # Alone, "None down" would hide that a service is gone.
-    endings = Counter(map(_ending_word, story.ended))
+    endings = Counter(map(_ending_word, incident.ended))
     answer = ", ".join([answer, *_counted_words(endings)])
-    if story.down_earlier:
-        return Answer(question, answer, f"Earlier: {len(story.down_earlier):,} down.", "impaired")
+    if incident.down_earlier:
+        return Answer(question, answer, f"Earlier: {len(incident.down_earlier):,} down.", "impaired")
     if endings:
         return Answer(question, answer, "A job that was turned off does not count as down.")
     return Answer(question, answer, "A snapshot has no results of health checks.")
 
 
-def _certainty(jobs: Sequence[JobStory]) -> str:
+def _certainty(jobs: Sequence[JobFacts]) -> str:
     counts = dict.fromkeys(("with a cause", "with a likely cause", "not traced", "not examined"), 0)
     for job in jobs:
         if job.explanation is None:
@@ -213,19 +214,19 @@ def _certainty(jobs: Sequence[JobStory]) -> str:
     return ", ".join(_counted_words(counts)) + "."
 
 
-def _changes(story: Story) -> Answer:
+def _changes(incident: Incident) -> Answer:
     question = "Suspicious changes"
-    if story.triage_problem:
+    if incident.triage_problem:
         return Answer(question, "Unknown", "They could not be examined.", "impaired")
-    if story.to_review:
-        others = "more to review" if story.urgent else "to review"
-        counts = {"urgent": len(story.urgent), others: len(story.to_review) - len(story.urgent)}
+    if incident.to_review:
+        others = "more to review" if incident.urgent else "to review"
+        counts = {"urgent": len(incident.urgent), others: len(incident.to_review) - len(incident.urgent)}
         limit = "Flagged by rules, and each may be benign."
         return Answer(question, ", ".join(_counted_words(counts)), limit, "change")
     limit = "Rules miss some attacks, and undone changes."
-    if story.log is not None:
+    if incident.log is not None:
         limit = "Rules miss an attack that looks like ordinary work."
-    elif len(story.snapshots) == 1:
+    elif len(incident.snapshots) == 1:
         limit = "One snapshot shows little history."
     return Answer(question, "None to review", limit)
 

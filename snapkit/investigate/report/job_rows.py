@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from snapkit._internal.display.incident_picture import Cell, Mark
 from snapkit._internal.display.text import counted
-from snapkit.investigate.report.facts import MAX_EXPLAINED, JobStory, Story
+from snapkit.investigate.report.facts import MAX_EXPLAINED, Incident, JobFacts
 from snapkit.investigate.report.headline import how_ended, moment
 from snapkit.investigate.why.display import leading_changes, marks_of
 from snapkit.investigate.why.explanation import Change
@@ -19,7 +19,7 @@ SCREEN_LINES = 16  # that the picture fills, if there are enough jobs
 class JobRow(NamedTuple):
     """A job in the picture."""
 
-    job: JobStory
+    job: JobFacts
     lane: list[Cell]
     is_outage: bool  # whether the job is in trouble, or was down earlier
     text: str  # its symptom, or how it ended
@@ -34,33 +34,33 @@ class JobRows(NamedTuple):
     fold_title: str
 
 
-def job_rows(story: Story, lines_used: int, limit: int | None) -> JobRows:
+def job_rows(incident: Incident, lines_used: int, limit: int | None) -> JobRows:
     """Return the outages, and as many other jobs as fit on the first screen. `limit`: the rows of the fold."""
 
-    def interest(job: JobStory) -> tuple[bool, ...]:
+    def interest(job: JobFacts) -> tuple[bool, ...]:
         was_in_trouble = any(state.tone in ("down", "impaired") for state in job.states)
         was_taken_out = job.has_ended and (job.is_service or job.ending is not None)
-        return not was_taken_out, job.place not in story.flagged, not was_in_trouble, job.now.tone == "absent"
+        return not was_taken_out, job.place not in incident.flagged, not was_in_trouble, job.now.tone == "absent"
 
-    outages = [*story.in_trouble, *story.down_earlier]
-    others = sorted((job for job in story.jobs if not _is_outage(job)), key=interest)
+    outages = [*incident.in_trouble, *incident.down_earlier]
+    others = sorted((job for job in incident.jobs if not _is_outage(job)), key=interest)
     room_for_outages = MAX_EXPLAINED - lines_used
-    lines_used += len(outages) * (1 if story.is_dense else 3)
+    lines_used += len(outages) * (1 if incident.is_dense else 3)
     count = min(len(outages), room_for_outages) + max(SCREEN_LINES - lines_used, 0)
     jobs = [job for job in (*outages, *others) if job.is_followed]
-    unlisted = [job for job in story.jobs if not job.is_followed]
+    unlisted = [job for job in incident.jobs if not job.is_followed]
     if len(jobs) == count + 1 and not unlisted:  # A fold would take the room of this job.
         count += 1
-    shown = [_row(story, job) for job in jobs[:count]]
-    folded = [_row(story, job) for job in jobs[count:][:limit]]
+    shown = [_row(incident, job) for job in jobs[:count]]
+    folded = [_row(incident, job) for job in jobs[count:][:limit]]
     return JobRows(shown, folded, _fold_title(jobs[count:] + unlisted, len(folded), is_first=not shown))
 
 
-def _is_outage(job: JobStory) -> bool:
+def _is_outage(job: JobFacts) -> bool:
     return job.is_in_trouble or job.last_down is not None
 
 
-def _fold_title(jobs: Sequence[JobStory], listed: int, *, is_first: bool) -> str:
+def _fold_title(jobs: Sequence[JobFacts], listed: int, *, is_first: bool) -> str:
     title = counted(len(jobs), "job" if is_first else "more job")
     in_trouble = sum(job.is_in_trouble for job in jobs)
     ended = [job for job in jobs if job.is_service and job.has_ended]
@@ -75,29 +75,29 @@ def _fold_title(jobs: Sequence[JobStory], listed: int, *, is_first: bool) -> str
     return title
 
 
-def _row(story: Story, job: JobStory) -> JobRow:
+def _row(incident: Incident, job: JobFacts) -> JobRow:
     changes: Sequence[Change] = ()
     marks = []
     if job.explanation is not None:
         changes, marks = leading_changes(job.explanation), marks_of(job.explanation)
     if job.ending is not None:
         action = job.ending.action
-        marks.append(Mark(story.axis.position(action.latest_index), action.action.value, is_open=bool(marks)))
-    lane = story.axis.job_lane(job.states, marks)
-    cause_finding = story.flagged_causes.get(job.key)
-    others = [number for number in story.flagged.get(job.place, ()) if number != cause_finding]
-    return JobRow(job, lane, _is_outage(job), _text(story, job), changes, cause_finding, others)
+        marks.append(Mark(incident.axis.position(action.latest_index), action.action.value, is_open=bool(marks)))
+    lane = incident.axis.job_lane(job.states, marks)
+    cause_finding = incident.flagged_causes.get(job.key)
+    others = [number for number in incident.flagged.get(job.place, ()) if number != cause_finding]
+    return JobRow(job, lane, _is_outage(job), _text(incident, job), changes, cause_finding, others)
 
 
-def _text(story: Story, job: JobStory) -> str:
+def _text(incident: Incident, job: JobFacts) -> str:
     if job.last_down is not None and not job.is_in_trouble:
-        return f"was down {moment(story, job.last_down)}: {job.reason_when_down}"
+        return f"was down {moment(incident, job.last_down)}: {job.reason_when_down}"
     if job.ending is None:
         return job.reason or "not in the last snapshot"
     earliest, latest = job.ending.window
     if latest is not None and latest != earliest:
         latest += 10**9 - 1  # round up, because the action may have happened within this second
-    return f"{job.ending.action.action.value} · {story.axis.when(_time(earliest), _time(latest))}"
+    return f"{job.ending.action.action.value} · {incident.axis.when(_time(earliest), _time(latest))}"
 
 
 def _time(nanoseconds: int | None) -> datetime | None:

@@ -8,7 +8,7 @@ from collections.abc import Container, Sequence
 from snapkit._internal.display.html import brief
 from snapkit._internal.display.text import counted, listed
 from snapkit.investigate.report.evidence_files import EvidenceFile
-from snapkit.investigate.report.facts import JobStory, Story
+from snapkit.investigate.report.facts import Incident, JobFacts
 from snapkit.investigate.report.flagged_jobs import flagged_jobs
 from snapkit.investigate.report.headline import MAX_CLAUSE, how_ended, named_jobs
 from snapkit.investigate.triage.display import MAX_OPEN
@@ -21,17 +21,17 @@ MAX_QUESTIONS = 2
 MAX_JOBS = 2  # to stop, and to revert
 
 
-def what_to_do(story: Story, files: Sequence[EvidenceFile]) -> str:
+def what_to_do(incident: Incident, files: Sequence[EvidenceFile]) -> str:
     """Return the steps in a few words."""
-    for_jobs = _shared_problem(story) or _for_jobs(story)
-    sentences = [for_jobs, _for_findings(story)]
-    if not story.leads_with_jobs:
+    for_jobs = _shared_problem(incident) or _for_jobs(incident)
+    sentences = [for_jobs, _for_findings(incident)]
+    if not incident.leads_with_jobs:
         sentences.reverse()
-    if not story.snapshots:
+    if not incident.snapshots:
         sentences.append("Get an intact copy, or an older backup. The folded sections show what could still be read.")
     elif any(file.verdict == "damaged" for file in files):
         sentences.append("Replace the damaged evidence with an intact copy.")
-    elif story.jobs_problem or story.triage_problem or any(file.verdict == "errors" for file in files):
+    elif incident.jobs_problem or incident.triage_problem or any(file.verdict == "errors" for file in files):
         sentences.append("Read the errors under Evidence.")
     elif any(file.verdict == "foreign" for file in files):
         sentences.append("Write one report for each cluster.")
@@ -40,12 +40,12 @@ def what_to_do(story: Story, files: Sequence[EvidenceFile]) -> str:
     return "Nothing, as far as the snapshots show. If you suspect an attack, read the changes under Evidence."
 
 
-def _shared_problem(story: Story) -> str:
+def _shared_problem(incident: Incident) -> str:
     """Say where to start among many outages: with the cause or the symptom that most of them share."""
-    if not story.is_dense or not story.down:
+    if not incident.is_dense or not incident.down:
         return ""
     problems: Counter[tuple[str, str]] = Counter()
-    for job in story.down:
+    for job in incident.down:
         cause = job.explanation.cause if job.explanation else None
         if cause is None:
             problems["", job.reason] += 1
@@ -56,13 +56,13 @@ def _shared_problem(story: Story) -> str:
     if count < MIN_SHARING or len(problem) > 2 * MAX_CLAUSE:
         return ""
     sentence = f"Start with what {count:,} jobs share: {problem}."
-    if others := len(story.in_trouble) - count:
+    if others := len(incident.in_trouble) - count:
         sentence += f" Then go through {counted(others, 'other job')}."
     return sentence
 
 
-def _for_jobs(story: Story) -> str:
-    jobs = story.in_trouble
+def _for_jobs(incident: Incident) -> str:
+    jobs = incident.in_trouble
     traced = [job for job in jobs if job.explanation and job.explanation.cause]
     if traced and len(traced) == len(jobs):
         return f"Repair {_causes(traced)}."
@@ -70,16 +70,16 @@ def _for_jobs(story: Story) -> str:
         return f"Repair {_causes(traced)}. Follow up the symptoms of {counted(len(jobs) - len(traced), 'other job')}."
     if jobs:
         return f"Follow up the {'symptom' if len(jobs) == 1 else 'symptoms'} of {named_jobs(jobs)}."
-    if ended := [job for job in story.ended if job.place not in story.flagged]:
+    if ended := [job for job in incident.ended if job.place not in incident.flagged]:
         return f"Check that {named_jobs(ended)} {'was' if len(ended) == 1 else 'were'} {how_ended(ended)} on purpose."
-    if story.lost_nodes:
-        return f"Check {counted(len(story.lost_nodes), 'unreachable node')}: {listed(story.lost_nodes, 3)}."
-    if story.down_earlier:
+    if incident.lost_nodes:
+        return f"Check {counted(len(incident.lost_nodes), 'unreachable node')}: {listed(incident.lost_nodes, 3)}."
+    if incident.down_earlier:
         return "The outage is over. Check that its cause can't return."
     return ""
 
 
-def _causes(jobs: Sequence[JobStory]) -> str:
+def _causes(jobs: Sequence[JobFacts]) -> str:
     """Return the objects that broke some jobs, each with its changed field. Those that broke the most come first."""
     causes: Counter[str] = Counter()
     for job in jobs:
@@ -90,22 +90,22 @@ def _causes(jobs: Sequence[JobStory]) -> str:
     return listed([cause for cause, _ in causes.most_common()], MAX_CAUSES)
 
 
-def _for_findings(story: Story) -> str:
+def _for_findings(incident: Incident) -> str:
     """Ask about the urgent findings, or else about the first ones."""
-    to_review = story.to_review
+    to_review = incident.to_review
     if not to_review:
         return ""
-    numbers = list(to_review)[: len(story.urgent) or MAX_OPEN]
+    numbers = list(to_review)[: len(incident.urgent) or MAX_OPEN]
     numbers.sort(key=lambda number: to_review[number].is_standing)
     asked = list(questions({number: to_review[number] for number in numbers}).items())[:MAX_QUESTIONS]
     sentences = [sentence for _, sentence in asked]
     covered = {number for of_question, _ in asked for number in of_question}
-    for of_question, sentence in list(questions(_ways_in(story, covered)).items())[:1]:
+    for of_question, sentence in list(questions(_ways_in(incident, covered)).items())[:1]:
         sentences.append(sentence)
         covered.update(of_question)
-    remedies = _for_flagged_jobs(story, covered)
-    if story.urgent:
-        remedies.insert(0, "lock out" if story.has_tokens else "enable ACLs")
+    remedies = _for_flagged_jobs(incident, covered)
+    if incident.urgent:
+        remedies.insert(0, "lock out" if incident.has_tokens else "enable ACLs")
     if remedies:
         sentences.append(f"If nobody can account for it: {'; '.join(remedies)}.")
     if others := len(to_review.keys() - covered):
@@ -113,21 +113,21 @@ def _for_findings(story: Story) -> str:
     return " ".join(sentences)
 
 
-def _ways_in(story: Story, covered: Container[int]) -> dict[int, TriageFinding]:
+def _ways_in(incident: Incident, covered: Container[int]) -> dict[int, TriageFinding]:
     """Return the other findings about jobs that could read the exposed token of a covered one."""
     ways = {}
-    for number, finding in story.to_review.items():
+    for number, finding in incident.to_review.items():
         reads_token = any(link.number in covered and not link.accessor for link in finding.links)
         if reads_token and number not in covered and finding.actions[0].table == "jobs":
             ways[number] = finding
     return ways
 
 
-def _for_flagged_jobs(story: Story, covered: Container[int]) -> list[str]:
+def _for_flagged_jobs(incident: Incident, covered: Container[int]) -> list[str]:
     """Return `stop job a` and `revert job b`, for some findings and for those that are linked to another."""
     names: dict[str, list[str]] = {"stop": [], "revert": []}
-    for job in flagged_jobs(story):
-        finding = story.findings[job.number - 1]
+    for job in flagged_jobs(incident):
+        finding = incident.findings[job.number - 1]
         is_wanted = job.number in covered or finding.severity == "error" or finding.links
         if is_wanted and not finding.is_exposure:  # A stopped job still shows its secret.
             names["stop" if job.is_new else "revert"].append(brief(job.name, MAX_CLAUSE))

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from snapkit.analysis.actions import Action
 
 
-class Step(NamedTuple):
+class ActionDetail(NamedTuple):
     """One action of a line, in full."""
 
     when: str  # the time or the range of times, in UTC
@@ -31,7 +31,7 @@ class Line(NamedTuple):
     who: str  # the authors. Empty if all are unknown
     what: str  # the actions, with the values that decide them
     place: str  # the object, as `history()` takes it
-    steps: tuple[Step, ...]
+    steps: tuple[ActionDetail, ...]
     actions: tuple[Action, ...]  # in the order of `steps`
 
     def __repr__(self) -> str:

@@ -18,7 +18,7 @@ from snapkit.analysis.records.packed import Key
 from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.action_texts import ActionTexts
 from snapkit.investigate.triage.findings import TriageFinding
-from snapkit.investigate.triage.lines import Line, Step
+from snapkit.investigate.triage.lines import ActionDetail, Line
 from snapkit.investigate.triage.routine_actions import RoutineActions
 from snapkit.investigate.triage.settings import changed_settings
 
@@ -116,11 +116,13 @@ class ListWriter:
             actions=tuple(in_order),
         )
 
-    def _step(self, action: Action) -> Step:
+    def _step(self, action: Action) -> ActionDetail:
         what = with_object(action.action, name_of(action, self._cluster.tokens))
         if details := self._details(action, limit=None):
             what += f": {details}"
-        return Step(self._texts.period([action]), self._texts.known_author(action), kind_of(action), plain_line(what))
+        return ActionDetail(
+            self._texts.period([action]), self._texts.known_author(action), kind_of(action), plain_line(what)
+        )
 
     def _what(self, actions: Sequence[Action]) -> str:
         """Return the actions on one object: `registered job shop/web: version 3, Count 2 → 4; then stopped`."""

@@ -15,7 +15,7 @@ from snapkit.investigate.why.job_repairs import job_step
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.recoveries import recovery_step
 from snapkit.investigate.why.series import is_off
-from snapkit.investigate.why.suspects import Rank, Step, Suspect
+from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 
 _WITHOUT_NODE = (Kind.UNPLACED, Kind.NODE_LOST, Kind.PREEMPTED)
 #: A fault -> where to look, if no change in Nomad explains it.
@@ -41,24 +41,24 @@ _IN_LOGS = {
 _EXITS = "Snapshots can't tell why a process exits. Check its external dependencies and its logs:"
 
 
-def next_step(outage: Outage, suspects: Sequence[Suspect]) -> Step:
+def next_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep:
     """Return what to do next. It has no text if there is nothing to do."""
     if outage.now.works and not suspects:
-        return Step("")
+        return NextStep("")
     fault = _fault(outage)
     if fault.kind == Kind.AWAITS_PROMOTION:
-        return Step("Promote the canary:", ("nomad", "deployment", "promote", _namespace(outage), fault.deployment))
+        return NextStep("Promote the canary:", ("nomad", "deployment", "promote", _namespace(outage), fault.deployment))
     if fault.kind == Kind.HUNG_RUN:
         return _investigate(outage, fault)
     # Nobody should undo a restore for one job.
     if suspects and suspects[0].rank < Rank.LATE and suspects[0].action.action != Verb.RESTORED:
         return suspects[0].step or _undo(outage, suspects)
     if is_off(outage.now.spec):
-        return Step("To run it, register it again with a count above 0.")
+        return NextStep("To run it, register it again with a count above 0.")
     for key, provided in outage.down_providers.items():
         sources = [seen.source for seen in outage.observations]
         text = f"{key_text(key)} provides {provided}, and is down. Find out why:"
-        return Step(text, ("snapkit", "why", "--", key_text(key), *sources))
+        return NextStep(text, ("snapkit", "why", "--", key_text(key), *sources))
     return _investigate(outage, fault)
 
 
@@ -76,34 +76,38 @@ def _fault(outage: Outage) -> Fault:
     return next(faults, Fault(kind or Kind.OTHER, ""))
 
 
-def _investigate(outage: Outage, fault: Fault) -> Step:
+def _investigate(outage: Outage, fault: Fault) -> NextStep:
     """Return where to look if no change explains a fault."""
     namespace = _namespace(outage)
     has_alloc = fault.alloc in outage.evidence.allocs_by_id
     # An allocation can crash, and lose its node later. Another node would not help then.
     if outage.now.unplaced and not outage.now.kinds.isdisjoint(_WITHOUT_NODE):
         text = "Provide the missing node, capacity or volume, or change the job. To see the placement failures:"
-        return Step(text, outage.command("status"))
+        return NextStep(text, outage.command("status"))
     if fault.kind == Kind.VOLUME_CLAIMED:
         # A snapshot can't prove that the other process has ended, and two writers can corrupt the volume.
         text = "Make sure that the other allocation has ended. Then detach the volume from its node. To see the claims:"
-        return Step(text, ("nomad", "volume", "status", "-type=csi", namespace, "--", fault.volume))
+        return NextStep(text, ("nomad", "volume", "status", "-type=csi", namespace, "--", fault.volume))
     if fault.kind in _OUTSIDE:
         status = ("nomad", "alloc", "status", namespace, fault.alloc)
-        return Step(f"{_OUTSIDE[fault.kind]} To see the events:", status) if has_alloc else Step(_OUTSIDE[fault.kind])
+        return (
+            NextStep(f"{_OUTSIDE[fault.kind]} To see the events:", status)
+            if has_alloc
+            else NextStep(_OUTSIDE[fault.kind])
+        )
     if outage.stalled is not None:
         node = outage.evidence.nodes.get(outage.stalled.node)
         client = node.Name if node is not None else "its node"
         text = f"It has not started. If that lasts, read the log of the Nomad client on {client}. To see the events:"
-        return Step(text, ("nomad", "alloc", "status", namespace, outage.stalled.alloc))
+        return NextStep(text, ("nomad", "alloc", "status", namespace, outage.stalled.alloc))
     if fault.started and has_alloc:
-        return Step(_IN_LOGS.get(fault.kind, _EXITS), _logs_command(outage, fault))
+        return NextStep(_IN_LOGS.get(fault.kind, _EXITS), _logs_command(outage, fault))
     if Kind.COLLECTED in outage.now.kinds and not outage.spec.is_batch:
-        return Step(
+        return NextStep(
             "Its allocations were garbage-collected with their logs. Reschedule it, and read the new logs:",
             outage.command("eval", flags=["-force-reschedule"]),
         )
-    return Step("Check its current status:", outage.command("status"))
+    return NextStep("Check its current status:", outage.command("status"))
 
 
 def _logs_command(outage: Outage, fault: Fault) -> tuple[str, ...]:
@@ -117,27 +121,27 @@ def _logs_command(outage: Outage, fault: Fault) -> tuple[str, ...]:
 # -- with a cause
 
 
-def _undo(outage: Outage, suspects: Sequence[Suspect]) -> Step:
+def _undo(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep:
     """Return how to undo the first suspect."""
     action = suspects[0].action
     if action.table == "nodes":
         return _undo_departure(outage, action)
     if action.table == "acl_policies" and action.action == Verb.CREATED:
         text = "Fix the policy, or delete it. That affects every job and token that has it. To see it:"
-        return Step(text, ("nomad", "acl", "policy", "info", "--", *action.key))
+        return NextStep(text, ("nomad", "acl", "policy", "info", "--", *action.key))
     if action.table in ("csi_volumes", "host_volumes") and action.action == Verb.DELETED:
-        return Step("Create or register the volume again, or change the job. A snapshot does not have its data.")
+        return NextStep("Create or register the volume again, or change the job. A snapshot does not have its data.")
     step = job_step(outage, suspects) if action.table == "jobs" else recovery_step(outage, suspects)
-    return step or Step("Undo this change, or adapt the job to it.")
+    return step or NextStep("Undo this change, or adapt the job to it.")
 
 
-def _undo_departure(outage: Outage, action: Action) -> Step:
+def _undo_departure(outage: Outage, action: Action) -> NextStep:
     node = outage.evidence.nodes.get(action.key[0]) if action.key else None
     if node is None:
-        return Step("Add a node like this one, or change the job's requirements.")
+        return NextStep("Add a node like this one, or change the job's requirements.")
     if node.is_unreachable:
-        return Step(f"Start the Nomad client on {node.Name}, or add a node like it.")
+        return NextStep(f"Start the Nomad client on {node.Name}, or add a node like it.")
     command = (
         ("nomad", "node", "drain", "-disable") if node.is_draining else ("nomad", "node", "eligibility", "-enable")
     )
-    return Step(f"Add a node like {node.Name}, or make it eligible again:", (*command, node.ID))
+    return NextStep(f"Add a node like {node.Name}, or make it eligible again:", (*command, node.ID))

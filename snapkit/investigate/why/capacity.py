@@ -23,7 +23,7 @@ PREEMPTION_MARGIN = 10  # by which a priority has to be higher to preempt
 _LAUNCHES = (Verb.DISPATCHED, Verb.FORCED_RUN)
 
 
-class Holder(NamedTuple):
+class Reservation(NamedTuple):
     """An allocation, and the resources that it holds."""
 
     alloc: Alloc
@@ -45,10 +45,10 @@ class Capacity:
         self._outage = outage
         self._job = job
         self._resources = outage.evidence.resources
-        self._holders: dict[str, list[Holder]] = {}
+        self._holders: dict[str, list[Reservation]] = {}
         self._held_by_group: dict[object, Counter[str]] = {}
 
-    def holders(self, node: Node) -> list[Holder]:
+    def holders(self, node: Node) -> list[Reservation]:
         if node.ID in self._holders:
             return self._holders[node.ID]
         holders = self._holders[node.ID] = []
@@ -56,7 +56,7 @@ class Capacity:
             # A new version replaces the old allocations, and gets their resources. A canary runs beside them.
             is_outdated = (alloc.Namespace, alloc.JobID) == self._job.key and alloc.version != self._job.version
             if not is_outdated or self._outage.update.Canary:
-                holders.append(Holder(alloc, self._held(alloc)))
+                holders.append(Reservation(alloc, self._held(alloc)))
         return holders
 
     def _held(self, alloc: Alloc) -> Counter[str]:
@@ -93,7 +93,7 @@ class Capacity:
 
     def takers(self, node: Node, resource: str, shortage: int) -> list[Taker]:
         """Return the fewest changes without which the node would have enough. Empty if there are none."""
-        by_job: dict[JobKey, list[Holder]] = defaultdict(list)
+        by_job: dict[JobKey, list[Reservation]] = defaultdict(list)
         for holder in self.holders(node):
             job = holder.alloc.Namespace, job_of_run(holder.alloc.JobID)
             if job != self._outage.owner and holder.held[resource]:
@@ -118,7 +118,7 @@ class Capacity:
                 has_preempted |= (other.Namespace, job_of_run(other.JobID)) == taker.job
         return has_preempted, not self._outage.is_late(taker.action), taker.amount
 
-    def _growth(self, job: JobKey, holders: Sequence[Holder], node: Node, resource: str) -> Iterator[Taker]:
+    def _growth(self, job: JobKey, holders: Sequence[Reservation], node: Node, resource: str) -> Iterator[Taker]:
         """Yield the changes that brought the allocations of a job to a node, or made them larger."""
         amounts: Counter[Action] = Counter()
         for alloc, resources in holders:

@@ -17,13 +17,15 @@ from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.placement import PlacementComparison
 from snapkit.investigate.why.providers import ProviderComparison
 from snapkit.investigate.why.series import is_off
-from snapkit.investigate.why.suspects import Rank, Step, Suspect, ranked
+from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange, ranked
 from snapkit.investigate.why.versions import VersionComparison, awaiting_promotion
 
-_RESUME = Step("Resume the scheduler:", ("nomad", "operator", "scheduler", "set-config", "-pause-eval-broker=false"))
+_RESUME = NextStep(
+    "Resume the scheduler:", ("nomad", "operator", "scheduler", "set-config", "-pause-eval-broker=false")
+)
 
 
-def suspects_of(outage: Outage) -> list[Suspect]:
+def suspects_of(outage: Outage) -> list[SuspectChange]:
     """Return the changes that can explain why a job does not work, the most likely first."""
     has_worked = outage.last_good is not None
     if is_off(outage.now.spec):
@@ -39,7 +41,7 @@ def suspects_of(outage: Outage) -> list[Suspect]:
     return _merge_removals(outage, ranked(suspects))
 
 
-def _with_earlier_failure(outage: Outage, stops: list[Suspect]) -> list[Suspect]:
+def _with_earlier_failure(outage: Outage, stops: list[SuspectChange]) -> list[SuspectChange]:
     """Add why a job was failing when somebody turned it off. Turning it on again would not be enough."""
     if not stops or not outage.failures:
         return stops
@@ -50,14 +52,14 @@ def _with_earlier_failure(outage: Outage, stops: list[Suspect]) -> list[Suspect]
     return [*stops, *earlier]
 
 
-def _with_first_obstacle(outage: Outage, suspects: list[Suspect]) -> list[Suspect]:
+def _with_first_obstacle(outage: Outage, suspects: list[SuspectChange]) -> list[SuspectChange]:
     """Call the first obstacle a cause if nothing else keeps the job from running. An earlier fault has passed then."""
     if suspects and suspects[0].rank == Rank.LATE and outage.now.unplaced and not outage.failures:
         return [suspects[0]._replace(rank=Rank.PROVEN), *suspects[1:]]
     return suspects
 
 
-def _with_failures(outage: Outage, suspects: list[Suspect]) -> list[Suspect]:
+def _with_failures(outage: Outage, suspects: list[SuspectChange]) -> list[SuspectChange]:
     """Add the suspects of each way in which the job fails, and what triggered the outage."""
     if Kind.AWAITS_PROMOTION in outage.now.kinds:
         return [*awaiting_promotion(outage), *suspects]
@@ -77,7 +79,7 @@ def _with_failures(outage: Outage, suspects: list[Suspect]) -> list[Suspect]:
     return suspects
 
 
-def _with_late_as_obstacles(outage: Outage, suspects: list[Suspect]) -> list[Suspect]:
+def _with_late_as_obstacles(outage: Outage, suspects: list[SuspectChange]) -> list[SuspectChange]:
     """Call what came after the outage began a further obstacle, if an earlier change explains the outage."""
     in_time = [suspect for suspect in suspects if not outage.is_late(suspect.action)]
     if not any(suspect.rank < Rank.LATE for suspect in in_time):
@@ -101,7 +103,7 @@ def _distinct_failures(outage: Outage, *, is_explained: bool) -> list[Attempt]:
     return [first, next(each for each in outage.failures if each.fault == last.fault)]
 
 
-def _differences(outage: Outage, failure: Attempt) -> list[Suspect]:
+def _differences(outage: Outage, failure: Attempt) -> list[SuspectChange]:
     """Return what differs between the attempts that worked and one that failed, unless its fault rules that out."""
     inputs = InputComparison(outage, failure)
     suspects = list(inputs.blockers())
@@ -119,14 +121,14 @@ def _differences(outage: Outage, failure: Attempt) -> list[Suspect]:
     return [*suspects, *versions]  # among equals, a release comes last: it is the most frequent change
 
 
-def _placement(outage: Outage) -> Iterator[Suspect]:
+def _placement(outage: Outage) -> Iterator[SuspectChange]:
     now, evidence = outage.now, outage.evidence
     job = now.subject or outage.spec
     is_queued = any(each.ID in evidence.backlog for each in evidence.evals_of.get(job.key, ()))
     if not now.works and evidence.is_paused and (is_queued or now.unplaced):
         action = outage.switched("PauseEvalBroker", to=True)
         if action is not None:
-            yield Suspect(action, Rank.PROVEN if is_queued else Rank.LATE, "it needs the scheduler", step=_RESUME)
+            yield SuspectChange(action, Rank.PROVEN if is_queued else Rank.LATE, "it needs the scheduler", step=_RESUME)
     lacks_evidence = not now.kinds.isdisjoint((Kind.COLLECTED, Kind.NEVER_RAN))
     for group in job.TaskGroups or ():
         if group.Name in now.unplaced or (lacks_evidence and group.Count > 0):
@@ -138,15 +140,15 @@ def _placement(outage: Outage) -> Iterator[Suspect]:
             yield from PlacementComparison(outage, job, group).departures()
 
 
-def _restores(outage: Outage) -> Iterator[Suspect]:
+def _restores(outage: Outage) -> Iterator[SuspectChange]:
     for action in outage.actions("cluster_metadata", ()):
         if outage.last_good is not None and outage.is_untested(action) and not outage.is_late(action):
-            yield Suspect(action, Rank.WEAK, "a restore replaced the state that it ran with")
+            yield SuspectChange(action, Rank.WEAK, "a restore replaced the state that it ran with")
 
 
-def _merge_removals(outage: Outage, suspects: Sequence[Suspect]) -> list[Suspect]:
+def _merge_removals(outage: Outage, suspects: Sequence[SuspectChange]) -> list[SuspectChange]:
     """Keep one row for the nodes that left between the same two snapshots."""
-    merged: dict[object, list[Suspect]] = {}
+    merged: dict[object, list[SuspectChange]] = {}
     for suspect in suspects:
         action = suspect.action
         is_removal = action.table == "nodes" and action.action in (Verb.REMOVED, Verb.LOST_CONTACT)
@@ -164,7 +166,7 @@ def _merge_removals(outage: Outage, suspects: Sequence[Suspect]) -> list[Suspect
 # -- triggers
 
 
-def _trigger(outage: Outage, failure: Attempt, suspects: Sequence[Suspect]) -> Suspect | None:
+def _trigger(outage: Outage, failure: Attempt, suspects: Sequence[SuspectChange]) -> SuspectChange | None:
     """Return the first action after the cause that replaced the allocations which still worked."""
     if outage.last_good is None or any(each.alloc == failure.alloc for each in outage.successes):
         return None
@@ -183,7 +185,7 @@ def _trigger(outage: Outage, failure: Attempt, suspects: Sequence[Suspect]) -> S
     return min(triggers, key=lambda each: each.action.latest_index, default=None)
 
 
-def _with_trigger(suspects: list[Suspect], trigger: Suspect | None) -> list[Suspect]:
+def _with_trigger(suspects: list[SuspectChange], trigger: SuspectChange | None) -> list[SuspectChange]:
     """Add a trigger. If a better explanation exists, a routine release that is listed is only the trigger."""
     if trigger is None:
         return suspects
@@ -193,14 +195,14 @@ def _with_trigger(suspects: list[Suspect], trigger: Suspect | None) -> list[Susp
     return ranked([*suspects, trigger])
 
 
-def _releases(outage: Outage, failure: Attempt) -> Iterator[Suspect]:
+def _releases(outage: Outage, failure: Attempt) -> Iterator[SuspectChange]:
     for edit in outage.edits if not outage.spec.is_batch else ():
         is_new = outage.passed_version < edit.version <= (failure.version or edit.version)
         if is_new and edit.action.action == Verb.REGISTERED and replaces_allocations(edit):
-            yield Suspect(edit.action, Rank.TRIGGER, "this version replaced its allocations")
+            yield SuspectChange(edit.action, Rank.TRIGGER, "this version replaced its allocations")
 
 
-def _moves(outage: Outage) -> Iterator[Suspect]:
+def _moves(outage: Outage) -> Iterator[SuspectChange]:
     """Yield the actions that took away a node on which the job last worked."""
     history = outage.node_history
     for node_id in dict.fromkeys(attempt.node for attempt in outage.last_successes):
@@ -209,13 +211,13 @@ def _moves(outage: Outage) -> Iterator[Suspect]:
             continue
         replacement = history.replacements.get(node_id)
         if replacement is None:
-            yield Suspect(action, Rank.TRIGGER, "it ran on this node")
+            yield SuspectChange(action, Rank.TRIGGER, "it ran on this node")
         elif (arrival := history.joined(replacement.after.ID)) and outage.passed_version < arrival.latest_index:
             yield history.suspect(replacement, Rank.TRIGGER, "it ran on this node", outage.spec)
 
 
-def _alloc_stops(outage: Outage) -> Iterator[Suspect]:
+def _alloc_stops(outage: Outage) -> Iterator[SuspectChange]:
     """Yield the actions on the allocations that last worked. Only a Raft log has them."""
     for alloc in dict.fromkeys(attempt.alloc for attempt in outage.last_successes):
         for action in outage.actions("allocs", (alloc,)):
-            yield Suspect(action, Rank.TRIGGER, "this was its allocation")
+            yield SuspectChange(action, Rank.TRIGGER, "this was its allocation")

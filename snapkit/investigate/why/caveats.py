@@ -12,7 +12,7 @@ from snapkit.analysis.health.faults import WITHOUT_EVIDENCE, Kind
 from snapkit.analysis.health.records import Job
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import JobEdit, is_off
-from snapkit.investigate.why.suspects import Rank, Suspect
+from snapkit.investigate.why.suspects import Rank, SuspectChange
 
 NOTHING = "No cause was found in the job's versions, nodes, variables and services."
 MAX_RANGES = 4  # of versions that are not listed
@@ -28,7 +28,7 @@ def evidence(outage: Outage) -> str:
     return ""
 
 
-def caveats(outage: Outage, suspects: Sequence[Suspect]) -> Iterator[str]:
+def caveats(outage: Outage, suspects: Sequence[SuspectChange]) -> Iterator[str]:
     """Yield the lines between the changes and the next step."""
     now = outage.now
     yield from _history_notes(outage)
@@ -52,7 +52,7 @@ def caveats(outage: Outage, suspects: Sequence[Suspect]) -> Iterator[str]:
         yield "Secret values are masked. To see them, add --reveal (in Python, reveal=True)."
 
 
-def _has_masked_values(outage: Outage, suspect: Suspect) -> bool:
+def _has_masked_values(outage: Outage, suspect: SuspectChange) -> bool:
     action, mask = suspect.action, outage.evidence.snapshot.mask
     is_hidden = any(change.is_hidden(mask) for change in action.changes if change.path in suspect.fields)
     return not outage.series.reveal and (is_hidden or (action.table, action.action) == ("variables", Verb.CHANGED))
@@ -72,7 +72,7 @@ def _history_notes(outage: Outage) -> Iterator[str]:
 # -- what was compared
 
 
-def _comparison(outage: Outage, suspects: Sequence[Suspect], *, is_explained: bool) -> Iterator[str]:
+def _comparison(outage: Outage, suspects: Sequence[SuspectChange], *, is_explained: bool) -> Iterator[str]:
     good = outage.last_good
     if is_off(outage.now.spec) and suspects:
         return
@@ -97,7 +97,7 @@ def _comparison(outage: Outage, suspects: Sequence[Suspect], *, is_explained: bo
         yield f"Trigger: somebody stopped an allocation of it at {time_text(min(stops), min(stops))} UTC."
 
 
-def _versions_ruled_out(outage: Outage, suspects: Sequence[Suspect], *, is_explained: bool) -> Iterator[str]:
+def _versions_ruled_out(outage: Outage, suspects: Sequence[SuspectChange], *, is_explained: bool) -> Iterator[str]:
     """Yield one line for the versions since the job last worked that are no row."""
     listed_actions = {suspect.action for suspect in suspects}
     good_index = outage.last_good.index if outage.last_good else 0

@@ -16,7 +16,7 @@ from snapkit.analysis.actions.objects import capabilities_of
 from snapkit.analysis.records.changed_fields import describe_change
 from snapkit.investigate.why.explanation import Change, utc_time
 from snapkit.investigate.why.outage import Outage
-from snapkit.investigate.why.suspects import Suspect
+from snapkit.investigate.why.suspects import SuspectChange
 
 MAX_DIFFERENCE = 52  # characters
 #: The verbs that have no plain passive form -> a clause about the object.
@@ -29,7 +29,7 @@ _CLAUSES = {
 }
 
 
-def described_changes(outage: Outage, suspects: Sequence[Suspect], actions: Sequence[Action]) -> Iterator[Change]:
+def described_changes(outage: Outage, suspects: Sequence[SuspectChange], actions: Sequence[Action]) -> Iterator[Change]:
     """Yield a change for each suspect. `actions` are their actions, with the changed fields in `detail`."""
     series = outage.series
     texts = describe_actions(actions, series.tokens, series.times)
@@ -72,7 +72,7 @@ def _headline(outage: Outage, action: Action, name: str) -> str:
     return clause.format(name)
 
 
-def _difference(suspect: Suspect, action: Action, mask: Mask) -> str:
+def _difference(suspect: SuspectChange, action: Action, mask: Mask) -> str:
     """Return the difference that matters most, or "" if there is no short one."""
     if suspect.difference:
         text = mask_credentials(suspect.difference, mask, free_text=True)

@@ -13,7 +13,7 @@ from snapkit.investigate.why.job_fields import BEFORE_START, reads_templates
 from snapkit.investigate.why.nodes import NodeChange, differing, properties, repair_step
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import Outage
-from snapkit.investigate.why.suspects import Rank, Suspect
+from snapkit.investigate.why.suspects import Rank, SuspectChange
 
 #: A property of the node in a task's configuration, or in a template.
 _INTERPOLATION = re.compile(rb'(?:\$\{|env\s+\\?")((?:meta|attr|node)\.[\w.-]+)')
@@ -51,7 +51,7 @@ class HostComparison:
         self._failure = failure
         self._group = outage.spec.group(failure.task[0]) or next(iter(outage.spec.TaskGroups or ()), None)
 
-    def suspects(self) -> Iterator[Suspect]:
+    def suspects(self) -> Iterator[SuspectChange]:
         """Yield the changes after which its nodes differ in something that the failure can depend on."""
         if not self._good_nodes:
             return
@@ -122,7 +122,7 @@ class HostComparison:
             return Rank.FITS if may_not_start else Rank.UNUSUAL
         return Rank.UNUSUAL if name.startswith(_PLATFORM) else None
 
-    def _blame(self, node: Node, name: str, rank: Rank) -> Iterator[Suspect]:
+    def _blame(self, node: Node, name: str, rank: Rank) -> Iterator[SuspectChange]:
         """Yield the action that gave a node its value of a property, or that moved the job to this node."""
         outage, history = self._outage, self._history
         uses = f"it reads {name}" if name in self._interpolated else f"its task depends on {name}"
@@ -144,4 +144,4 @@ class HostComparison:
             change = NodeChange(action, last_good, node)
             differences = history.describe(change, [name], outage.spec)
             link = f"it worked on {last_good.Name}, and fails on {node.Name}, which {differences}"
-            yield Suspect(action, rank, link, step=repair_step(change))
+            yield SuspectChange(action, rank, link, step=repair_step(change))

@@ -32,12 +32,12 @@ from snapkit.analysis.health.records import Job, Variable, decoded
 from snapkit.investigate.why.job_fields import BEFORE_START, paths_in, reads_templates
 from snapkit.investigate.why.observations import Attempt, TaskKey
 from snapkit.investigate.why.outage import Outage
-from snapkit.investigate.why.suspects import Rank, Suspect
+from snapkit.investigate.why.suspects import Rank, SuspectChange
 
 _UUID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
-class Link(msgspec.Struct, gc=False):
+class AclLink(msgspec.Struct, gc=False):
     """The reference of a token to a role, or of a role to a policy."""
 
     ID: str = ""
@@ -47,11 +47,11 @@ class Link(msgspec.Struct, gc=False):
 class Token(msgspec.Struct, gc=False):
     SecretID: str = ""
     Policies: list[str] | None = None
-    Roles: list[Link] | None = None
+    Roles: list[AclLink] | None = None
 
 
 class Role(msgspec.Struct, gc=False):
-    Policies: list[Link] | None = None
+    Policies: list[AclLink] | None = None
 
 
 def may_explain(outage: Outage, action: Action, task: TaskKey, failure: Attempt, *, is_routine: bool = False) -> bool:
@@ -87,7 +87,7 @@ class InputComparison:
         reported = named_in(self._messages)
         return any(read.key in reported and not self._can_get(self._spec, read) for read in self._reads)
 
-    def blockers(self) -> Iterator[Suspect]:
+    def blockers(self) -> Iterator[SuspectChange]:
         """Yield the changes after which a template can't get a variable that it needs."""
         reported = named_in(self._messages)
         for read in self._reads:
@@ -95,7 +95,7 @@ class InputComparison:
                 rank = Rank.PROVEN if read.key in reported else Rank.FITS
                 for action, link in self._blocked_by(read):
                     fields = paths_in(action.changes, "Templates", "Secrets") if action.table == "jobs" else ()
-                    yield Suspect(action, rank, link, fields)
+                    yield SuspectChange(action, rank, link, fields)
 
     @cached_property
     def _policies(self) -> dict[tuple[str, ...], Buffer | None] | None:
@@ -163,10 +163,10 @@ class InputComparison:
 
     # -- inputs that differ
 
-    def suspects(self) -> list[Suspect]:
+    def suspects(self) -> list[SuspectChange]:
         """Return the changes of what a task got when it started, the last one first."""
         fault = self._failure.fault
-        suspects: list[Suspect] = []
+        suspects: list[SuspectChange] = []
         if reads_templates(self._outage.record, fault):
             suspects += self._changed_variables()
         if fault not in BEFORE_START:
@@ -178,7 +178,7 @@ class InputComparison:
     def _may_explain(self, action: Action, task: TaskKey, *, is_routine: bool = False) -> bool:
         return may_explain(self._outage, action, task, self._failure, is_routine=is_routine)
 
-    def _changed_variables(self) -> Iterator[Suspect]:
+    def _changed_variables(self) -> Iterator[SuspectChange]:
         for read in self._reads:
             for action in self._outage.all_actions("variables"):
                 suspect = self._changed_variable(action, read) if read.covers(action.key) else None
@@ -189,31 +189,31 @@ class InputComparison:
                 if self._may_explain(dated, (read.group, read.task), is_routine=suspect.rank == Rank.ROUTINE):
                     yield suspect
 
-    def _changed_variable(self, action: Action, read: Read) -> Suspect | None:
+    def _changed_variable(self, action: Action, read: Read) -> SuspectChange | None:
         link = "it can read this variable" if read.kind == "possible" else "it reads this variable"
         was, new = self._variables.items(action.before), self._variables.items(action.after)
         if was is None or new is None:
-            return Suspect(action, Rank.UNUSUAL if action.action == Verb.DELETED else Rank.ROUTINE, link)
+            return SuspectChange(action, Rank.UNUSUAL if action.action == Verb.DELETED else Rank.ROUTINE, link)
         now = self._variables.items(self._record(action.key)) or {}
         # An item that has its old value again can't be why the job still fails.
         items = [name for name in {*was, *new} if was.get(name) not in (new.get(name), now.get(name))]
         items = sorted(filter(read.uses, items))
         if removed := [name for name in items if name not in now and name not in new]:
-            return Suspect(action, Rank.FITS, f"it reads the item {removed[0]} of this variable")
+            return SuspectChange(action, Rank.FITS, f"it reads the item {removed[0]} of this variable")
         if not items:
             return None
         earlier = [
             each for each in self._outage.actions("variables", action.key) if each.latest_index < action.latest_index
         ]
         if any(self._changed_items(each) >= set(items) for each in earlier):
-            return Suspect(action, Rank.ROUTINE, f"{link}; earlier changes of the same items caused no outage")
-        return Suspect(action, Rank.UNUSUAL, link)
+            return SuspectChange(action, Rank.ROUTINE, f"{link}; earlier changes of the same items caused no outage")
+        return SuspectChange(action, Rank.UNUSUAL, link)
 
     def _changed_items(self, action: Action) -> set[str]:
         was, new = self._variables.items(action.before), self._variables.items(action.after)
         return set() if was is None or new is None else {name for name, _ in was.items() ^ new.items()}
 
-    def _changed_policies(self) -> Iterator[Suspect]:
+    def _changed_policies(self) -> Iterator[SuspectChange]:
         """Yield the changes of the policies of tasks whose needs the specification does not show."""
         tasks = {(read.group, read.task) for read in self._reads if read.kind != "required"}
         tasks |= {(group, task.Name) for group, task in tasks_of(self._spec) if has_token(task)}
@@ -221,18 +221,18 @@ class InputComparison:
             for task in tasks:
                 was, now = (rules_for(each, self._spec, *task) for each in (action.before, action.after))
                 if was != now and self._may_explain(action, task):
-                    yield Suspect(action, Rank.UNUSUAL, "this policy is attached to it")
+                    yield SuspectChange(action, Rank.UNUSUAL, "this policy is attached to it")
 
-    def _oversubscription(self) -> Iterator[Suspect]:
+    def _oversubscription(self) -> Iterator[SuspectChange]:
         for group, task in tasks_of(self._spec):
             action = task.resources.MemoryMaxMB and self._outage.switched("MemoryOversubscriptionEnabled", to=False)
             if action and self._may_explain(action, (group, task.Name)):
                 rank = Rank.PROVEN if self._failure.fault == Kind.OUT_OF_MEMORY else Rank.WEAK
-                yield Suspect(action, rank, "its memory_max needs memory oversubscription")
+                yield SuspectChange(action, rank, "its memory_max needs memory oversubscription")
 
     # -- ACL tokens in its variables or its specification
 
-    def _changed_tokens(self) -> Iterator[Suspect]:
+    def _changed_tokens(self) -> Iterator[SuspectChange]:
         """Yield the changes of the tokens that a task holds, and of their roles and policies."""
         outage = self._outage
         secrets = self._possible_secrets()
@@ -244,7 +244,7 @@ class InputComparison:
                 task, place = secrets.pop(token.SecretID)
                 for action, subject in self._token_changes(key, token):
                     if action.action != Verb.CREATED and self._may_explain(action, task):
-                        yield Suspect(action, Rank.FITS, f"{subject} in {place}")
+                        yield SuspectChange(action, Rank.FITS, f"{subject} in {place}")
 
     def _possible_secrets(self) -> dict[str, tuple[TaskKey, str]]:
         """Return the task and the place of each value that has the form of a token."""

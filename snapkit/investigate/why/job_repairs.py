@@ -12,20 +12,20 @@ from snapkit.investigate.why.outage import MARGIN, Outage
 from snapkit.investigate.why.readiness import missing_node, missing_variable
 from snapkit.investigate.why.recoveries import job_recovery_step
 from snapkit.investigate.why.series import JobEdit, is_off
-from snapkit.investigate.why.suspects import Rank, Step, Suspect
+from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 
 _BLOCKED = "Undo the further obstacle first, and then this change."
 _EDIT_FILE = "Undo the change in the job file, and run it again."
 
 
-def job_step(outage: Outage, suspects: Sequence[Suspect]) -> Step | None:
+def job_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep | None:
     """Return how to undo the first suspect, which is a change of this job or of one that it needs."""
     action = suspects[0].action
     if len(action.key) != 2:
         return None
     key = action.key[0], action.key[1]
     if key == outage.owner and outage.reverted:
-        return Step("Nomad has already rolled the job back. Fix this change before the next deployment.")
+        return NextStep("Nomad has already rolled the job back. Fix this change before the next deployment.")
     changed = outage if key == outage.key else Outage(outage.series, key)
     edits = _edits_to_undo(changed, suspects)
     if not edits:
@@ -33,23 +33,23 @@ def job_step(outage: Outage, suspects: Sequence[Suspect]) -> Step | None:
     job = changed.now.spec
     is_blocked = any(suspect.rank == Rank.LATE and suspect.action.key != key for suspect in suspects)
     if job is None:
-        return Step(_BLOCKED) if is_blocked else job_recovery_step(changed, edits[0])
+        return NextStep(_BLOCKED) if is_blocked else job_recovery_step(changed, edits[0])
     if key != outage.owner and (changed.now.works or changed.now.has_healthy_allocation):
         text = f"Adapt this job to the change, or undo it. {key_text(key)} runs, and other jobs may rely on the change."
-        return _look(job, text)
+        return _inspection_step(job, text)
     if is_blocked:
-        return _look(job, _BLOCKED)
+        return _inspection_step(job, _BLOCKED)
     earlier = edits[0].before
     if is_off(job) and earlier is not None:
         lack = missing_node(changed, earlier) or missing_variable(changed, earlier)
         if lack:
-            return _look(job, lack)
+            return _inspection_step(job, lack)
     if edits[0].version <= job.CreateIndex:  # a purge deletes the versions, so only a snapshot has those from before
         return job_recovery_step(changed, edits[0])
     return _scaling(changed, job, edits) or _revert(changed, job, edits)
 
 
-def _edits_to_undo(changed: Outage, suspects: Sequence[Suspect]) -> list[JobEdit]:
+def _edits_to_undo(changed: Outage, suspects: Sequence[SuspectChange]) -> list[JobEdit]:
     """Return the first suspect and the other likely ones among the changes of a job, oldest first."""
     first = suspects[0]
     first_failed = changed.failures[0].version if changed.failures else 0
@@ -69,14 +69,14 @@ def _command(verb: str, job: Job, *arguments: str, flags: Sequence[str] = ()) ->
     return "nomad", "job", verb, *flags, f"-namespace={job.Namespace}", "--", job.ID, *arguments
 
 
-def _look(job: Job, text: str) -> Step:
-    return Step(f"{text} To see what each version changed:", _command("history", job, flags=["-p"]))
+def _inspection_step(job: Job, text: str) -> NextStep:
+    return NextStep(f"{text} To see what each version changed:", _command("history", job, flags=["-p"]))
 
 
 # -- scaling up again
 
 
-def _scaling(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> Step | None:
+def _scaling(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep | None:
     """Return the step for a count of 0. Unlike a revert, a scaling keeps the later releases."""
     deployment = changed.evidence.deployments.get(job.key)
     is_refused = job.Type != "service" or (deployment is not None and deployment.is_active)
@@ -89,7 +89,7 @@ def _scaling(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> Step | None
     if changed.last_good is not None and changed.last_good.spec is not None:  # groups are scaled one at a time
         counts = _counts_before_zero(job, changed.last_good.spec) | counts
     first, *others = [_command("scale", job, group, str(count)) for group, count in counts.items()]
-    return Step("Unless it was scaled to 0 on purpose, scale it up again:", first, tuple(others))
+    return NextStep("Unless it was scaled to 0 on purpose, scale it up again:", first, tuple(others))
 
 
 def _counts_before_zero(job: Job, earlier: Job) -> dict[str, int]:
@@ -110,15 +110,17 @@ def _would_run(changed: Outage, version: Job) -> bool:
 # -- reverting
 
 
-def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> Step:
+def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep:
     versions = stored_versions(changed.evidence.snapshot, [job.key])[job.key]
     causes = [edit.after.Version for edit in edits if edit.after is not None]
     revert = choose_revert(versions, causes, _worked(changed, job))
     if revert.version is None:
-        return _look(job, f"{revert.remark} {_EDIT_FILE}")
+        return _inspection_step(job, f"{revert.remark} {_EDIT_FILE}")
     target = next(version for version in versions if (version.get("Version") or 0) == revert.version)
     if _has_failed(changed, target.get("JobModifyIndex") or 0) or _was_rescheduling(changed, edits, revert.version):
-        return _look(job, f"It has also failed with version {revert.version}, so a revert may not repair it.")
+        return _inspection_step(
+            job, f"It has also failed with version {revert.version}, so a revert may not repair it."
+        )
     lead = "Fix this change, or revert"
     if edits[-1].action.action == Verb.STOPPED or (len(edits) == 1 and is_off(edits[0].after)):
         lead = "Unless it was turned off on purpose, revert"
@@ -156,10 +158,10 @@ def _was_rescheduling(changed: Outage, edits: Sequence[JobEdit], version: int) -
     return False
 
 
-def _revert_step(job: Job, revert: Revert, lead: str) -> Step:
+def _revert_step(job: Job, revert: Revert, lead: str) -> NextStep:
     text = f"{lead} {job.ID} to version {revert.version}"
     text += f". {revert.remark}" if revert.remark else ":"
     # Otherwise the command waits for the promotion. For a system job, Nomad 1.11.3 monitors the failed deployment of
     # the bad version, and exits with 1 although the revert has worked.
     flags = ["-detach"] if revert.has_canaries or job.is_system else []
-    return Step(text, _command("revert", job, str(revert.version), flags=flags))
+    return NextStep(text, _command("revert", job, str(revert.version), flags=flags))

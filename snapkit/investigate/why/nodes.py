@@ -22,7 +22,7 @@ from snapkit.analysis.health.node_requirements import HEALTHY_DRIVER, HOST_NETWO
 from snapkit.analysis.health.records import Job, Node, decoded
 from snapkit.analysis.health.resources import CPU, MEMORY, UNLIMITED, capacity
 from snapkit.investigate.why.series import SnapshotSeries
-from snapkit.investigate.why.suspects import Rank, Step, Suspect
+from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 
 #: The actions after which the allocations of a node move elsewhere.
 EVACUATIONS = (Verb.DRAINED, Verb.LOST_CONTACT, Verb.REMOVED)
@@ -177,7 +177,9 @@ class NodeHistory:
 
     # -- descriptions
 
-    def suspect(self, change: NodeChange, rank: Rank, need: str, job: Job, first: Collection[str] = ()) -> Suspect:
+    def suspect(
+        self, change: NodeChange, rank: Rank, need: str, job: Job, first: Collection[str] = ()
+    ) -> SuspectChange:
         """Return the row for a change or replacement. `first` are the properties that matter to the job."""
         names = differing(properties(change.before), properties(change.after))
         main = [name for name in names if name in first or f"{WRITABLE} {name}" in first]
@@ -185,7 +187,7 @@ class NodeHistory:
             difference = f"now {self.describe(change, main, job)}" if main else ""
             link = f"{need}; this node {difference}" if main else need
             paths = _paths(change.action, first)
-            return Suspect(change.action, rank, link, paths, repair_step(change, main), difference)
+            return SuspectChange(change.action, rank, link, paths, repair_step(change, main), difference)
         count = self._batch_sizes[self._batch(change)]
         link = f"{need}; this node was replaced by {change.after.Name}"
         if count > 1:
@@ -198,7 +200,7 @@ class NodeHistory:
             link += f", which differs in {others}"
         elif not first:
             link += ", which has the same attributes and metadata"
-        return Suspect(change.action, rank, link, step=repair_step(change))
+        return SuspectChange(change.action, rank, link, step=repair_step(change))
 
     @cached_property
     def _batch_sizes(self) -> Counter[tuple[int, str, str]]:
@@ -298,11 +300,11 @@ def differing(was: Properties, now: Properties) -> list[str]:
     return sorted(name for name in {*was, *now} if was.get(name) != now.get(name))
 
 
-def repair_step(change: NodeChange, names: Collection[str] = ()) -> Step:
+def repair_step(change: NodeChange, names: Collection[str] = ()) -> NextStep:
     """Return how to undo the change of a node. `names` are the changed properties that matter to the job."""
     text = f"Restore the setting on {change.after.Name}, or adapt the job to it. To see the node:"
     if any(name.startswith(HEALTHY_DRIVER) for name in names):
         text = f"Fix the task driver on {change.after.Name}. To see why it is unhealthy:"
     if change.is_replacement:
         text = "Fix the image or launch template of the new nodes, or adapt the job to them. To see one:"
-    return Step(text, ("nomad", "node", "status", "-verbose", change.after.ID))
+    return NextStep(text, ("nomad", "node", "status", "-verbose", change.after.ID))

@@ -23,7 +23,7 @@ from snapkit.investigate.why.nodes import EVACUATIONS, NodeChange, differing, pr
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.scheduler_checks import Check, Obstacle, Obstacles
 from snapkit.investigate.why.series import JobEdit
-from snapkit.investigate.why.suspects import Rank, Step, Suspect
+from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 
 _SCHEDULERS = {"service": "Service", "batch": "Batch", "system": "System", "sysbatch": "SysBatch"}
 
@@ -31,7 +31,7 @@ _SCHEDULERS = {"service": "Service", "batch": "Batch", "system": "System", "sysb
 class NodeFix(NamedTuple):
     """The changes that have to be undone for one node to fit."""
 
-    suspects: list[Suspect]
+    suspects: list[SuspectChange]
     is_own_node: bool  # whether the job ran on the node, or on one that it replaced
 
     @property
@@ -49,7 +49,7 @@ class PlacementComparison:
         self._group = group
         self._obstacles = Obstacles(outage, job, group)
 
-    def suspects(self, missing: int) -> list[Suspect]:
+    def suspects(self, missing: int) -> list[SuspectChange]:
         """Return the changes without which a node would fit. `missing`: the number of allocations that have none."""
         outage = self._outage
         if self._has_free_node and not any(seen.found_no_node for seen in outage.since_good):
@@ -75,7 +75,7 @@ class PlacementComparison:
             return [*demands, *(each.at_best(Rank.WEAK) for each in causes), *others]
         return [*causes, *(each.at_best(Rank.TRIGGER) for each in demands), *others]
 
-    def _is_demand_the_cause(self, causes: Sequence[Suspect], fixes: Sequence[NodeFix], missing: int) -> bool:
+    def _is_demand_the_cause(self, causes: Sequence[SuspectChange], fixes: Sequence[NodeFix], missing: int) -> bool:
         """Whether the loss of its node, or its new count, explains the outage better than what keeps it from others."""
         outage = self._outage
         if any(each.action in self._new_versions for each in causes):
@@ -105,7 +105,7 @@ class PlacementComparison:
         nodes = (node for node in self._history.current.values() if node.is_eligible and node.ID not in self._served)
         return any(next(self._obstacles.of(self._job, node), None) is None for node in nodes)
 
-    def departures(self) -> Iterator[Suspect]:
+    def departures(self) -> Iterator[SuspectChange]:
         """Yield the changes after which a system job no longer runs on some eligible nodes."""
         ever: set[str] = set()
         for seen in self._outage.observations:
@@ -119,7 +119,7 @@ class PlacementComparison:
     # -- what made it need a node
 
     @cached_property
-    def _evacuations(self) -> list[Suspect]:
+    def _evacuations(self) -> list[SuspectChange]:
         """The actions that took away the nodes on which it ran, the last one first."""
         suspects = []
         for node_id in sorted(self._outage.nodes):
@@ -129,11 +129,11 @@ class PlacementComparison:
             if replacement := self._history.replacements.get(node_id):
                 suspects.append(self._history.suspect(replacement, Rank.WEAK, "it ran on this node", self._job))
             else:
-                suspects.append(Suspect(action, Rank.PROVEN, "it ran on this node"))
+                suspects.append(SuspectChange(action, Rank.PROVEN, "it ran on this node"))
         return sorted(suspects, key=lambda each: (self._outage.is_late(each.action), -each.action.latest_index))
 
     @cached_property
-    def _losses(self) -> list[Suspect]:
+    def _losses(self) -> list[SuspectChange]:
         """The evacuations of its nodes that were not replaced."""
         return [each for each in self._evacuations if each.rank == Rank.PROVEN]
 
@@ -143,20 +143,20 @@ class PlacementComparison:
         return sum(alloc.is_live and alloc.TaskGroup == self._group.Name for alloc in allocs)
 
     @cached_property
-    def _growth(self) -> list[Suspect]:
+    def _growth(self) -> list[SuspectChange]:
         """The change that raised the count above the number of allocations that run, if it never had them all."""
         running = self._running
         edit = self._outage.introduced(lambda job: self._obstacles.group_in(job).Count > running)
         if edit is None or edit.action not in self._new_versions or self._job.is_system or not running:
             return []
         link = f"its count is {self._group.Count:,}, and its nodes have room for {running:,}"
-        step: Step | None = Step(
+        step: NextStep | None = NextStep(
             "Add nodes, or lower the count:", self._outage.command("scale", self._group.Name, str(running))
         )
         deployment = self._outage.evidence.deployments.get(self._job.key)
         if deployment is not None and deployment.is_active:  # Nomad refuses to scale then
             step = None
-        return [Suspect(edit.action, Rank.PROVEN, link, _placement_paths(edit), step)]
+        return [SuspectChange(edit.action, Rank.PROVEN, link, _placement_paths(edit), step)]
 
     @cached_property
     def _is_record_count(self) -> bool:
@@ -187,16 +187,16 @@ class PlacementComparison:
             is_own_node = not outage.nodes.isdisjoint(history.lineage(node))
             if departure is not None and departure not in evacuations:
                 link = "it ran on this node" if node.ID in outage.nodes else "it could use this node"
-                suspects.append(Suspect(departure, Rank.PROVEN, link))
+                suspects.append(SuspectChange(departure, Rank.PROVEN, link))
             if suspects:
                 fixes.append(NodeFix(suspects, is_own_node))
         if self._has_free_node:  # Nomad disagrees, so it only matters what happened to the nodes that it ran on
             fixes = [fix for fix in fixes if fix.is_own_node]
         return sorted(fixes, key=lambda fix: (not fix.is_own_node, len(fix.suspects)))
 
-    def _blame(self, node: Node, since: int) -> list[Suspect] | None:
+    def _blame(self, node: Node, since: int) -> list[SuspectChange] | None:
         """Return the changes behind all obstacles of a node. None if one of them has none."""
-        suspects: dict[Action, Suspect] = {}
+        suspects: dict[Action, SuspectChange] = {}
         is_filtered = False
         for obstacle in self._obstacles.of(self._job, node):
             behind = self._behind(obstacle, node, since)
@@ -209,17 +209,17 @@ class PlacementComparison:
                 suspects.setdefault(suspect.action, suspect)
         return list(suspects.values())
 
-    def _behind(self, obstacle: Obstacle, node: Node, since: int) -> list[Suspect]:
+    def _behind(self, obstacle: Obstacle, node: Node, since: int) -> list[SuspectChange]:
         """Return the changes that created an obstacle, the last one first."""
         outage = self._outage
         if obstacle.check == Check.EQUIPMENT and (deletion := self._deleted_volume(obstacle, node)):
-            return [Suspect(deletion, Rank.PROVEN, "it mounts this volume")]
+            return [SuspectChange(deletion, Rank.PROVEN, "it mounts this volume")]
         suspects = []
         edit = outage.introduced(lambda job: obstacle in self._obstacles.of(job, node))
         if edit is not None and edit.version > since:
             link = f"since this version it needs {self._obstacles.need(obstacle, node)}, and no node fits"
             rank = Rank.PROVEN if edit.action in self._new_versions else Rank.WEAK
-            suspects.append(Suspect(edit.action, rank, link, _placement_paths(edit)))
+            suspects.append(SuspectChange(edit.action, rank, link, _placement_paths(edit)))
         change = self._node_change(obstacle, node)
         if change is not None and change.action.latest_index > since:
             need = f"it needs {self._obstacles.need(obstacle, node)}"
@@ -253,7 +253,7 @@ class PlacementComparison:
                 return action
         return None
 
-    def _with_takers(self, suspects: list[Suspect], resource: str, node: Node) -> list[Suspect]:
+    def _with_takers(self, suspects: list[SuspectChange], resource: str, node: Node) -> list[SuspectChange]:
         """Return the changes behind a shortage. `suspects` made the job larger or the node smaller, the last first."""
         usage = self._obstacles.capacity
         shortage = usage.shortages(self._group, node)[resource]
@@ -273,18 +273,18 @@ class PlacementComparison:
             *suspects,
         ]
 
-    def _blocked_canary(self, resource: str, node: Node, shortage: int) -> Iterator[Suspect]:
+    def _blocked_canary(self, resource: str, node: Node, shortage: int) -> Iterator[SuspectChange]:
         """Yield the release whose canary would fit without the allocations that it is meant to replace."""
         if self._obstacles.capacity.held_by_old_versions(node, resource) < shortage:
             return
         for edit in self._outage.edits:
             if edit.action in self._new_versions and replaces_allocations(edit):
                 link = f"its canary needs {resource} on {node.Name}, which the old version holds"
-                step = Step("Add a node for the canary, or deploy without canaries.")
-                yield Suspect(edit.action, Rank.PROVEN, link, _placement_paths(edit), step)
+                step = NextStep("Add a node for the canary, or deploy without canaries.")
+                yield SuspectChange(edit.action, Rank.PROVEN, link, _placement_paths(edit), step)
                 return
 
-    def _lost_preemption(self, resource: str, node: Node, shortage: int) -> Iterator[Suspect]:
+    def _lost_preemption(self, resource: str, node: Node, shortage: int) -> Iterator[SuspectChange]:
         """Yield the change since which the job can't take a resource from jobs with a lower priority."""
 
         def could_preempt(job: Job) -> bool:
@@ -292,14 +292,14 @@ class PlacementComparison:
 
         if edit := self._outage.introduced(lambda job: not could_preempt(job)):
             link = f"its priority is now too low to get {resource} on {node.Name}"
-            yield Suspect(edit.action, Rank.FITS, link, ("Priority",))
+            yield SuspectChange(edit.action, Rank.FITS, link, ("Priority",))
         flag = f"PreemptionConfig.{_SCHEDULERS.get(self._job.Type)}SchedulerEnabled"
         if could_preempt(self._job) and (switch := self._outage.switched(flag, to=False)):
-            yield Suspect(switch, Rank.PROVEN, f"it needs preemption to get {resource}")
+            yield SuspectChange(switch, Rank.PROVEN, f"it needs preemption to get {resource}")
 
     # -- what the checks can't explain
 
-    def _unexplained(self) -> Iterator[Suspect]:
+    def _unexplained(self) -> Iterator[SuspectChange]:
         """Yield what has changed since the job was last placed, in the fields that the scheduler reads."""
         outage = self._outage
         if not outage.has_worked:
@@ -310,7 +310,7 @@ class PlacementComparison:
         for edit in outage.edits:
             if edit.action in self._new_versions and (paths := _placement_paths(edit)):
                 link = "it has had no node since this version changed what it needs"
-                yield Suspect(edit.action, Rank.NEW_VERSION, link, paths)
+                yield SuspectChange(edit.action, Rank.NEW_VERSION, link, paths)
         for node in self._history.current.values():
             if outage.nodes.isdisjoint(self._history.lineage(node)):
                 continue
@@ -328,16 +328,16 @@ def _placement_paths(edit: JobEdit) -> tuple[str, ...]:
     return paths_in(edit.action.changes, *PLACEMENT)
 
 
-def _taken(taker: Taker, resource: str, node: Node) -> Suspect:
+def _taken(taker: Taker, resource: str, node: Node) -> SuspectChange:
     job = key_text(taker.job)
     link = f"it needs {resource} on {node.Name}, which this job took"
     if taker.action.table == "nodes":
         link = f"{job} moved from this node to {node.Name}, where it needs {resource}"
     text = f"Add a node, or move or shrink {job}. To see what uses {node.Name}:"
-    return Suspect(taker.action, Rank.PROVEN, link, step=Step(text, ("nomad", "node", "status", node.ID)))
+    return SuspectChange(taker.action, Rank.PROVEN, link, step=NextStep(text, ("nomad", "node", "status", node.ID)))
 
 
-def _fewest(fixes: Sequence[NodeFix]) -> list[Suspect]:
+def _fewest(fixes: Sequence[NodeFix]) -> list[SuspectChange]:
     """Return the suspects of the fixes, without those of a fix that includes a better one."""
     kept: list[NodeFix] = []
     suspects = []

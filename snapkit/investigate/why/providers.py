@@ -17,7 +17,7 @@ from snapkit.investigate.why.job_fields import paths_in
 from snapkit.investigate.why.observations import Attempt, observe
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import is_off
-from snapkit.investigate.why.suspects import Rank, Step, Suspect
+from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 
 MAX_HOPS = 3  # from a job to the provider of a service that it reads, and so on
 MAX_PROVIDERS = 3  # of one service, whose outages are explained in turn
@@ -36,14 +36,14 @@ class Endpoint(NamedTuple):
 class ProviderComparison:
     """The jobs that a job needs, as suspects. `explain` returns the suspects of another outage."""
 
-    def __init__(self, outage: Outage, explain: Callable[[Outage], list[Suspect]]) -> None:
+    def __init__(self, outage: Outage, explain: Callable[[Outage], list[SuspectChange]]) -> None:
         self._outage = outage
         self._explain = explain
 
     def _jobs(self, matches: Callable[[Job], object]) -> list[JobKey]:
         return [key for key in self._outage.series.jobs_ever(matches) if key != self._outage.key]
 
-    def _causes(self, providers: Sequence[JobKey], provided: str) -> Iterator[Suspect]:
+    def _causes(self, providers: Sequence[JobKey], provided: str) -> Iterator[SuspectChange]:
         """Yield the causes of the outages of the jobs that provide something."""
         outage = self._outage
         if len(outage.dependents) >= MAX_HOPS:
@@ -59,7 +59,7 @@ class ProviderComparison:
 
     # -- services
 
-    def services(self, failure: Attempt) -> Iterator[Suspect]:
+    def services(self, failure: Attempt) -> Iterator[SuspectChange]:
         """Yield the changes of the services that a job reads, and the causes of their providers' outages."""
         outage = self._outage
         for task, name in dict.fromkeys(services_read(outage.spec)):
@@ -74,7 +74,7 @@ class ProviderComparison:
                     if was != now and is_known and may_explain(outage, edit.action, task, failure):
                         link = f"it reads the service {name} of this job"
                         is_withdrawn = not now and key in failed
-                        yield Suspect(edit.action, rank if is_withdrawn else Rank.UNUSUAL, link)
+                        yield SuspectChange(edit.action, rank if is_withdrawn else Rank.UNUSUAL, link)
             # A task that started well while a provider was down does not need it.
             started = max((each.started for each in outage.successes if each.task == task), default=0)
             needed = [key for key in failed[:MAX_PROVIDERS] if Outage(outage.series, key).first_bad.time >= started]
@@ -89,7 +89,7 @@ class ProviderComparison:
 
     # -- CSI volumes
 
-    def csi_volumes(self, group: JobGroup) -> Iterator[Suspect]:
+    def csi_volumes(self, group: JobGroup) -> Iterator[SuspectChange]:
         """Yield the changes after which a CSI volume is missing, has no plugin, or is claimed by another job."""
         outage = self._outage
         for request in group.volumes:
@@ -99,16 +99,16 @@ class ProviderComparison:
             edit = outage.introduced(partial(_requests, request.Source))
             if edit is not None and edit.version > outage.passed_version:
                 link = f"this version of it mounts the volume {request.Source}"
-                yield Suspect(edit.action, Rank.FITS, link, paths_in(edit.action.changes, "Volumes"))
+                yield SuspectChange(edit.action, Rank.FITS, link, paths_in(edit.action.changes, "Volumes"))
             volume = outage.evidence.csi_volumes.get(key)
             if volume is None:
                 deletions = [action for action in outage.actions("csi_volumes", key) if action.action == Verb.DELETED]
-                yield from (Suspect(action, Rank.PROVEN, "it mounts this volume") for action in deletions[-1:])
+                yield from (SuspectChange(action, Rank.PROVEN, "it mounts this volume") for action in deletions[-1:])
             else:
                 yield from self._plugin_outages(volume.PluginID, key[1])
         yield from self.csi_claims(group)
 
-    def _plugin_outages(self, plugin: str, volume: str) -> Iterator[Suspect]:
+    def _plugin_outages(self, plugin: str, volume: str) -> Iterator[SuspectChange]:
         """Yield the causes of the outages of a CSI plugin's jobs, unless these still run where the job needs them."""
         outage = self._outage
         own_nodes = [node for node in outage.evidence.nodes.values() if node.ID in outage.nodes]
@@ -123,7 +123,7 @@ class ProviderComparison:
                 if not (runs_in_part and is_other_node):
                     yield suspect
 
-    def csi_claims(self, group: JobGroup) -> Iterator[Suspect]:
+    def csi_claims(self, group: JobGroup) -> Iterator[SuspectChange]:
         """Yield the versions with which other jobs began to write to a volume that has a single writer."""
         outage = self._outage
         for request in group.volumes:
@@ -131,13 +131,13 @@ class ProviderComparison:
             if request.Type == "csi" and not request.ReadOnly and volume.has_single_writer:
                 yield from self._claims(volume, request.Source)
 
-    def _claims(self, volume: CsiVolume, source: str) -> Iterator[Suspect]:
+    def _claims(self, volume: CsiVolume, source: str) -> Iterator[SuspectChange]:
         writers = filter(None, map(self._outage.evidence.allocs_by_id.get, volume.WriteAllocs or ()))
         for job in sorted({(alloc.Namespace, alloc.JobID) for alloc in writers} - {self._outage.key}):
-            step = Step(f"Stop {key_text(job)}, or give it its own volume.")
+            step = NextStep(f"Stop {key_text(job)}, or give it its own volume.")
             for edit in self._outage.series.edits(job):
                 if _mounts(source, edit.after) and not _mounts(source, edit.before):
-                    yield Suspect(edit.action, Rank.PROVEN, f"this job claims its volume {source}", step=step)
+                    yield SuspectChange(edit.action, Rank.PROVEN, f"this job claims its volume {source}", step=step)
 
 
 def _endpoints(query: str, namespace: str, job: Job | None) -> list[Endpoint]:

@@ -15,7 +15,7 @@ from snapkit.analysis.health.records import Job, read
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.readiness import missing_node
 from snapkit.investigate.why.series import JobEdit, is_off
-from snapkit.investigate.why.suspects import Rank, Step, Suspect
+from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 from snapkit.snapshot import Snapshot
 
 MAX_LISTED = 4  # jobs in a sentence
@@ -31,7 +31,7 @@ _ASKS = "The command shows the change, and asks before it writes:"
 _PREVIEW = "To preview the recovery:"
 
 
-def recovery_step(outage: Outage, suspects: Sequence[Suspect]) -> Step | None:
+def recovery_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep | None:
     """Return how to recover the object of the first suspect. None if no snapshot has it as it was before."""
     action = suspects[0].action
     source = _snapshot_before(outage, action)
@@ -40,7 +40,7 @@ def recovery_step(outage: Outage, suspects: Sequence[Suspect]) -> Step | None:
     if action.table == "variables":
         return _variable_step(outage, suspects, source)
     text = f"If this change is wrong, undo it. That affects {_AFFECTED[action.table]}. {_PREVIEW}"
-    return Step(text, _preview(source, action))
+    return NextStep(text, _preview(source, action))
 
 
 def _snapshot_before(outage: Outage, action: Action) -> Snapshot | None:
@@ -65,21 +65,21 @@ def _preview(source: Snapshot, action: Action) -> tuple[str, ...]:
 # -- variables
 
 
-def _variable_step(outage: Outage, suspects: Sequence[Suspect], source: Snapshot) -> Step:
+def _variable_step(outage: Outage, suspects: Sequence[SuspectChange], source: Snapshot) -> NextStep:
     action = suspects[0].action
     if not _can_decrypt(outage, source, action.key):
         text = f"{source.meta.source} has the earlier variable, but not its root key."
-        return Step(f"{text} To recover it, copy server/keystore from a server, and pass it with --keystore.")
+        return NextStep(f"{text} To recover it, copy server/keystore from a server, and pass it with --keystore.")
     if action.key in outage.evidence.snapshot.records("variables"):
         readers = _other_readers(outage, action)
         text = f"If the new value is wrong, recover the old one. That affects {_AFFECTED['variables']}"
         text += f", also {listed(readers, MAX_LISTED)}." if readers else ". No other running job names it."
-        return Step(f"{text} {_PREVIEW}", _preview(source, action))
+        return NextStep(f"{text} {_PREVIEW}", _preview(source, action))
     keys = [
         suspect.action.key for suspect in suspects if suspect.rank < Rank.WEAK and suspect.action.table == "variables"
     ]
     paths = _deleted_variables(outage, source, keys) or [_path("variables", action.key)]
-    return Step(f"Unless it was deleted on purpose, recover it. {_ASKS}", _recover(source, *paths))
+    return NextStep(f"Unless it was deleted on purpose, recover it. {_ASKS}", _recover(source, *paths))
 
 
 def _can_decrypt(outage: Outage, source: Snapshot, key: tuple[str, ...]) -> bool:
@@ -108,7 +108,7 @@ def _other_readers(outage: Outage, variable: Action) -> list[str]:
 # -- jobs
 
 
-def job_recovery_step(outage: Outage, cause: JobEdit) -> Step | None:
+def job_recovery_step(outage: Outage, cause: JobEdit) -> NextStep | None:
     """Return how to recover a job that was purged, as it was before a change. None if no snapshot has it."""
     earlier = outage.observations[: outage.series.position(cause.action)]
     running = [seen for seen in earlier if not is_off(seen.spec)]
@@ -125,14 +125,14 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> Step | None:
     if has_failed:
         doubt = "It was failing before it was purged, so a recovery may not repair it."
     if doubt:
-        return Step(f"{doubt} {_PREVIEW}", _preview(source, cause.action))
+        return NextStep(f"{doubt} {_PREVIEW}", _preview(source, cause.action))
     path = _path("jobs", outage.key)
     if outage.now.spec is not None:
         text = f"Fix this change, or recover the job as it was before the purge. {_ASKS}"
-        return Step(text, _recover(source, path, "--overwrite"))
+        return NextStep(text, _recover(source, path, "--overwrite"))
     needs = _deleted_needs(outage, source, seen.spec or outage.spec)
     text = f"Unless it was purged on purpose, recover it. Changes after {seen.source} are lost. {_ASKS}"
-    return Step(text, _recover(source, *needs, path))
+    return NextStep(text, _recover(source, *needs, path))
 
 
 def _doubt(outage: Outage, since: int, cause: JobEdit) -> str:

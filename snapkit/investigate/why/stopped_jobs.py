@@ -15,7 +15,7 @@ from snapkit.analysis.health.records import Job, decoded
 from snapkit.investigate.why.job_fields import is_in
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import is_off
-from snapkit.investigate.why.suspects import Rank, Suspect
+from snapkit.investigate.why.suspects import Rank, SuspectChange
 
 
 class NamespaceCapabilities(msgspec.Struct, gc=False):
@@ -29,19 +29,19 @@ class Namespace(msgspec.Struct, gc=False):
     Capabilities: NamespaceCapabilities | None = None
 
 
-def stops(outage: Outage) -> list[Suspect]:
+def stops(outage: Outage) -> list[SuspectChange]:
     """Return the action since which a job has been off, the one that deleted it, and what keeps it from returning."""
     edits = list(takewhile(lambda edit: is_off(edit.after), reversed(outage.series.edits(outage.key))))
     if not edits or edits[-1].is_first:
         return []
-    stop = Suspect(edits[-1].action, Rank.PROVEN, "this is the job itself")
+    stop = SuspectChange(edits[-1].action, Rank.PROVEN, "this is the job itself")
     purges = [stop._replace(action=edit.action) for edit in edits[:-1] if edit.action.action == Verb.PURGED]
     for action in reversed(outage.actions("namespaces", (outage.spec.Namespace,))):
         banned = _banned(action.after, outage.spec)
         if not banned:
             break
         if action.before is None or not _banned(action.before, outage.spec):
-            ban = Suspect(action, Rank.FITS, f"Nomad refuses to register it again, because it uses {banned}")
+            ban = SuspectChange(action, Rank.FITS, f"Nomad refuses to register it again, because it uses {banned}")
             if action.latest_index > stop.action.latest_index:
                 return [stop, *purges, ban.at_best(Rank.LATE)]
             # A pipeline that stops a job before it runs the new version leaves the job stopped.
@@ -70,12 +70,12 @@ def _is_allowed(name: str, enabled: list[str] | None, disabled: list[str] | None
     return (not enabled or name in enabled) and name not in (disabled or ())
 
 
-def stopped_groups(outage: Outage) -> Iterator[Suspect]:
+def stopped_groups(outage: Outage) -> Iterator[SuspectChange]:
     """Yield the changes in the series that scaled one of several task groups to zero."""
     for group in outage.spec.TaskGroups or ():
         edit = outage.introduced(partial(_has_no_allocations, group.Name)) if group.Count == 0 else None
         if edit is not None and 0 < outage.baseline < edit.version:
-            yield Suspect(edit.action, Rank.FITS, f"the count of its group {group.Name} is 0")
+            yield SuspectChange(edit.action, Rank.FITS, f"the count of its group {group.Name} is 0")
 
 
 def _has_no_allocations(name: str, job: Job) -> bool:
@@ -83,7 +83,7 @@ def _has_no_allocations(name: str, job: Job) -> bool:
     return group is None or group.Count == 0
 
 
-def new_schedules(outage: Outage) -> Iterator[Suspect]:
+def new_schedules(outage: Outage) -> Iterator[SuspectChange]:
     """Yield the change of a job's schedule or parameters, if it has not been launched since."""
     if not is_parent(outage.spec) or not outage.baseline:
         return
@@ -93,4 +93,4 @@ def new_schedules(outage: Outage) -> Iterator[Suspect]:
         paths = tuple(each.path for each in edit.action.changes if is_in(each, ("Periodic", "ParameterizedJob")))
         if paths and edit.version > since:
             link = "this version changed how it is launched, and no run has followed"
-            yield Suspect(edit.action, Rank.FITS, link, paths)
+            yield SuspectChange(edit.action, Rank.FITS, link, paths)

@@ -28,7 +28,7 @@ class Rank(IntEnum):
         return roles.get(self, "likely cause")
 
 
-class Step(NamedTuple):
+class NextStep(NamedTuple):
     """What the reader can do next."""
 
     text: str
@@ -41,24 +41,24 @@ class Step(NamedTuple):
         return " && ".join(shell_line(words) for words in (self.command, *self.then))
 
 
-class Suspect(NamedTuple):
+class SuspectChange(NamedTuple):
     """A change that can explain an outage."""
 
     action: Action
     rank: Rank
     link: str  # how the job depends on the object, such as `it reads this variable`
     fields: tuple[str, ...] = ()  # the paths of the changed fields that matter. The summary starts with them
-    step: Step | None = None  # None: undo the action
+    step: NextStep | None = None  # None: undo the action
     difference: str = ""  # a few words, if they say it better than the first of `fields`
 
-    def at_best(self, rank: Rank) -> Suspect:
+    def at_best(self, rank: Rank) -> SuspectChange:
         """Return the suspect with a rank that is no better than this one."""
         return self._replace(rank=max(self.rank, rank))
 
 
-def ranked(suspects: Iterable[Suspect]) -> list[Suspect]:
+def ranked(suspects: Iterable[SuspectChange]) -> list[SuspectChange]:
     """Return each action once, with its best rank. Suspects of one rank keep their order."""
-    best: dict[Action, Suspect] = {}
+    best: dict[Action, SuspectChange] = {}
     for suspect in sorted(suspects, key=lambda each: each.rank):
         best.setdefault(suspect.action, suspect)
     return list(best.values())

@@ -24,7 +24,7 @@ from snapkit.investigate.why.job_fields import (
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import MARGIN, SECOND, SKEW, Outage
 from snapkit.investigate.why.series import JobEdit
-from snapkit.investigate.why.suspects import Rank, Suspect
+from snapkit.investigate.why.suspects import Rank, SuspectChange
 
 START_TIME = 30 * SECOND  # in which a new allocation usually starts
 #: A fault -> the evidence against a version that changed a field which the fault points to.
@@ -47,9 +47,9 @@ class VersionComparison:
         self._failure = failure
         self._routine = RoutineFields(outage.edits, outage.evidence.snapshot)
 
-    def suspects(self) -> list[Suspect]:
+    def suspects(self) -> list[SuspectChange]:
         """Return the versions that the evidence does not rule out. Routine releases share one row."""
-        unusual: list[Suspect] = []
+        unusual: list[SuspectChange] = []
         routine = []
         for edit in self._outage.edits:
             if edit.action.action == Verb.ROLLED_BACK or not self._came_before_failure(edit):
@@ -127,7 +127,7 @@ class VersionComparison:
 
     # -- ranks
 
-    def _passed(self, edit: JobEdit, changes: Sequence[FieldChange]) -> Iterator[Suspect]:
+    def _passed(self, edit: JobEdit, changes: Sequence[FieldChange]) -> Iterator[SuspectChange]:
         """Yield a version that worked at first, unless that clears it. A deployment only watches the first seconds."""
         outage, failure = self._outage, self._failure
         reported = [change for change in changes if is_reported(change, failure)]
@@ -147,7 +147,7 @@ class VersionComparison:
             yield self._reported(edit, reported).at_best(Rank.FITS)
         elif unusual := [change for change in changes if not self._routine.has(change)]:
             link = "it started with this version, but no snapshot shows it working since"
-            yield Suspect(edit.action, Rank.WEAK if outage.fails_at_once else Rank.UNUSUAL, link, _paths(unusual))
+            yield SuspectChange(edit.action, Rank.WEAK if outage.fails_at_once else Rank.UNUSUAL, link, _paths(unusual))
 
     def _was_cached(self, edit: JobEdit) -> bool:
         """Whether the job may have worked since a version without pulling its image."""
@@ -160,7 +160,7 @@ class VersionComparison:
         has_moved = any(each.node not in old_nodes for each in outage.successes)
         return not has_moved and pack("force_pull") + pack(True) not in outage.record
 
-    def _unusual(self, edit: JobEdit, changes: Sequence[FieldChange]) -> Suspect | None:
+    def _unusual(self, edit: JobEdit, changes: Sequence[FieldChange]) -> SuspectChange | None:
         """Return a version that has never worked, unless it is a routine release."""
         if reported := [change for change in changes if is_reported(change, self._failure)]:
             return self._reported(edit, reported)
@@ -168,18 +168,18 @@ class VersionComparison:
         link = "no snapshot shows it working since this version"
         if any(map(self._routine.has, edit.action.changes)):
             link += ", which has changes beyond a routine release"
-        return Suspect(edit.action, Rank.NEW_VERSION, link, _paths(unusual)) if unusual else None
+        return SuspectChange(edit.action, Rank.NEW_VERSION, link, _paths(unusual)) if unusual else None
 
-    def _reported(self, edit: JobEdit, changes: Sequence[FieldChange]) -> Suspect:
+    def _reported(self, edit: JobEdit, changes: Sequence[FieldChange]) -> SuspectChange:
         """Return a version with changes that Nomad's report of the failure points to."""
         failure = self._failure
         if new_task := [change for change in changes if adds_task(change, failure)]:
             link = f"this version added the task {failure.task[1]}, which fails"
-            return Suspect(edit.action, Rank.PROVEN, link, _paths(new_task))
+            return SuspectChange(edit.action, Rank.PROVEN, link, _paths(new_task))
         link = _EVIDENCE.get(failure.fault or Kind.OTHER, "this version changed a setting that Nomad's error points to")
-        return Suspect(edit.action, Rank.PROVEN, link, _paths(changes))
+        return SuspectChange(edit.action, Rank.PROVEN, link, _paths(changes))
 
-    def _routine_releases(self, releases: Sequence[JobEdit], unusual: list[Suspect]) -> Iterator[Suspect]:
+    def _routine_releases(self, releases: Sequence[JobEdit], unusual: list[SuspectChange]) -> Iterator[SuspectChange]:
         """Yield one row for the routine releases that have never worked."""
         outage = self._outage
         has_failed = outage.failures or not outage.lacks_runs
@@ -191,25 +191,25 @@ class VersionComparison:
             link += "; it may have failed earlier, in allocations that Nomad has deleted"
         new_versions = [each.action.latest_index for each in unusual if each.rank <= Rank.NEW_VERSION]
         if not new_versions:
-            yield Suspect(first.action, Rank.ROUTINE, link)
+            yield SuspectChange(first.action, Rank.ROUTINE, link)
         elif first.version < min(new_versions):
             # If its deployment failed, the unusual versions after it were attempts at a repair.
             has_failed_alone = self._failed_deployment(first, START_TIME)
-            yield Suspect(first.action, Rank.NEW_VERSION if has_failed_alone else Rank.WEAK, link)
+            yield SuspectChange(first.action, Rank.NEW_VERSION if has_failed_alone else Rank.WEAK, link)
 
 
-def awaiting_promotion(outage: Outage) -> Iterator[Suspect]:
+def awaiting_promotion(outage: Outage) -> Iterator[SuspectChange]:
     """Yield the version that turned automatic promotion off, or else the first one that nobody promoted."""
     stable = max(outage.stable_versions, default=0)
     waiting = [edit for edit in outage.edits if edit.version > stable and not edit.is_first]
     for edit in reversed(waiting):
         if changes := [each for each in edit.action.changes if is_in(each, ("Update.AutoPromote", "Update.Canary"))]:
             link = "since this version, its canaries need a manual promotion"
-            yield Suspect(edit.action, Rank.PROVEN, link, _paths(changes))
+            yield SuspectChange(edit.action, Rank.PROVEN, link, _paths(changes))
             return
     for edit in waiting:
         if replaces_allocations(edit):
-            yield Suspect(edit.action, Rank.PROVEN, "no canary has been promoted since this version")
+            yield SuspectChange(edit.action, Rank.PROVEN, "no canary has been promoted since this version")
             return
 
 

@@ -16,10 +16,10 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
 from snapkit.investigate.report import facts, next_steps, sections
 from snapkit.investigate.report.evidence_files import EvidenceFile, usable_snapshots
-from snapkit.investigate.report.facts import JobStory, Story
+from snapkit.investigate.report.facts import Incident, JobFacts
 from snapkit.investigate.report.headline import answers, headline
 from snapkit.investigate.report.job_rows import job_rows
-from snapkit.investigate.report.next_steps import LockOut, plans
+from snapkit.investigate.report.next_steps import LockOut, checklists
 from snapkit.investigate.report.what_to_do import what_to_do
 from snapkit.investigate.triage.display import finding_rows, fold_title, split_rows
 from snapkit.investigate.triage.findings import Link, Triage, TriageFinding
@@ -41,7 +41,7 @@ DAMAGED = INTACT[0]._replace(verdict="damaged")
 def job(name, *words, role=None, cause="node a was drained", command="nomad node status a", is_service=True):
     states = [State(*tone_of(word, word == "down")) for word in words]
     last_down = max((position for position, word in enumerate(words) if word == "down"), default=None)
-    found = JobStory(("default", name), states, is_service, "exit code 1", last_down)
+    found = JobFacts(("default", name), states, is_service, "exit code 1", last_down)
     if role is not None:
         change = Change(role, "", "", "", "", 1, "nodes/a")
         change.headline, change.object, change.verb = cause, "node a", "drained"
@@ -54,11 +54,11 @@ def finding(severity, title="Policy p grants exec", place="acl_policies/p"):
     return TriageFinding(title, severity, place, advice="snapkit who", title=title, between=(1, 2), **texts)
 
 
-def told(*jobs, findings=(), **fields):
+def incident_with(*jobs, findings=(), **fields):
     start = datetime(2026, 12, 26, 7, 0, tzinfo=UTC)
     metas = [SimpleNamespace(source="a", taken=start + timedelta(hours=n), index=n + 1) for n in range(2)]
     snapshots = [SimpleNamespace(meta=meta) for meta in metas]
-    return Story(snapshots, triage=Triage("a", tuple(findings)), jobs=list(jobs), **fields)
+    return Incident(snapshots, triage=Triage("a", tuple(findings)), jobs=list(jobs), **fields)
 
 
 FINE = job("blog", "healthy", "healthy")
@@ -71,49 +71,77 @@ CALM = "No job was down at 08:00"
 @pytest.mark.parametrize(
     ("case", "expected", "step"),
     [
-        (told(FINE), f"{CALM}. No change was flagged for review.", "Nothing"),
-        (told(), "The cluster had no job at 08:00. No change was flagged for review.", "Nothing"),
-        (told(WEB), "Job web was down at 08:00, because node a was drained.", "Repair node a (drained)."),
+        (incident_with(FINE), f"{CALM}. No change was flagged for review.", "Nothing"),
+        (incident_with(), "The cluster had no job at 08:00. No change was flagged for review.", "Nothing"),
+        (incident_with(WEB), "Job web was down at 08:00, because node a was drained.", "Repair node a (drained)."),
         (
-            told(WEB, job("db", "down", "down", role="likely cause")),
+            incident_with(WEB, job("db", "down", "down", role="likely cause")),
             "Jobs web and db were down at 08:00, probably because node a was drained.",
             "Repair node a (drained).",
         ),
         (
-            told(WEB, job("db", "down", "down", role="cause", cause="x")),
+            incident_with(WEB, job("db", "down", "down", role="cause", cause="x")),
             "Jobs web and db were down at 08:00.",
             "Repair",
         ),
-        (told(WEB, UNTRACED), "Jobs web and db were down at 08:00.", "Repair node a (drained). Follow up"),
-        (told(*[UNTRACED] * 4, FINE), "4 of 5 jobs were down at 08:00.", "Follow up the symptoms of 4 jobs."),
-        (told(job("db", "down", "healthy")), "Job db was down at 07:00, and was back by the last snapshot.", "The out"),
-        (told(job("db", "down", "absent")), "Job db was down at 07:00. No job was down in the last snapshot.", "Check"),
-        (told(CHRONIC), "Job db was down in every snapshot.", "Follow up the symptom of job db."),
+        (incident_with(WEB, UNTRACED), "Jobs web and db were down at 08:00.", "Repair node a (drained). Follow up"),
+        (incident_with(*[UNTRACED] * 4, FINE), "4 of 5 jobs were down at 08:00.", "Follow up the symptoms of 4 jobs."),
         (
-            told(CHRONIC, findings=[finding("warning")]),
+            incident_with(job("db", "down", "healthy")),
+            "Job db was down at 07:00, and was back by the last snapshot.",
+            "The out",
+        ),
+        (
+            incident_with(job("db", "down", "absent")),
+            "Job db was down at 07:00. No job was down in the last snapshot.",
+            "Check",
+        ),
+        (incident_with(CHRONIC), "Job db was down in every snapshot.", "Follow up the symptom of job db."),
+        (
+            incident_with(CHRONIC, findings=[finding("warning")]),
             "1 change needs review. Job db was down in every snapshot.",
             "Find out who made change 1",
         ),
-        (told(UNTRACED, findings=[finding("warning")]), "Job db was down at 08:00. 1 change needs review.", "Follow"),
-        (told(job("db", "scheduled", "failed")), f"{CALM}, but job db had failed.", "Follow up"),
-        (told(job("db", "healthy", "degraded")), f"{CALM}, but job db did not fully work.", "Follow up"),
-        (told(job("db", "healthy", "stopped")), f"{CALM}, but job db had been stopped.", "Check that job db was sto"),
         (
-            told(FINE, job("run", "healthy", "absent", is_service=False), job("old", "stopped", "absent")),
+            incident_with(UNTRACED, findings=[finding("warning")]),
+            "Job db was down at 08:00. 1 change needs review.",
+            "Follow",
+        ),
+        (incident_with(job("db", "scheduled", "failed")), f"{CALM}, but job db had failed.", "Follow up"),
+        (incident_with(job("db", "healthy", "degraded")), f"{CALM}, but job db did not fully work.", "Follow up"),
+        (
+            incident_with(job("db", "healthy", "stopped")),
+            f"{CALM}, but job db had been stopped.",
+            "Check that job db was sto",
+        ),
+        (
+            incident_with(FINE, job("run", "healthy", "absent", is_service=False), job("old", "stopped", "absent")),
             f"{CALM}. No change was flagged for review.",
             "Nothing",
         ),
-        (told(FINE, lost_nodes=["n1"]), f"{CALM}, but 1 node was unreachable.", "Check 1 unreachable node: n1."),
-        (told(FINE, findings=[finding("note")]), f"{CALM}. No change was flagged for review.", "Nothing"),
-        (told(FINE, findings=[finding("warning")]), f"{CALM}. 1 change needs review.", "Find out who made change 1."),
-        (told(WEB, findings=[finding("error")]), "Policy p grants exec. 1 job was down at 08:00.", "Find out who made"),
         (
-            told(findings=[finding("error", title) for title in "AABC"]),
+            incident_with(FINE, lost_nodes=["n1"]),
+            f"{CALM}, but 1 node was unreachable.",
+            "Check 1 unreachable node: n1.",
+        ),
+        (incident_with(FINE, findings=[finding("note")]), f"{CALM}. No change was flagged for review.", "Nothing"),
+        (
+            incident_with(FINE, findings=[finding("warning")]),
+            f"{CALM}. 1 change needs review.",
+            "Find out who made change 1.",
+        ),
+        (
+            incident_with(WEB, findings=[finding("error")]),
+            "Policy p grants exec. 1 job was down at 08:00.",
+            "Find out who made",
+        ),
+        (
+            incident_with(findings=[finding("error", title) for title in "AABC"]),
             "A. B.",
             "Find out who made changes 1, 2, 3 and 4",
         ),
-        (told(jobs_problem="x"), "The health of the jobs is unknown.", "Read the errors"),
-        (told(FINE, triage_problem="x"), f"{CALM}. The changes could not be examined.", "Read the errors"),
+        (incident_with(jobs_problem="x"), "The health of the jobs is unknown.", "Read the errors"),
+        (incident_with(FINE, triage_problem="x"), f"{CALM}. The changes could not be examined.", "Read the errors"),
     ],
 )
 def test_the_headline_and_the_first_step(case, expected, step):
@@ -131,22 +159,22 @@ def test_the_headline_and_the_first_step(case, expected, step):
 )
 def test_a_flaw_in_the_evidence_is_always_stated(verdict, fact, step):
     files = [*INTACT, DAMAGED._replace(verdict=verdict)]
-    assert headline(told(WEB, findings=[finding("error")]), files).endswith(fact)
-    assert answers(told(), files)[-1].answer.startswith("1 of 3 files ")
-    assert what_to_do(told(), files).startswith(step)
+    assert headline(incident_with(WEB, findings=[finding("error")]), files).endswith(fact)
+    assert answers(incident_with(), files)[-1].answer.startswith("1 of 3 files ")
+    assert what_to_do(incident_with(), files).startswith(step)
 
 
 def test_without_an_intact_file_nothing_is_claimed():
-    assert headline(Story([]), [DAMAGED] * 2) == "No file is intact, so the state of the cluster is unknown."
-    assert [answer.answer for answer in answers(Story([]), [DAMAGED])[1:]] == ["Unknown", "Unknown"]
-    [plan] = plans(Story([]), [DAMAGED], LockOut(), 200)
-    assert [step.commands for step in plan.steps] == [["snapkit verify a.snap"]]
+    assert headline(Incident([]), [DAMAGED] * 2) == "No file is intact, so the state of the cluster is unknown."
+    assert [answer.answer for answer in answers(Incident([]), [DAMAGED])[1:]] == ["Unknown", "Unknown"]
+    [checklist] = checklists(Incident([]), [DAMAGED], LockOut(), 200)
+    assert [step.commands for step in checklist.steps] == [["snapkit verify a.snap"]]
 
 
 def test_the_answer_counts_each_job_once_and_says_how_sure_it_is():
     failed = job("a", "healthy", "failed", role="likely cause")
     impaired = job("b", "healthy", "waiting", role="trigger")
-    jobs = answers(told(WEB, UNTRACED, failed, impaired, FINE, job("c", "healthy", "absent")), INTACT)[0]
+    jobs = answers(incident_with(WEB, UNTRACED, failed, impaired, FINE, job("c", "healthy", "absent")), INTACT)[0]
     assert jobs.question.startswith("5 jobs")
     assert jobs.answer == "2 down, 1 failed, 1 impaired"
     assert jobs.limit == "1 with a cause, 1 with a likely cause, 1 not traced, 1 not examined."
@@ -157,7 +185,12 @@ def lock_out(*rows, has_acls=True, has_secrets=True):
 
 
 def objects_to_decide_on(case):
-    return [name for plan in plans(case, INTACT, lock_out(), 200) for step in plan.steps for name, _ in step.objects]
+    return [
+        name
+        for checklist in checklists(case, INTACT, lock_out(), 200)
+        for step in checklist.steps
+        for name, _ in step.objects
+    ]
 
 
 def about_job(name, index=2, severity="error", version=0, **fields):
@@ -167,32 +200,32 @@ def about_job(name, index=2, severity="error", version=0, **fields):
 
 def test_only_an_urgent_finding_prints_the_lock_out():
     for severity, is_printed in (("warning", False), ("error", True)):
-        _, plan = plans(told(findings=[finding(severity)]), INTACT, lock_out(), 200)
-        assert any(step.commands for step in plan.steps) == is_printed
-        assert ("All automation stops" if is_printed else "lost-token") in plan.steps[0].title
-    assert plans(told(findings=[finding("note")]), INTACT, lock_out(), 200) == []
+        _, checklist = checklists(incident_with(findings=[finding(severity)]), INTACT, lock_out(), 200)
+        assert any(step.commands for step in checklist.steps) == is_printed
+        assert ("All automation stops" if is_printed else "lost-token") in checklist.steps[0].title
+    assert checklists(incident_with(findings=[finding("note")]), INTACT, lock_out(), 200) == []
 
 
 @pytest.mark.parametrize(("has_secrets", "limit"), [(False, 200), (True, 1)])
 def test_an_incomplete_rotation_names_the_call_for_the_rest(has_secrets, limit):
     steps = lock_out(*[RotationRow(*"abcdefghij")] * 2, has_secrets=has_secrets)
-    _, lockout = plans(told(findings=[finding("error")]), [*INTACT, DAMAGED], steps, limit)[:2]
+    _, lockout = checklists(incident_with(findings=[finding("error")]), [*INTACT, DAMAGED], steps, limit)[:2]
     assert lockout.steps[-1].commands == ["snapkit.rotation_list('a.snap', 'b.snap')"]
 
 
 def test_the_lock_out_names_the_flagged_jobs_that_can_still_run():
     jobs = [job("miner", "absent", "healthy"), job("off", "healthy", "stopped"), job("gone", "healthy", "absent")]
     findings = [*(about_job(each.name) for each in jobs), about_job(FINE.name, outcome="undone")]
-    assert objects_to_decide_on(told(*jobs, FINE, findings=findings)) == ["job miner"]
+    assert objects_to_decide_on(incident_with(*jobs, FINE, findings=findings)) == ["job miner"]
 
 
 @pytest.mark.parametrize(("index", "expected"), [(3, ["job miner"]), (2, [])])
 def test_a_flagged_job_that_is_newer_than_the_last_snapshot_gets_a_step(index, expected):
-    assert objects_to_decide_on(told(findings=[about_job("miner", index)])) == expected
+    assert objects_to_decide_on(incident_with(findings=[about_job("miner", index)])) == expected
 
 
 def test_a_job_that_was_removed_is_not_said_to_be_back():
-    case = told(job("db", "down", "healthy"), job("web", "down", "absent"))
+    case = incident_with(job("db", "down", "healthy"), job("web", "down", "absent"))
     assert headline(case, INTACT) == "Jobs db and web were down at 07:00. No job was down in the last snapshot."
 
 
@@ -201,64 +234,66 @@ def test_a_cause_is_flagged_only_if_the_finding_has_the_same_write(index, expect
     web = job("web", "healthy", "down", role="cause")
     web.explanation.cause.raft_index = 7
     drain = replace(finding("warning"), actions=(Action(Verb.DRAINED, "nodes", ("a",), (1, 9), index=index),))
-    assert told(web, findings=[drain]).flagged_causes.get(web.key) == expected
+    assert incident_with(web, findings=[drain]).flagged_causes.get(web.key) == expected
 
 
 def test_urgent_findings_come_before_the_others():
-    step = what_to_do(told(findings=[finding("error"), finding("warning"), finding("warning")]), INTACT)
+    step = what_to_do(incident_with(findings=[finding("error"), finding("warning"), finding("warning")]), INTACT)
     assert step.startswith("Find out who made change 1.")
     assert step.endswith("Then review 2 more.")
 
 
 def test_a_finding_keeps_its_number_below_a_note():
-    case = told(FINE, findings=[finding("warning"), finding("note"), about_job("blog", severity="warning")])
+    case = incident_with(FINE, findings=[finding("warning"), finding("note"), about_job("blog", severity="warning")])
     assert [row.findings for row in job_rows(case, 0, None).shown] == [[3]]
-    assert [step.title[0] for step in plans(case, INTACT, LockOut(), 200)[0].steps] == ["1", "3"]
+    assert [step.title[0] for step in checklists(case, INTACT, LockOut(), 200)[0].steps] == ["1", "3"]
     assert "changes 1 and 3" in what_to_do(case, INTACT)
 
 
 def test_a_new_job_is_to_be_stopped_and_an_old_one_reverted():
-    case = told(job("miner", "absent", "healthy"), FINE, findings=[about_job("miner"), about_job("blog", version=4)])
+    case = incident_with(
+        job("miner", "absent", "healthy"), FINE, findings=[about_job("miner"), about_job("blog", version=4)]
+    )
     assert what_to_do(case, INTACT).endswith("lock out; stop job miner; revert job blog.")
 
 
 def test_the_changed_field_is_in_the_headline_and_in_the_first_step():
     web = job("web", "healthy", "down", role="cause", cause="node a was changed")
     web.explanation.cause.difference = "now lacks meta.rack"
-    assert headline(told(web), INTACT).endswith("because node a was changed (now lacks meta.rack).")
-    assert what_to_do(told(web), INTACT) == "Repair node a (now lacks meta.rack)."
+    assert headline(incident_with(web), INTACT).endswith("because node a was changed (now lacks meta.rack).")
+    assert what_to_do(incident_with(web), INTACT) == "Repair node a (now lacks meta.rack)."
 
 
 def test_a_breach_through_an_exposure_names_the_way_in():
     exposure = replace(finding("error", "triage.holds-management-secret"), token_made=(2,))
     way_in = about_job("heir", severity="warning", links=(Link(1, "", "", ""),))
-    case = told(job("heir", "absent", "healthy"), findings=[exposure, finding("warning"), way_in])
+    case = incident_with(job("heir", "absent", "healthy"), findings=[exposure, finding("warning"), way_in])
     assert headline(case, INTACT) == "An exposed management token made 1 flagged change."
     assert what_to_do(case, INTACT).endswith("made change 3. If nobody can account for it: lock out; stop job heir.")
 
 
 def test_the_headline_begins_with_what_was_not_undone():
-    case = told(findings=[replace(finding("error", "A"), outcome="undone"), finding("error", "B")])
+    case = incident_with(findings=[replace(finding("error", "A"), outcome="undone"), finding("error", "B")])
     assert headline(case, INTACT) == "B. A."
 
 
 def test_a_flagged_job_is_not_missed():
-    case = told(job("miner", "healthy", "absent"), findings=[finding("warning", place="jobs/default/miner")])
+    case = incident_with(job("miner", "healthy", "absent"), findings=[finding("warning", place="jobs/default/miner")])
     assert what_to_do(case, INTACT) == "Find out who made change 1."
 
 
 def test_each_job_of_a_shared_finding_refers_to_it():
     actions = tuple(about_job(name).actions[0] for name in "ab")
     miners = replace(finding("warning", place="jobs/default/a"), actions=actions)
-    case = told(job("a", "healthy", "absent"), job("b", "healthy", "absent"), findings=[miners])
+    case = incident_with(job("a", "healthy", "absent"), job("b", "healthy", "absent"), findings=[miners])
     assert [row.findings for row in job_rows(case, 0, None).shown] == [[1], [1]]
     assert what_to_do(case, INTACT) == "Find out who made change 1."
 
 
 @pytest.mark.parametrize("has_tokens", [True, False])
 def test_an_open_cluster_is_closed_before_any_rotation(has_tokens):
-    case = told(findings=[finding("error")], has_tokens=has_tokens)
-    _, lockout = plans(case, INTACT, lock_out(has_acls=has_tokens), 200)
+    case = incident_with(findings=[finding("error")], has_tokens=has_tokens)
+    _, lockout = checklists(case, INTACT, lock_out(has_acls=has_tokens), 200)
     assert ("enable ACLs" in lockout.steps[0].title) != has_tokens
     assert ("enable ACLs" in what_to_do(case, INTACT)) != has_tokens
     assert ("token leaked" in lockout.remark) == has_tokens
@@ -266,20 +301,20 @@ def test_an_open_cluster_is_closed_before_any_rotation(has_tokens):
 
 def test_the_fold_does_not_hide_that_services_were_turned_off():
     ended = [job("a", "healthy", "stopped"), job("b", "healthy", "absent")]
-    rows = job_rows(told(*[UNTRACED] * 18, *ended, FINE), 0, None)
+    rows = job_rows(incident_with(*[UNTRACED] * 18, *ended, FINE), 0, None)
     assert rows.fold_title == "3 more jobs, 2 of them removed or stopped"
 
 
 def test_none_down_does_not_hide_a_stopped_service():
-    assert answers(told(FINE, job("db", "healthy", "stopped")), INTACT)[0].answer == "None down, 1 stopped"
+    assert answers(incident_with(FINE, job("db", "healthy", "stopped")), INTACT)[0].answer == "None down, 1 stopped"
 
 
 def test_many_outages_begin_with_what_most_of_them_share():
-    shared = told(*[UNTRACED] * 3, *[WEB] * 4)
+    shared = incident_with(*[UNTRACED] * 3, *[WEB] * 4)
     assert what_to_do(shared, INTACT).startswith(
         "Start with what 4 jobs share: node a was drained. Then go through 3 other"
     )
-    separate = told(*(job(name, "healthy", "down", role="cause", cause=name) for name in "abcdefg"))
+    separate = incident_with(*(job(name, "healthy", "down", role="cause", cause=name) for name in "abcdefg"))
     assert what_to_do(separate, INTACT).startswith("Repair")
 
 
@@ -288,7 +323,7 @@ def test_only_a_certain_purge_is_given_as_the_end_of_a_job(doubt, monkeypatch):
     purge = Action(Verb.PURGED, "jobs", ("default", "db"), (1, 2), **doubt)
     monkeypatch.setattr(facts, "ledger", lambda *_, **__: [purge])
     times = SimpleNamespace(windows=lambda actions: [(None, None)] * len(actions))
-    series = SimpleNamespace(snapshots=told().snapshots, tokens={}, times=times)
+    series = SimpleNamespace(snapshots=incident_with().snapshots, tokens={}, times=times)
     ended = job("db", "healthy", "absent")
     facts._add_endings([ended], series, None)
     assert (ended.ending is None) == bool(doubt)
@@ -297,30 +332,30 @@ def test_only_a_certain_purge_is_given_as_the_end_of_a_job(doubt, monkeypatch):
 def test_an_object_of_a_finding_is_not_counted_as_unflagged():
     flagged, other = (SimpleNamespace(number=None, actions=(name,)) for name in "ab")
     found = Triage("a", (replace(finding("error"), actions=("a",)),), lines=(flagged, other))
-    assert Story([], triage=found).unflagged == [other]
+    assert Incident([], triage=found).unflagged == [other]
 
 
 def test_jobs_with_one_remedy_share_a_step_and_names_are_quoted():
     jobs = [WEB, job("api", "down", "down", role="cause"), job("a b", "down", "down")]
-    [plan] = plans(told(*jobs), INTACT, LockOut(), 200)
-    assert plan.steps[0].title == "web, api: node a was drained"
-    assert [step.commands for step in plan.steps] == [
+    [checklist] = checklists(incident_with(*jobs), INTACT, LockOut(), 200)
+    assert checklist.steps[0].title == "web, api: node a was drained"
+    assert [step.commands for step in checklist.steps] == [
         ["nomad node status a"],
         ["snapkit why 'default/a b' a.snap b.snap"],
     ]
     for key in (("-o", "web"), ("default", "a\nb")):
-        [plan] = plans(told(replace(UNTRACED, key=key)), INTACT, LockOut(), 200)
-        assert plan.steps[0].commands == []
+        [checklist] = checklists(incident_with(replace(UNTRACED, key=key)), INTACT, LockOut(), 200)
+        assert checklist.steps[0].commands == []
 
 
 def test_the_fold_counts_what_the_first_screen_leaves_out():
-    rows = job_rows(told(*[UNTRACED] * 30, FINE, replace(FINE, is_followed=False)), 0, 5)
+    rows = job_rows(incident_with(*[UNTRACED] * 30, FINE, replace(FINE, is_followed=False)), 0, 5)
     assert (len(rows.shown), len(rows.folded)) == (18, 5)
     assert rows.fold_title == "14 more jobs, 12 of them down, failed or impaired (5 are listed)"
 
 
 def test_many_findings_of_one_rule_do_not_hide_another():
-    case = told(findings=[*[finding("error", "A")] * 6, finding("error", "B"), finding("note", "C")])
+    case = incident_with(findings=[*[finding("error", "A")] * 6, finding("error", "B"), finding("note", "C")])
     shown, folded = split_rows(finding_rows(case.findings, case.axis), 5)
     assert [row.number for row in shown] == [1, 2, 3, 4, 7]
     assert fold_title(folded, 3) == "2 more changes to review and 1 minor change"

@@ -26,7 +26,7 @@ def test_an_earlier_outage_is_found_if_its_job_gets_no_row(monkeypatch):
     monkeypatch.setattr(facts, "MAX_DETAILED", 0)
     # In this order, the jobs that broke on Friday have recovered.
     with snapkit.open(path_of("outage/friday")) as first, snapkit.open(path_of("outage/thursday")) as last:
-        whole, cut = (facts.tell([first, last], None, Triage("a", ()), rows) for rows in (None, 0))
+        whole, cut = (facts.gather_facts([first, last], None, Triage("a", ()), rows) for rows in (None, 0))
     assert whole.down_earlier
     assert cut.down_earlier == whole.down_earlier
     assert cut.in_trouble == whole.in_trouble
