@@ -26,7 +26,7 @@ from snapkit.investigate.redact.profiles import Profile
 from snapkit.investigate.redact.redactor import redact
 
 PROFILES: tuple[Profile, ...] = ("share", "training", "strict")
-LOOK = 0.05  # seconds between two measurements of the memory
+SAMPLE_INTERVAL = 0.05  # seconds between two measurements of the memory
 
 
 def zlib_floor(path: str) -> None:
@@ -74,7 +74,7 @@ class Memory:
     def __init__(self) -> None:
         self.most = 0
         self._ended = threading.Event()
-        self._thread = threading.Thread(target=self._look, daemon=True)
+        self._thread = threading.Thread(target=self._sample, daemon=True)
         self._thread.start()
 
     def end(self) -> int:
@@ -83,8 +83,8 @@ class Memory:
         self._thread.join()
         return self.most
 
-    def _look(self) -> None:
-        while not self._ended.wait(LOOK):
+    def _sample(self) -> None:
+        while not self._ended.wait(SAMPLE_INTERVAL):
             self.most = max(self.most, sum(map(_own, [os.getpid(), *_children()])))
 
 

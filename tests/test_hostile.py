@@ -34,7 +34,7 @@ SMALL = samples.archive(
 )
 
 
-def looks(snap: snapkit.Snapshot) -> list[Callable[[], Any]]:
+def operations(snap: snapkit.Snapshot) -> list[Callable[[], Any]]:
     """Return all ways to read a snapshot."""
     ways: list[Callable[[], Any]] = [
         lambda: repr(snap),
@@ -69,9 +69,9 @@ def holds(source: bytes) -> bool:
         says_what_and_where(error)
         return False
     with snap:
-        for look in looks(snap):
+        for operation in operations(snap):
             try:
-                look()
+                operation()
             except SnapshotError as error:
                 says_what_and_where(error)
     return True
@@ -247,12 +247,12 @@ BOMB = """
 
     inside_a_record = bytes([0x80, 0, 0xC6, 255, 255, 255, 255])
     free = snapkit.Limits(ratio=1e9)
-    print(outcome(look_at_all, Bomb("state.bin", inside_a_record)))
-    print(outcome(look_at_all, Bomb("state.bin", inside_a_record), limits=free))
-    print(outcome(look_at_all, Bomb("state.bin", inside_a_record), limits=snapkit.Limits(ratio=1e9, total=100 << 20)))
-    print(outcome(look_at_all, Bomb("meta.json")))
-    print(outcome(look_at_all, Bomb("meta.json"), limits=free))
-    print(outcome(look_at_all, Bomb("x"), limits=free))
+    print(outcome(read_all, Bomb("state.bin", inside_a_record)))
+    print(outcome(read_all, Bomb("state.bin", inside_a_record), limits=free))
+    print(outcome(read_all, Bomb("state.bin", inside_a_record), limits=snapkit.Limits(ratio=1e9, total=100 << 20)))
+    print(outcome(read_all, Bomb("meta.json")))
+    print(outcome(read_all, Bomb("meta.json"), limits=free))
+    print(outcome(read_all, Bomb("x"), limits=free))
 """
 
 
@@ -283,7 +283,7 @@ CLAIMS = """
         sources = [b"\\x80\\0" + claim, b"\\x80\\0" + field, b"\\x80\\x05\\x91" + claim, claim, b"\\x80\\xc8" + claim]
         for state in sources:
             for source in (state, forge.archive(state)):
-                print(outcome(look_at_all, source))
+                print(outcome(read_all, source))
 """
 
 
@@ -303,7 +303,7 @@ DEPTHS = """
                 b"\\x80\\xc8\\x81" + forge.pack("x") + deep,
                 b"\\x80\\5\\x91" + deep,
             ):
-                print(depth, outcome(look_at_all, forge.archive(state)).partition(":")[0])
+                print(depth, outcome(read_all, forge.archive(state)).partition(":")[0])
 """
 
 
@@ -321,7 +321,7 @@ WIDE = """
     many = forge.record(0, {"ID": "a"}) * 40_000
     types = b"".join(forge.record(byte, {"ID": "a"}) for byte in range(256))
     for state in (wide, keys, long, many, types):
-        print(outcome(look_at_all, forge.archive(b"\\x80" + state), limits=snapkit.Limits(ratio=1e9)))
+        print(outcome(read_all, forge.archive(b"\\x80" + state), limits=snapkit.Limits(ratio=1e9)))
 """
 
 

@@ -24,7 +24,7 @@ from tests.support import forge
 from tests.test_hostile import SMALL, odd_records, real_state, says_what_and_where
 
 
-def looks(snap: snapkit.Snapshot, other: snapkit.Snapshot) -> Iterator[Callable[[], Any]]:
+def operations(snap: snapkit.Snapshot, other: snapkit.Snapshot) -> Iterator[Callable[[], Any]]:
     """Yield all ways to investigate a snapshot."""
     yield lambda: told(compare(snap, other, reveal=True, noise=True))
     yield lambda: told(compare(other, snap))
@@ -56,9 +56,9 @@ def told(changes: Changes) -> None:
 
 def holds(source: bytes) -> None:
     with suppress(SnapshotError), snapkit.open(source) as snap, snapkit.open(SMALL) as other:
-        for look in looks(snap, other):
+        for operation in operations(snap, other):
             try:
-                look()
+                operation()
             except SnapshotError as error:
                 says_what_and_where(error)
 

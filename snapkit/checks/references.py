@@ -188,7 +188,7 @@ def identity_key(subject: CheckInput) -> Iterator[PlaceAndMessage]:
         yield f"{BEFORE_KEY_ID}{key_id}", f"the identities of {count} need it. {as_sentence(reason)}"
 
 
-# -- leftovers of terminal allocations
+# -- records that terminal allocations leave behind
 
 
 def _terminal_allocs(subject: CheckInput) -> set[str]:

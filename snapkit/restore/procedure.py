@@ -177,7 +177,7 @@ def offer_repair(replacement: Replacement, checked: Checked) -> Checked:
     if not _has_expected_state(checked) or not may_offer(replacement, checked):
         dialog.passed("stopped", "")
         return checked
-    workloads = _last_look(replacement, checked)
+    workloads = _last_check(replacement, checked)
     dead = safe_to_restart(replacement, workloads)
     jobs = {allocation.job for allocation in dead}
     newer = _newer_tasks(replacement, workloads).wait(dead)
@@ -231,7 +231,7 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
     """Check that each job works that worked in the snapshot, and work out what is left to the operator."""
     if not _has_expected_state(checked):
         return checked
-    workloads = _last_look(replacement, checked)
+    workloads = _last_check(replacement, checked)
     newer = {}
     if client_status.need_restart(checked):
         workloads = workloads.with_unknown_versions()
@@ -260,7 +260,7 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
     return replace(checked, workloads=workloads).with_findings(findings, instead_of=(*JOB_CHECKS, BLOCKED))
 
 
-def _last_look(replacement: Replacement, checked: Checked) -> Workloads:
+def _last_check(replacement: Replacement, checked: Checked) -> Workloads:
     """Look at the jobs again if they may have changed, and wait for those that may still start."""
     earlier = checked.workloads
     assert earlier is not None

@@ -63,8 +63,8 @@ class JobReport:
                 f"Nomad did not start these jobs again: {listed(list(map(key_text, absent)), 10)}. It runs a sysbatch "
                 f"job only once on each node, so purge it, as with `{purge}`, and run its file again."
             )
-        blocking = [*self.workloads.overbooking, *(leftover for _, leftover in self.workloads.shared_ports())]
-        if blocked := sorted({leftover.node_name for leftover in blocking}):
+        blocking = [*self.workloads.overbooking, *(stopped for _, stopped in self.workloads.shared_ports())]
+        if blocked := sorted({stopped.node_name for stopped in blocking}):
             sentences.append(f"Nomad places nothing on {listed(blocked, 10)}.")
         return " ".join(sentences)
 

@@ -271,13 +271,13 @@ class RecoverObjects(Runbook):
         skipped = set(jobs["Target"][jobs["Action"] == "skip"])
         reported = {each["ID"] for each in list_allocations(self.client)}  # Without a restore, Nomad's status is true.
         watch = JobWatch(self.client, goals, LastReports(running=reported))
-        should_run = watch.look(expected).counts
+        should_run = watch.read(expected).counts
         stopped = [key_text(job) for job in expected if job in skipped and job not in should_run]
         if stopped:
             names = listed(stopped, 10)
             self.fail(f"These jobs were stopped or scaled to zero after the backup: {names}.", _OVERWRITE)
-        self.wait_until_empty(lambda: _not_recovered(watch.look(expected), expected))
-        workloads = watch.look(expected)
+        self.wait_until_empty(lambda: _not_recovered(watch.read(expected), expected))
+        workloads = watch.read(expected)
         described = {job: f"{key_text(job)} ({workloads.counts.get(job, 'stopped')})" for job in expected}
         if waiting := _not_recovered(workloads, expected):
             names = listed([described[job] for job in waiting], 10)

@@ -58,7 +58,7 @@ def private(tmp_path: Path) -> Callable[[str], Path]:
 # -- real archives
 
 #: The findings that the recorded events explain (data/README.md).
-STORY: dict[str, dict[str, set[str]]] = {
+EXPECTED_FINDINGS: dict[str, dict[str, set[str]]] = {
     "v0.12.12/monday": {},
     "v0.12.12/tuesday": {
         "state.deletion": {"table acl_tokens"},  # `ops dashboard` was deleted.
@@ -93,7 +93,7 @@ STORY: dict[str, dict[str, set[str]]] = {
 }
 
 
-@pytest.mark.parametrize("archive", STORY)
+@pytest.mark.parametrize("archive", EXPECTED_FINDINGS)
 def test_a_real_archive_is_ok_and_each_finding_has_an_explanation(archive: str, private: Callable[[str], Path]) -> None:
     report = verify(private(archive))
     assert report.ok
@@ -113,7 +113,7 @@ def test_a_real_archive_is_ok_and_each_finding_has_an_explanation(archive: str, 
             found.setdefault(finding.check, set()).add(finding.place)
     if jobs:
         found["refs.eval-job"] = {f"{count} {job}" for job, count in jobs.items()}
-    assert found == STORY[archive]
+    assert found == EXPECTED_FINDINGS[archive]
 
 
 def test_the_generated_archive_is_ok_but_has_broken_references(private: Callable[[str], Path]) -> None:
@@ -484,4 +484,4 @@ def test_each_row_of_the_documentation_is_a_check() -> None:
 
 
 def test_every_archive_has_expected_findings() -> None:
-    assert set(STORY) | {"every-table/every-table"} == set(ARCHIVES)
+    assert set(EXPECTED_FINDINGS) | {"every-table/every-table"} == set(ARCHIVES)

@@ -278,11 +278,11 @@ class Watch:
         self.folder = folder
         self.secrets = secrets
         self.seen: set[str] = set()
-        self.looks = 0
+        self.scans = 0
         self.of_other_tests = {name for name in files() if not name.startswith(str(folder))}
 
     def __call__(self, *_: object) -> None:
-        self.looks += 1
+        self.scans += 1
         there = files() | {str(path): path.read_bytes() for path in self.folder.rglob("*") if path.is_file()}
         found = {name for name, data in there.items() if any(secret in data for secret in self.secrets)}
         self.seen |= found - self.of_other_tests
@@ -305,7 +305,7 @@ def test_saving_writes_no_plain_text_to_disk(raw: Callable[..., Raw], watch: Wat
     client = Client(raw(http(LARGE)).address)
     client.save(tmp_path / "a.age", encrypt_to=TO_ME, progress=watch)
     client.save("memory://watched.age", encrypt_to=TO_ME, progress=watch)
-    assert (watch.seen, watch.looks > 10) == (set(), True)
+    assert (watch.seen, watch.scans > 10) == (set(), True)
     client.save(tmp_path / "a.snap", progress=watch)
     assert watch.seen, "a plain one has, or this would see nothing"
     fsspec.filesystem("memory").rm("/watched.age")
@@ -318,7 +318,7 @@ def test_restoring_writes_no_plain_text_to_disk(raw: Callable[..., Raw], watch: 
     client = Client(raw(http()).address)
     for source in (path, io.BytesIO(path.read_bytes())):
         client.restore(source, identity=MINE, progress=watch)
-    assert (watch.seen, watch.looks > 5) == (set(), True)
+    assert (watch.seen, watch.scans > 5) == (set(), True)
     client.restore(SimpleNamespace(read=io.BytesIO(LARGE).read), progress=watch)  # type: ignore[arg-type]
     assert watch.seen, "a plain one has, or this would see nothing"
 
@@ -341,7 +341,7 @@ def test_serving_writes_no_plain_text_to_disk(watch: Watch) -> None:
         seconds[0] = 100.0
         assert {node["Status"] for node in client.nodes()} == {"down"}, "The state was changed"
         watch()
-    assert (watch.seen, watch.looks > 3) == (set(), True)
+    assert (watch.seen, watch.scans > 3) == (set(), True)
     with snapkit.serve(MONDAY):
         watch()
     assert watch.seen, "a plain one has, or this would see nothing"

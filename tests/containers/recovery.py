@@ -11,7 +11,7 @@ from tests.containers.judge import Judge
 from tests.containers.scenario import NODES, stage
 from tests.containers.world import all_tasks, observe
 
-#: `in-place` keeps the server. The others lose it, and differ in what makes the clients obey the new one.
+#: `in-place` keeps the server. The others lose it, and differ in what makes the clients follow the new one.
 WAYS = ("in-place", "raise-index", "restart-clients")
 EVIDENCE = ("jobs", "allocations", "evaluations", "deployments", "nodes")
 
@@ -47,15 +47,15 @@ class Recovery(Incident):
 
         outcome = operator.restore(plan, raise_index=way == "raise-index")
         outcome = self.repair(outcome)
-        self.look("after the run", lambda world: judge.after_run(world, outcome))
+        self.check_stage("after the run", lambda world: judge.after_run(world, outcome))
         self.start_new_job("after the run")
 
         self.finish(outcome)
-        self.look("after the steps", judge.after_steps)
+        self.check_stage("after the steps", judge.after_steps)
         self.start_new_job("after the steps")
         self.stop_all_jobs()
 
-    def look(self, stage, find_faults):
+    def check_stage(self, stage, find_faults):
         faults = self.settle(lambda: find_faults(observe(self.cluster)))
         self.say(f"The nodes {stage}", observe(self.cluster).table())
         evidence = {name: self.cluster.get(f"{name}?namespace=*") for name in EVIDENCE}
@@ -63,7 +63,7 @@ class Recovery(Incident):
         self.complain(stage, faults)
 
     def start_new_job(self, stage):
-        """Check that each node accepts a job with a port. This wakes the clients, so it comes after `look()`."""
+        """Check that each node accepts a job with a port. This wakes the clients, so it comes after `check_stage()`."""
         job = Job("newcomer", "raw_exec", "system", pool="all")
 
         def refusals():

@@ -139,7 +139,7 @@ def test_a_sidecar_without_its_main_task_fails_the_restore(cluster, tmp_path, mo
     until(lambda: snapkit.resume_restore(snapkit.Client.from_env(), journal, timeout=5).ok, "a check that passes")
 
 
-def test_a_node_that_a_ghost_overbooks_fails_the_restore_until_its_restart(cluster, tmp_path):
+def test_a_node_that_a_dead_allocation_overbooks_fails_the_restore_until_its_restart(cluster, tmp_path):
     (node,) = cluster.add_nodes({"one": {}})
     deploy(cluster, [LARGE], 1)
     backup = cluster.save(tmp_path / "backup.snap")

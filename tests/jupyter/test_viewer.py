@@ -81,12 +81,12 @@ def test_one_snapshot_leads_to_what_happened_in_its_folder(folder: Path) -> None
     assert "wednesday.snap" not in dict(browser.compare_list.options), "it is no other snapshot"
     assert "Tuesday.SNAP" in dict(browser.compare_list.options)
     buttons(browser.widget)["What happened"].click()
-    note, story = browser.object.children[0].children
+    note, what_happened = browser.object.children[0].children
     assert "3 snapshots in this directory." in note.value
     assert "cut.snap" in note.value
     assert "other.snap" in note.value
-    assert "week/monday.snap" in story.children[0].value
-    assert "Who could have changed it" in buttons(story)
+    assert "week/monday.snap" in what_happened.children[0].value
+    assert "Who could have changed it" in buttons(what_happened)
 
 
 def test_copied_code_works_in_a_notebook_beside_the_file(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,7 +1,7 @@
 """A cluster of any size in this process, with a simulated clock. It counts the requests.
 
-Its clients behave like those of Nomad 1.11: they have no statistics, and never report a ghost. Its scheduler replaces a
-stopped allocation at once, on the first eligible node of the job's pool, or later if there is none.
+Its clients behave like those of Nomad 1.11: they have no statistics, and never report a dead allocation. Its scheduler
+replaces a stopped allocation at once, on the first eligible node of the job's pool, or later if there is none.
 """
 
 import random
@@ -247,7 +247,7 @@ class MockCluster(Client):
 
 
 def large_cluster(nodes=1500, pools=3):
-    """Return a cluster with 17 allocations for each node. 2% of them are ghosts, and 5% of the clients are silent."""
+    """Return a cluster with 17 allocations for each node. 2% of them are dead, and 5% of the clients are silent."""
     cluster = MockCluster(nodes, pools)
     chance = random.Random(1)
     names = list(cluster.node_stubs)

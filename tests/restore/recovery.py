@@ -72,21 +72,21 @@ class Recovery:
             path.write_bytes(samples.archive({"jobs": newer_jobs, "allocs": self.newer, "nodes": nodes}))
             self.journal.write("rollback-save" if self.is_rollback else "safety-save", "begun", path=str(path))
 
-    def look(self, probes=None, *, named=(), silent=(), orphans=(), awaits_data=False):
+    def check(self, probes=None, *, named=(), silent=(), orphans=(), awaits_data=False):
         """Return the numbered list. With `probes`, the result for each node, there is a repair first."""
         replacement = self.replacement
         watch = JobWatch(self.cluster, self.goals, elsewhere=running_elsewhere(orphans))
         clients = {name: name for name in self.cluster.node_stubs}
-        checked = Checked(Report("", ()), None, watch.look(), watch, clients=clients, silent=silent, orphans=orphans)
+        checked = Checked(Report("", ()), None, watch.read(), watch, clients=clients, silent=silent, orphans=orphans)
         if probes is not None:
             results = [
                 Probed(name, name, result, responds=name not in self.cluster.silent)
                 for name, result in zip(clients, probes, strict=True)
             ]
-            obeying = [probe.node for probe in results if probe.result == "accepts"]
+            accepting = [probe.node for probe in results if probe.result == "accepts"]
             ignoring = [probe.node for probe in results if probe.result == "ignores"]
             others = [probe.node for probe in results if probe.result == "not probed"]
-            self.journal.write("probe", "done", obeying=obeying, ignoring=ignoring, not_probed=others)
+            self.journal.write("probe", "done", obeying=accepting, ignoring=ignoring, not_probed=others)
             checked = replace(checked, probes=results)
         checked = checked.with_findings(client_status.advice_to_restart(replacement))
         if replacement.dialog.offers_restart:

@@ -202,9 +202,11 @@ def _jobs(_):
     allocations = [Allocation(name, ("default", name), "service", name) for name in ("lost", "failed", "unknown")]
     jobs = {allocation.job: allocation.state for allocation in allocations}
     jobs |= {WEB: "starting", ("default", "idle"): "starting"}
-    leftovers = (Allocation("old", WEB, "service", "lost"),)
+    stopped_allocs = (Allocation("old", WEB, "service", "lost"),)
     counts = {WEB: JobCount(0, 1, 1)}
-    workloads = Workloads(tuple(allocations), jobs, counts, leftovers=leftovers, down=(WEB,), overbooking=leftovers)
+    workloads = Workloads(
+        tuple(allocations), jobs, counts, leftovers=stopped_allocs, down=(WEB,), overbooking=stopped_allocs
+    )
     return job_findings.job_findings(workloads, is_final=True)
 
 

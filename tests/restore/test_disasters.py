@@ -76,5 +76,5 @@ def test_an_allocation_that_failed_since_the_backup_is_restarted_unless_nomad_do
         return samples.archive({"jobs": [job], "allocs": [allocation], "nodes": [node | written]})
 
     with serving(state(now)) as cluster, snapkit.open(state(was)) as restored:
-        chosen = JobWatch(client_of(cluster), Goals(restored)).look().to_restart()
+        chosen = JobWatch(client_of(cluster), Goals(restored)).read().to_restart()
     assert bool(chosen) is is_restarted

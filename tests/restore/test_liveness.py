@@ -59,12 +59,12 @@ HISTORIES = {
 
 @pytest.mark.parametrize("history", HISTORIES)
 def test_only_a_running_task_shows_that_it_was_received_again(history):
-    is_ghost, tasks = HISTORIES[history]
-    assert was_received_again({"TaskStates": tasks}) is is_ghost
+    is_dead, tasks = HISTORIES[history]
+    assert was_received_again({"TaskStates": tasks}) is is_dead
 
     alloc = {"ID": "a", "NodeID": "n", "ClientStatus": "running", "DesiredStatus": "run", "TaskStates": tasks}
     with snapkit.open(samples.archive({"nodes": [{"ID": "n", "Status": "ready"}], "allocs": [alloc]})) as snapshot:
-        assert client_work(snapshot, {}) == {"n": [] if is_ghost else ["a"]}
+        assert client_work(snapshot, {}) == {"n": [] if is_dead else ["a"]}
 
 
 def test_a_signalled_task_without_a_socket_is_not_restarted():
@@ -73,7 +73,7 @@ def test_a_signalled_task_without_a_socket_is_not_restarted():
     (proxy,) = cluster.add_job("proxy", ["n0"])
     _, cluster.allocs[proxy]["TaskStates"] = HISTORIES["signalled, beside a waiting poststop task"]
     cluster.allocs[proxy]["AllocatedResources"]["TaskLifecycles"] = {"post": {"Hook": "poststop"}}
-    workloads = JobWatch(cluster, cluster.goals(), LastReports(running={proxy})).look()
+    workloads = JobWatch(cluster, cluster.goals(), LastReports(running={proxy})).read()
     assert (workloads.jobs, workloads.to_restart()) == ({("default", "proxy"): "running"}, [])
 
 
@@ -96,7 +96,7 @@ def test_a_job_that_may_run_elsewhere_is_unknown_and_only_restarted_by_name():
         cluster.ended.update(cluster.add_job(name, ["n0"]))
     cluster.add_job("alive", ["n0"])
     elsewhere = {("default", "single"): ("n1",), ("default", "alive"): ("n1",)}
-    workloads = JobWatch(cluster, cluster.goals(), elsewhere=elsewhere).look()
+    workloads = JobWatch(cluster, cluster.goals(), elsewhere=elsewhere).read()
     states = {job: state for (_, job), state in workloads.jobs.items()}
     assert (states, workloads.down) == ({"single": "unknown", "web": "lost", "alive": "running"}, (("default", "web"),))
     assert [allocation.job[1] for allocation in workloads.to_restart()] == ["web"]
@@ -115,7 +115,7 @@ def test_a_failing_readiness_check_does_not_make_a_job_down(mode, state, monkeyp
     monkeypatch.setattr(
         cluster, "_on_client", lambda words, query: results if "checks" in words else respond(words, query)
     )
-    assert JobWatch(cluster, cluster.goals()).look().jobs == {("default", "web"): state}
+    assert JobWatch(cluster, cluster.goals()).read().jobs == {("default", "web"): state}
 
 
 @pytest.mark.parametrize(
@@ -136,16 +136,16 @@ def test_checks_are_read_unless_the_version_is_known_to_have_none(service, versi
     group = {"Name": "g", "Count": 1, "Tasks": [{"Name": "t", "Services": [service]}]}
     job = {"Namespace": "default", "ID": "web", "Type": "service", "Version": 3, "JobModifyIndex": 1}
     with snapkit.open(samples.archive({"jobs": [job | {"TaskGroups": [group]}]})) as snapshot:
-        assert JobWatch(cluster, Goals(snapshot)).look().jobs == {("default", "web"): state}
+        assert JobWatch(cluster, Goals(snapshot)).read().jobs == {("default", "web"): state}
 
 
 def test_checking_again_asks_only_about_what_can_change_without_a_report(monkeypatch):
     cluster = MockCluster()
-    ids = {name: cluster.add_job(name, ["n0"])[0] for name in ("plain", "checked", "ghost", "reported")}
+    ids = {name: cluster.add_job(name, ["n0"])[0] for name in ("plain", "checked", "dead", "reported")}
     cluster.checks["checked"] = "success"
-    cluster.ended.add(ids["ghost"])
+    cluster.ended.add(ids["dead"])
     watch = JobWatch(cluster, cluster.goals())
-    watch.look()
+    watch.read()
 
     asked = Counter()
     respond = cluster._on_client
@@ -158,10 +158,10 @@ def test_checking_again_asks_only_about_what_can_change_without_a_report(monkeyp
     cluster.checks["checked"] = "failure"
     cluster.allocs[ids["reported"]]["ModifyIndex"] += 1
     watch.check_again()
-    assert watch.look().down == (("default", "checked"), ("default", "ghost"))
-    assert set(asked) == {"checked", "ghost", "reported"}
+    assert watch.read().down == (("default", "checked"), ("default", "dead"))
+    assert set(asked) == {"checked", "dead", "reported"}
     watch.start_over()
-    watch.look()
+    watch.read()
     assert asked["plain"] == 2
 
 
@@ -169,19 +169,19 @@ def test_checking_again_asks_only_about_what_can_change_without_a_report(monkeyp
 
 
 def replaced_on(address, *, node="n0", host_network="", job="db", in_snapshot=False):
-    """Look at a cluster with a leftover of `db` on n0, and an allocation that has the same port number."""
+    """Look at a cluster with a stopped allocation of `db` on n0, and an allocation that has the same port number."""
     cluster = MockCluster()
-    (ghost,) = cluster.add_job("db", ["n0"], kind="system", port=5432)
+    (dead,) = cluster.add_job("db", ["n0"], kind="system", port=5432)
     cluster.add_job("other", ["n1"], port=5432)
     goals = cluster.goals()
-    cluster.ended.add(ghost)
-    cluster.allocs[ghost]["DesiredStatus"] = "stop"
+    cluster.ended.add(dead)
+    cluster.allocs[dead]["DesiredStatus"] = "stop"
     new = cluster._place(job, f"{job}.g[0]", node)
     (port,) = cluster.allocs[new]["AllocatedResources"]["Shared"]["Ports"]
     port |= {"HostIP": address, "HostNetwork": host_network}
     if in_snapshot:
         goals.started[new] = 2
-    return SimpleNamespace(ghost=ghost, new=new, workloads=JobWatch(cluster, goals).look())
+    return SimpleNamespace(dead=dead, new=new, workloads=JobWatch(cluster, goals).read())
 
 
 def displacing(workloads):
@@ -194,18 +194,18 @@ def test_a_static_port_on_another_address_does_not_count_as_running():
     assert (workloads.down, workloads.jobs["default", "db"]) == ((("default", "db"),), "degraded")
     assert workloads.to_restart() == [], "the next replacement would get the same address"
     (replacement,) = [allocation for allocation in workloads.allocations if allocation.id == case.new]
-    assert replacement.displaced_ports == ((5432, "::1", ADDRESS, case.ghost),)
+    assert replacement.displaced_ports == ((5432, "::1", ADDRESS, case.dead),)
 
 
-def test_the_leftover_of_another_job_can_displace_a_port():
+def test_the_stopped_allocation_of_another_job_can_displace_a_port():
     case = replaced_on("::1", job="other")
-    assert displacing(case.workloads) == [case.ghost]
+    assert displacing(case.workloads) == [case.dead]
 
 
 @pytest.mark.parametrize(
     "difference", [{"address": ADDRESS}, {"node": "n1"}, {"host_network": "public"}, {"in_snapshot": True}], ids=str
 )
-def test_a_port_that_no_leftover_has_displaced_is_not_reported(difference):
+def test_a_port_that_no_stopped_allocation_has_displaced_is_not_reported(difference):
     workloads = replaced_on(**{"address": "::1"} | difference).workloads
     assert displacing(workloads) == []
 
@@ -234,7 +234,7 @@ def test_an_address_that_is_not_deleted_is_a_warning(journal, monkeypatch, error
         return delete(path, **query)
 
     monkeypatch.setattr(cluster, "delete", failing)
-    dead = dead_addresses(cluster, JobWatch(cluster, cluster.goals()).look().allocations)
+    dead = dead_addresses(cluster, JobWatch(cluster, cluster.goals()).read().allocations)
     findings = address_findings(delete_addresses(cluster, journal, dead))
     assert [(finding.place, finding.severity) for finding in findings] == [
         (f"service default/{name}", "warning") for name in kept

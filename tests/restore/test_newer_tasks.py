@@ -18,7 +18,7 @@ SECOND = 10**9
 def first_stop(recovery, probes=FOLLOWS, **options):
     """Repair, and return after how many seconds the first allocation was replaced."""
     recovery.upload()
-    recovery.steps = recovery.look(probes, **options)
+    recovery.steps = recovery.check(probes, **options)
     return min(recovery.cluster.stop_times, default=None)
 
 
@@ -77,7 +77,7 @@ def test_a_job_that_takes_too_long_is_left_down_unless_it_is_named(recovery, has
     assert " UTC." in wait.text
     assert "--restart-job default/single" in wait.text
     assert repair.command == REPAIR
-    recovery.look(FOLLOWS, named=["single"])
+    recovery.check(FOLLOWS, named=["single"])
     assert recovery.restarted == {"single"}
 
 
@@ -115,7 +115,7 @@ def test_on_new_servers_a_client_without_a_probe_counts_until_its_restart_was_ad
     recovery.lose("single")
     assert first_stop(recovery, ("accepts", "not probed")) is None
     recovery.journal.end("restored", "")
-    recovery.look(("accepts", "not probed"))
+    recovery.check(("accepts", "not probed"))
     assert recovery.restarted == {"single"}
 
 
@@ -153,7 +153,7 @@ def offered(recovery, probes=FOLLOWS, *, answer=True):
     operator = Operator(answer)
     recovery.upload()
     recovery.replacement.dialog = operator
-    recovery.steps = recovery.look(probes)
+    recovery.steps = recovery.check(probes)
     return operator
 
 

@@ -26,7 +26,7 @@ def test_while_a_client_ignores_the_scheduler_only_jobs_that_may_run_twice_are_r
     recovery.lose("logs", both, kind="system", sticky=True)
     recovery.lose("volume", both, group={"Volumes": {"data": {"Type": "host"}}})
     recovery.upload()
-    steps = recovery.look(IGNORES, named=["named"])
+    steps = recovery.check(IGNORES, named=["named"])
     assert recovery.restarted == {"ingress", "web", "named"}
     assert beginnings(steps) == ["If you have", "Restart the Nomad", "Put the saved", "Repair the remaining"]
     assert (steps[1].restart_nodes, steps[-1].command) == (("n1",), REPAIR)
@@ -36,7 +36,7 @@ def test_while_a_client_ignores_the_scheduler_only_jobs_that_may_run_twice_are_r
     assert finding.severity == "error"
     assert finding.message.endswith("A newer version may still run. Its repair follows after the restart.")
 
-    recovery.look(FOLLOWS)
+    recovery.check(FOLLOWS)
     assert recovery.restarted >= {"single", "sticky", "logs", "volume"}
 
 
@@ -52,7 +52,7 @@ def test_system_jobs_are_repaired_before_the_restart_unless_that_risks_sticky_da
     recovery.lose("ingress", kind="system")
     recovery.lose("db", sticky=sticky)
     recovery.upload()
-    assert beginnings(recovery.look()) == expected
+    assert beginnings(recovery.check()) == expected
 
 
 def test_sticky_jobs_wait_for_their_data_even_if_all_clients_follow_at_once(recovery):
@@ -60,12 +60,12 @@ def test_sticky_jobs_wait_for_their_data_even_if_all_clients_follow_at_once(reco
     recovery.lose("single")
     recovery.upload()
     assert procedure.is_first_outcome(recovery.replacement)
-    steps = recovery.look(FOLLOWS, awaits_data=True)
+    steps = recovery.check(FOLLOWS, awaits_data=True)
     assert (recovery.restarted, beginnings(steps)) == ({"single"}, ["Put the saved", "Restart the lost"])
 
     recovery.journal.end("restored", "")
     assert not procedure.is_first_outcome(recovery.replacement)
-    steps = recovery.look(FOLLOWS)
+    steps = recovery.check(FOLLOWS)
     assert beginnings(steps) == ["Replace default/db on", "Restart the Nomad", "Wait until Nomad", "Check the result."]
     assert steps[1].text.endswith("Running tasks keep running.")
 
@@ -75,39 +75,39 @@ def test_on_the_old_servers_no_data_has_to_be_put_back(recovery):
     recovery.lose("db", sticky=True)
     recovery.upload()
     assert not procedure.is_first_outcome(recovery.replacement)
-    assert beginnings(recovery.look()) == ["Restart the lost"]
-    assert recovery.look(FOLLOWS) == []
+    assert beginnings(recovery.check()) == ["Restart the lost"]
+    assert recovery.check(FOLLOWS) == []
 
 
 def test_a_saved_disk_is_unpacked_before_the_repair_and_never_after_it(recovery, monkeypatch):
     recovery.has_new_servers = False
     recovery.lose("db", sticky=True)
-    (ghost,) = recovery.cluster.allocs
+    (dead,) = recovery.cluster.allocs
     recovery.upload()
     monkeypatch.setattr(Replacement, "states", {"before": recovery.replacement.sent})
     monkeypatch.setattr(
-        "snapkit.restore.saved_data.late_disks", lambda *_: [LateDisk(("default", "db"), "new", ghost, "n0")]
+        "snapkit.restore.saved_data.late_disks", lambda *_: [LateDisk(("default", "db"), "new", dead, "n0")]
     )
-    unpack, repair = recovery.look()
+    unpack, repair = recovery.check()
     assert (unpack.node, repair.command) == ("n0", REPAIR)
-    assert f"alloc/{ghost} -xpf" in unpack.command
-    recovery.look(FOLLOWS)
+    assert f"alloc/{dead} -xpf" in unpack.command
+    recovery.check(FOLLOWS)
     recovery.lose("web")
     recovery.upload()
-    assert beginnings(recovery.look()) == ["Restart the lost"]
+    assert beginnings(recovery.check()) == ["Restart the lost"]
 
 
 def test_the_restart_of_a_client_that_never_accepted_a_probe_is_not_called_harmless(recovery):
     recovery.lose("ingress", ["n1"], kind="system", port=443)
     recovery.upload()
-    (restart, _) = recovery.look(("accepts", "not probed"))
+    (restart, _) = recovery.check(("accepts", "not probed"))
     assert "deletes their directories" in restart.text
 
 
 def test_a_restart_of_several_clients_is_not_called_harmless_if_one_may_have_newer_tasks(recovery):
     recovery.lose("ingress", ["n0", "n1"], kind="system", port=443)
     recovery.upload()
-    (restart, _) = recovery.look(("accepts", "not probed"))
+    (restart, _) = recovery.check(("accepts", "not probed"))
     assert restart.restart_nodes == ("n0", "n1")
     assert "deletes their directories" in restart.text
 
@@ -115,12 +115,12 @@ def test_a_restart_of_several_clients_is_not_called_harmless_if_one_may_have_new
 def test_the_old_servers_lock_no_client_out(recovery):
     recovery.has_new_servers = False
     recovery.upload()
-    assert recovery.look(silent={"n1"}) == []
+    assert recovery.check(silent={"n1"}) == []
 
 
 def test_a_silent_client_is_not_restarted_with_the_others(recovery):
     recovery.upload()
-    restart, silent, _ = recovery.look(silent={"n1"})
+    restart, silent, _ = recovery.check(silent={"n1"})
     assert restart.restart_nodes == ("n0",)
     assert silent.text.startswith("There is no response from n1.")
 
@@ -132,7 +132,7 @@ def test_a_job_that_must_run_once_is_named_if_it_is_pending_in_the_backup(recove
     cluster.add_job("unhealthy", ["n0"])
     cluster.checks["unhealthy"] = "failure"
     recovery.upload()
-    stop, _, _ = recovery.look()
+    stop, _, _ = recovery.check()
     assert "`nomad job stop -namespace=default -detach single`" in stop.text
     assert stop.command == "", "only the operator knows whether that is the lesser harm"
 
@@ -148,7 +148,7 @@ def test_the_consul_checks_of_restarted_jobs_are_named(recovery):
     recovery.cluster.add_job("untouched", ["n0"])
     recovery.cluster.job_specs["untouched"]["TaskGroups"][0].update(services("untouched", "consul"))
     recovery.upload()
-    recovery.look(FOLLOWS)
+    recovery.check(FOLLOWS)
     (finding,) = recovery.findings("check.consul-not-read").values()
     assert (finding.severity, finding.message.rpartition(": ")[2]) == ("warning", "api, mail.")
 
@@ -192,9 +192,9 @@ def test_a_job_that_may_run_on_an_unreachable_client_is_restarted_only_by_name(r
     assert (warning.check, warning.severity) == ("check.client-unreachable", "warning")
     assert warning.message.endswith("may still run default/logs, default/single.")
     recovery.upload()
-    steps = recovery.look(("accepts", "not probed"), orphans=orphans)
+    steps = recovery.check(("accepts", "not probed"), orphans=orphans)
     assert (recovery.restarted, recovery.checked.workloads.jobs["default", "single"]) == ({"logs"}, "unknown")
     assert "may still run on n1" in recovery.findings("check.job-unknown")["job default/single"].message
     assert (beginnings(steps)[-1], steps[-1].command) == ("When n1 is", REPAIR)
-    recovery.look(("accepts", "not probed"), orphans=orphans, named=["single"])
+    recovery.check(("accepts", "not probed"), orphans=orphans, named=["single"])
     assert "single" in recovery.restarted

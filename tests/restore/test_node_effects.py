@@ -154,7 +154,7 @@ def test_new_servers_warn_of_all_sticky_groups_and_static_ports():
     assert advice == f"Save this data before the restore: {ROOT}/docs/sticky-data.md#save-the-sticky-data"
 
 
-def test_only_a_ghost_that_its_client_remembers_needs_a_restart_for_its_static_port():
+def test_only_a_dead_allocation_that_its_client_remembers_needs_a_restart_for_its_static_port():
     kept, released, forgotten = (job(name, port=80) for name in ("kept", "released", "forgotten"))
     stopping = alloc("s", job("stopping"), DesiredStatus="stop")
     backup = state([alloc("k", kept), alloc("r", released, node="two"), alloc("f", forgotten), stopping])

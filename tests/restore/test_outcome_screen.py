@@ -49,7 +49,7 @@ def test_each_job_has_one_row_and_data_comes_before_the_restart(recovery):
 def test_on_new_servers_the_steps_keep_the_numbers_of_the_plan(recovery, sticky):
     recovery.lose("db", sticky=sticky)
     recovery.upload()
-    lines, commands = shown(recovery, recovery.look(IGNORES))
+    lines, commands = shown(recovery, recovery.check(IGNORES))
     assert [line[0] for line in lines if line[1:2] == "."] == ["3", "4", "5"]
     assert ("BACKUP=/backups/night.snap NODES='n0 n1'" in commands) is sticky
     assert "0 not running, 0 unknown, 1 may still run in a newer version" in recovery.checked.workloads.summary
@@ -59,7 +59,7 @@ def test_on_new_servers_the_steps_keep_the_numbers_of_the_plan(recovery, sticky)
 def test_a_long_command_goes_into_the_file(recovery):
     recovery.lose("db", sticky=True, port=5432)
     recovery.upload()
-    steps = recovery.look(FOLLOWS)
+    steps = recovery.check(FOLLOWS)
     lines, commands = shown(recovery, steps)
     assert f"# Step 1\n{steps[0].command}" in commands
     assert steps[0].command not in lines
@@ -68,7 +68,7 @@ def test_a_long_command_goes_into_the_file(recovery):
 def test_each_check_reaches_the_last_screen(recovery):
     recovery.has_new_servers = False
     recovery.upload()
-    recovery.look()
+    recovery.check()
     without, _ = shown(recovery, [])
     assert any(line.startswith("Later: restart proxies") for line in without), "this stands for check.index"
     for name, check in CHECKS.items():

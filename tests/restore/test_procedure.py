@@ -25,7 +25,7 @@ def probes(monkeypatch):
     return calls
 
 
-def test_a_restore_and_its_rollback_wake_the_clients_and_a_second_look_does_not(runs, probes):
+def test_a_restore_and_its_rollback_wake_the_clients_and_a_second_check_does_not(runs, probes):
     outcome = runs.apply()
     writes = runs.cluster.changes
     runs.resume()

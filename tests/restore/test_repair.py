@@ -35,7 +35,7 @@ def journal(tmp_path):
 
 
 def states(cluster, reports=None):
-    workloads = JobWatch(cluster, cluster.goals(), reports).look()
+    workloads = JobWatch(cluster, cluster.goals(), reports).read()
     return {job: state for (_, job), state in workloads.jobs.items()}
 
 
@@ -63,34 +63,34 @@ def in_place(cluster):
 # -- looking
 
 
-def test_a_look_only_lists_files_and_reads_checks():
+def test_a_check_only_lists_files_and_reads_checks():
     cluster = MockCluster()
     cluster.add_job("alive", ["n0"])
-    cluster.ended.update(cluster.add_job("ghost", ["n0"]))
+    cluster.ended.update(cluster.add_job("dead", ["n0"]))
     cluster.add_job("silent", ["n1", "n1"])
     cluster.silent.add("n1")
-    assert states(cluster) == {"alive": "running", "ghost": "lost", "silent": "unknown"}
+    assert states(cluster) == {"alive": "running", "dead": "lost", "silent": "unknown"}
     assert (cluster.writes, cluster.paths) == ([], {"client/fs/ls", "client/allocation/checks"})
     assert cluster.timeouts == {"n1": 1}
 
 
-def test_a_second_look_waits_for_a_job_that_is_still_starting():
+def test_a_second_check_waits_for_a_job_that_is_still_starting():
     cluster = MockCluster()
     cluster.add_job("web", ["n0"])
     cluster.checks["web"] = "pending"
     watch = JobWatch(cluster, cluster.goals())
-    checked = Checked(Report("backup", ()), None, watch.look(), watch)
+    checked = Checked(Report("backup", ()), None, watch.read(), watch)
     assert checked.workloads.down
     cluster.checks["web"] = "success"
     assert check_goal(in_place(cluster), checked).report.finding_list == ()
 
 
-def test_the_last_look_waits_for_a_job_that_went_down_after_the_repair(monkeypatch):
+def test_the_last_check_waits_for_a_job_that_went_down_after_the_repair(monkeypatch):
     cluster = MockCluster()
     cluster.add_job("web", ["n0"])
     cluster.checks["web"] = "success"
     watch = JobWatch(cluster, cluster.goals())
-    checked = Checked(Report("backup", ()), None, watch.look(), watch, repair=Repair())
+    checked = Checked(Report("backup", ()), None, watch.read(), watch, repair=Repair())
     cluster.checks["web"] = "pending"
     monkeypatch.setattr(time, "sleep", lambda _: cluster.checks.update(web="success"))
     assert check_goal(in_place(cluster), checked).report.finding_list == ()
@@ -133,7 +133,7 @@ def test_a_job_whose_main_task_or_check_does_not_work_is_down():
     cluster.add_job("schema", ["n0"])
     cluster.add_job("logs", ["n0"], tasks={"sidecar": "dead", "server": "running"})
     cluster.checks["schema"] = "failure"
-    workloads = JobWatch(cluster, cluster.goals()).look()
+    workloads = JobWatch(cluster, cluster.goals()).read()
     findings = {each.place: each for each in job_findings(workloads, is_final=True)}
     assert {(each.check, each.severity) for each in findings.values()} == {("check.job-down", "error")}
     assert "task server" in findings["job default/orders"].message
@@ -146,7 +146,7 @@ def test_a_service_on_a_node_that_was_gone_before_the_restore_is_down():
     cluster.add_job("moved", ["n0"])
     cluster.add_job("quiet", ["n1"])
     cluster.silent.update(cluster.node_stubs)
-    workloads = JobWatch(cluster, cluster.goals(), LastReports(gone={"n0"})).look()
+    workloads = JobWatch(cluster, cluster.goals(), LastReports(gone={"n0"})).read()
     assert workloads.down == (("default", "moved"),)
     assert severities(workloads) == {"check.job-down": "error", "check.job-unknown": "warning"}
 
@@ -155,14 +155,14 @@ def test_a_check_that_never_passed_in_a_deployment_is_only_a_warning():
     cluster = MockCluster()
     cluster.add_job("schema", ["n0"])
     cluster.checks["schema"] = "failure"
-    assert severities(JobWatch(cluster, cluster.goals(unproven=1)).look()) == {"check.job-idle": "warning"}
+    assert severities(JobWatch(cluster, cluster.goals(unproven=1)).read()) == {"check.job-idle": "warning"}
 
 
 # -- repairing
 
 
 @pytest.mark.parametrize("port", [None, 0], ids=["no port", "dynamic port"])
-def test_each_replacement_starts_on_the_node_of_its_ghost(journal, port):
+def test_each_replacement_starts_on_the_node_of_its_dead_allocation(journal, port):
     cluster = MockCluster(4)
     cluster.ended.update(cluster.add_job("web", ["n1", "n2", "n3"], port=port))
     _, workloads = repaired(cluster, journal)
@@ -196,25 +196,25 @@ def test_sticky_data_is_collected_only_after_it_has_moved(journal):
 
 def test_sticky_jobs_with_static_ports_are_handed_over_one_at_a_time(journal):
     cluster = MockCluster()
-    ghosts = [cluster.add_job(name, ["n0"], sticky=True, port=port)[0] for name, port in (("a", 1), ("b", 2))]
-    cluster.ended.update([*ghosts, *cluster.add_job("ingress", ["n0", "n1"], kind="system", port=443)])
+    dead_allocs = [cluster.add_job(name, ["n0"], sticky=True, port=port)[0] for name, port in (("a", 1), ("b", 2))]
+    cluster.ended.update([*dead_allocs, *cluster.add_job("ingress", ["n0", "n1"], kind="system", port=443)])
     _, workloads = repaired(cluster, journal)
     order = [step.restart_nodes or step.job for step in workloads.steps if step.restart_nodes or step.job]
     assert order == [("default", "a"), ("n0",), ("default", "b"), ("n0",), ("n1",)]
-    assert cluster.collected.isdisjoint(ghosts)
+    assert cluster.collected.isdisjoint(dead_allocs)
 
 
 def test_a_shared_port_is_an_error_and_the_node_is_restarted(journal):
     """Nomad does this by itself if it reverts the job."""
     cluster = MockCluster()
-    (ghost,) = cluster.add_job("db", ["n0"], port=5432)
+    (dead,) = cluster.add_job("db", ["n0"], port=5432)
     goals = cluster.goals()
     cluster.goals = lambda: goals
-    cluster.ended.add(ghost)
-    cluster.put(f"/v1/allocation/{ghost}/stop", {})
+    cluster.ended.add(dead)
+    cluster.put(f"/v1/allocation/{dead}/stop", {})
     _, workloads = repaired(cluster, journal)
     assert severities(workloads)["check.node-blocked"] == "error"
-    assert (cluster.collected, [step.restart_nodes for step in workloads.steps]) == ({ghost}, [("n0",)])
+    assert (cluster.collected, [step.restart_nodes for step in workloads.steps]) == ({dead}, [("n0",)])
 
 
 def test_a_version_whose_deployment_has_failed_replaces_no_older_one(journal):
@@ -232,16 +232,16 @@ def test_a_version_whose_deployment_has_failed_replaces_no_older_one(journal):
 
 def test_a_failed_version_replaces_no_allocation_that_its_client_has_forgotten(journal, monkeypatch):
     cluster = MockCluster(1)
-    (ghost,) = cluster.add_job("web", ["n0"])
-    cluster.ended.add(ghost)
+    (dead,) = cluster.add_job("web", ["n0"])
+    cluster.ended.add(dead)
     monkeypatch.setattr("snapkit.restore.clients.liveness._NomadClient._socket_sign", lambda *_: "forgotten")
     goals = cluster.goals()
     goals.jobs["default", "web"] = replace(goals.jobs["default", "web"], failed_version=1)
     cluster.goals = lambda: goals
     cluster.places_missing = False
     repaired(cluster, journal)
-    assert cluster.allocs[ghost]["DesiredStatus"] == "stop"
-    assert list(cluster.allocs) == [ghost]
+    assert cluster.allocs[dead]["DesiredStatus"] == "stop"
+    assert list(cluster.allocs) == [dead]
 
 
 def test_a_client_that_ignores_the_scheduler_gets_no_shared_port_and_is_not_waited_for(journal, monkeypatch):
@@ -277,8 +277,8 @@ def test_a_disk_that_only_migrates_is_sticky_too(journal):
 
 def test_the_sticky_data_of_a_system_job_is_deleted_only_by_the_operator_after_a_copy(journal):
     cluster = MockCluster(1)
-    (ghost,) = cluster.add_job("logs", ["n0"], kind="system", sticky=True, port=514)
-    cluster.ended.add(ghost)
+    (dead,) = cluster.add_job("logs", ["n0"], kind="system", sticky=True, port=514)
+    cluster.ended.add(dead)
     _, workloads = repaired(cluster, journal)
     assert cluster.collected == set()
     save, collect, put_back, restart = workloads.steps
@@ -314,23 +314,23 @@ def test_a_job_with_a_csi_volume_that_stays_down_gets_a_step_after_the_restart(j
     assert volumes.text.startswith("If default/orders stays down")
 
 
-def test_a_large_cluster_needs_few_writes_and_one_timeout_for_each_look(journal, monkeypatch):
+def test_a_large_cluster_needs_few_writes_and_one_timeout_for_each_check(journal, monkeypatch):
     cluster = large_cluster()
     bars = set()
     monkeypatch.setattr(progress.Phase, "__call__", lambda self, *_: bars.add(self.title))
     watch = JobWatch(cluster, cluster.goals())
-    looks = []
-    look = watch.look
-    watch.look = lambda: looks.append(look()) or looks[-1]
+    results = []
+    read = watch.read
+    watch.read = lambda: results.append(read()) or results[-1]
 
     probe_clients(cluster, journal, 20, 0)
     assert cluster.timeouts == dict.fromkeys(cluster.silent, 1)
     _, workloads = repairer(cluster, journal, watch).run((), 120)
 
-    assert sum(each.state == "lost" for each in looks[0].allocations) > 400
+    assert sum(each.state == "lost" for each in results[0].allocations) > 400
     assert {each.state for each in workloads.allocations} == {"running", "unknown"}
     assert len(cluster.writes) <= 5000
-    assert cluster.timeouts == dict.fromkeys(cluster.silent, 1 + len(looks))
-    assert len(looks) <= 2
+    assert cluster.timeouts == dict.fromkeys(cluster.silent, 1 + len(results))
+    assert len(results) <= 2
     long_steps = {"Waiting for clients to connect", "Querying the clients", "Replacing allocations"}
     assert bars >= {*long_steps, "Reading the service addresses", "Collecting allocations without a process"}

@@ -162,7 +162,7 @@ def test_two_restores_at_once_notice_each_other(cluster: Cluster) -> None:
     with pytest.raises(PlanChangedError, match="Another restore has just replaced the state"):
         cluster.restore("first.snap", "a.jsonl", client=slow)
     assert cluster.resume("b.jsonl").state_ok
-    # The other restore ends after the last look of this one.
+    # The other restore ends after the last check of this one.
     slower = late(cluster.client, last=lambda: cluster.restore("jobs.snap", "d.jsonl"))
     outcome = cluster.restore("first.snap", "c.jsonl", client=slower)
     assert outcome.report is not None

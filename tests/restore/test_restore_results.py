@@ -188,7 +188,7 @@ def test_a_rollback_goes_on_if_a_server_may_have_the_restored_state(
     assert runs.is_friday()
 
 
-def test_a_refused_restore_is_not_called_unchanged_without_a_look(runs: Runs) -> None:
+def test_a_refused_restore_is_not_called_unchanged_without_a_check(runs: Runs) -> None:
     with pytest.raises(PlanChangedError):
         runs.apply(client=late(runs.client, first=lambda: runs.client.restore(WEDNESDAY)))
     runs.cluster.faults = Faults(html=True)

@@ -128,9 +128,9 @@ def test_without_a_remedy_the_runbook_fails_and_restarted_clients_cure_it(tmp_pa
 #: Runs the runbook, and dies without any cleanup when it stops an allocation.
 KILLED_WHILE_STOPPING = """
 import json, os, signal, sys, snapkit
-from snapkit.restore.clients import ghosts
+from snapkit.restore.clients import dead_allocations
 
-ghosts.stop = lambda client, allocations: allocations and os.kill(os.getpid(), signal.SIGKILL)
+dead_allocations.stop = lambda client, allocations: allocations and os.kill(os.getpid(), signal.SIGKILL)
 run = snapkit.RestoreCluster(raise_index=True, **json.loads(sys.argv[1]))
 run.connect(), run.choose_backup(), run.plan(), run.restore()
 print(run.wait_for_clients(), flush=True)
@@ -139,7 +139,7 @@ run.restart_jobs()
 
 
 def test_a_restore_in_place_survives_a_kill_while_nodes_are_ineligible(tmp_path: Path) -> None:
-    """The clients have collected the first version of `web`, so they never report these ghosts."""
+    """The clients have collected the first version of `web`, so they never report these dead allocations."""
     with PracticeCluster(installed("1.11.3"), servers=1, clients=3) as cluster:
         client = api(cluster)
 
@@ -163,16 +163,17 @@ def test_a_restore_in_place_survives_a_kill_while_nodes_are_ineligible(tmp_path:
         client.put(f"/v1/node/{spare['ID']}/eligibility", {"NodeID": spare["ID"], "Eligibility": "ineligible"})
         before = eligibility()
         backup = client.save(tmp_path / "noon.snap").path
-        ghosts = running("web")
+        dead_allocs = running("web")
         steady = pids(cluster, "logs") | pids(cluster, "promo")
 
         web["TaskGroups"][0]["Tasks"][0]["Config"]["args"][-1] = "v3"
         register(web)
         client.delete("/v1/job/patch")
         until(lambda: [each.version for each in cluster.processes() if each.job == "web"] == ["v3", "v3"])
-        until(lambda: not running("patch") and not {each["ID"] for each in ghosts} & {e["ID"] for e in running("web")})
-        for ghost in ghosts:
-            client.put(f"/v1/client/allocation/{ghost['ID']}/gc", {}, namespace="shop")
+        dead_ids = {each["ID"] for each in dead_allocs}
+        until(lambda: not running("patch") and not dead_ids & {each["ID"] for each in running("web")})
+        for dead in dead_allocs:
+            client.put(f"/v1/client/allocation/{dead['ID']}/gc", {}, namespace="shop")
 
         given = parameters(cluster) | {"backup": backup}
         command = [sys.executable, "-P", "-c", KILLED_WHILE_STOPPING, json.dumps(given, default=str)]
@@ -181,7 +182,7 @@ def test_a_restore_in_place_survives_a_kill_while_nodes_are_ineligible(tmp_path:
         )
         assert killed.returncode == -signal.SIGKILL, killed.stderr
         assert f"Not probed: {spare['Name']}" in killed.stdout
-        assert list(eligibility().values()).count("ineligible") == 2, "all but the node of the first ghost"
+        assert list(eligibility().values()).count("ineligible") == 2, "all but the node of the first dead allocation"
 
         done = papermill("restore-cluster", tmp_path, cluster.environment, **given)
         assert done.status == 0, done.text

@@ -106,14 +106,14 @@ def test_a_total_loss_is_restored_with_the_printed_commands_alone(tmp_path: Path
         for title in ("Connect", "Choose the backup", "Plan", "Restore"):
             paste(*steps.pop(title))
         respond, restart = steps.pop("Wait for the clients")
-        list_ghosts, _, stop_ghosts, *_ = steps["Restart jobs"]
+        list_dead_allocations, _, stop_dead_allocations, *_ = steps["Restart jobs"]
         until(lambda: "no response" not in paste(respond))
-        paste(list_ghosts)
-        ghosts = [line.split() for line in (tmp_path / "no-processes.txt").read_text().splitlines()]
-        assert "service" in {job_type for _, _, job_type, _, _ in ghosts}
-        system = [" ".join(ghost) + "\n" for ghost in ghosts if ghost[2] == "system"]
+        paste(list_dead_allocations)
+        dead_allocs = [line.split() for line in (tmp_path / "no-processes.txt").read_text().splitlines()]
+        assert "service" in {job_type for _, _, job_type, _, _ in dead_allocs}
+        system = [" ".join(dead) + "\n" for dead in dead_allocs if dead[2] == "system"]
         (tmp_path / "no-processes.txt").write_text("".join(system))
-        paste(stop_ghosts)
+        paste(stop_dead_allocations)
         paste(restart)
         until(lambda: "no response" not in paste(respond))
         for block in steps.pop("Restart jobs"):

@@ -23,7 +23,7 @@ def test_a_running_allocation_without_checks_costs_one_request(monkeypatch):
     monkeypatch.setattr(SimulatedCluster, "answer", counting)
     run = run_cells("restore-cluster")
     running = [allocation.id for allocation in run.outcome.workloads.allocations if allocation.state == "running"]
-    assert run._checked.repair.restarted, "without a repair, there is only one look"
+    assert run._checked.repair.restarted, "without a repair, there is only one check"
     # A replacement of a job that was written since may have checks.
     untouched = set(running) & run._checked.watch._goals.started.keys()
     assert {requests[allocation] for allocation in untouched} == {1}

@@ -16,17 +16,17 @@ if pages is not None:
     most = pages * resource.getpagesize() + {memory}
     resource.setrlimit(resource.RLIMIT_AS, (most, most))
 
-def outcome(look, source, **kwargs):
+def outcome(operation, source, **kwargs):
     'What came of it: "whole", or the SnapshotError.'
     try:
         with snapkit.open(source, **kwargs) as snap:
-            look(snap)
+            operation(snap)
         return "whole"
     except snapkit.SnapshotError as error:
         assert error.message
         return f"{{type(error).__name__}}: {{error}}"
 
-def look_at_all(snap):
+def read_all(snap):
     'Every table and both reprs: each a frame or a SnapshotError.'
     for what in (repr, lambda s: s._repr_html_(), *(lambda s, t=t: s.table(t) for t in snap.tables.index)):
         try:
@@ -40,7 +40,7 @@ def run(code: str, *, memory: int = 1 << 30, seconds: float = 300) -> str:
     """Return what `code` prints.
 
     Args:
-        code: It can use snapkit, forge, outcome() and look_at_all().
+        code: It can use snapkit, forge, outcome() and read_all().
         memory: The limit of its address space in bytes, in addition to its imports.
         seconds: The process is killed after this time, so that an endless loop is a failure. It does not measure speed.
     """

@@ -603,7 +603,7 @@ CONTAINER = [
 
 # -- the state
 
-GHOST = "00000000-dead-beef-0000-000000000000"
+MISSING_ID = "00000000-dead-beef-0000-000000000000"
 FUTURE = 4_102_444_800_000_000_000  # 2100-01-01, in nanoseconds
 
 
@@ -960,18 +960,23 @@ def sealed_elsewhere(record: Fields) -> None:
     record[b"WrappedKeys"] = None
 
 
-GHOST_VERSION = {"ID": "ghost", "Name": "ghost", "Version": 0}
+ORPHAN_VERSION = {"ID": "ghost", "Name": "ghost", "Version": 0}
 
 REFERENCES = [
-    Damage("allocation of a missing node", FRIDAY, put("allocs", {"NodeID": GHOST}), "refs.alloc-node"),
-    Damage("allocation of a missing node, 0.12", TUESDAY_0_12, put("allocs", {"NodeID": GHOST}), "refs.alloc-node"),
+    Damage("allocation of a missing node", FRIDAY, put("allocs", {"NodeID": MISSING_ID}), "refs.alloc-node"),
+    Damage(
+        "allocation of a missing node, 0.12", TUESDAY_0_12, put("allocs", {"NodeID": MISSING_ID}), "refs.alloc-node"
+    ),
     Damage("allocation of a missing job", FRIDAY, put("allocs", {"JobID": "ghost"}), "refs.alloc-job"),
-    Damage("allocation of a missing evaluation", FRIDAY, put("allocs", {"EvalID": GHOST}), "refs.alloc-eval"),
+    Damage("allocation of a missing evaluation", FRIDAY, put("allocs", {"EvalID": MISSING_ID}), "refs.alloc-eval"),
     Damage("a node missing", FRIDAY, without("nodes", Name="client2"), "refs.service-node"),
     Damage("deployment of a missing job", FRIDAY, put("deployments", {"JobID": "ghost"}), "refs.deployment-job"),
     Damage("job without its version", FRIDAY, without("job_versions", ID="web", Version=3), "refs.job-version"),
     Damage(
-        "version without its job", FRIDAY, again("job_versions", GHOST_VERSION, ID="web", Version=3), "refs.version-job"
+        "version without its job",
+        FRIDAY,
+        again("job_versions", ORPHAN_VERSION, ID="web", Version=3),
+        "refs.version-job",
     ),
     Damage(
         "child without its parent",
@@ -979,8 +984,8 @@ REFERENCES = [
         put("jobs", {"ParentID": "ghost"}, ParentID="nightly-report"),
         "refs.child-parent",
     ),
-    Damage("service of a missing allocation", FRIDAY, put("services", {"AllocID": GHOST}), "refs.service-alloc"),
-    Damage("service of a missing node", FRIDAY, put("services", {"NodeID": GHOST}), "refs.service-node"),
+    Damage("service of a missing allocation", FRIDAY, put("services", {"AllocID": MISSING_ID}), "refs.service-alloc"),
+    Damage("service of a missing node", FRIDAY, put("services", {"NodeID": MISSING_ID}), "refs.service-node"),
     Damage("role with a missing policy", FRIDAY, without("acl_policies", Name="shop-deploy"), "refs.role-policy"),
     Damage(
         "token with a missing policy",
@@ -997,7 +1002,7 @@ REFERENCES = [
     Damage(
         "token with a missing role",
         FRIDAY,
-        put("acl_tokens", {"Roles": [{"ID": GHOST, "Name": ""}]}, Name="pager"),
+        put("acl_tokens", {"Roles": [{"ID": MISSING_ID, "Name": ""}]}, Name="pager"),
         "refs.token-role",
     ),
     Damage("the role missing", FRIDAY, without("acl_roles"), "refs.token-role"),
@@ -1008,7 +1013,7 @@ REFERENCES = [
         "refs.binding-rule-auth-method",
     ),
     Damage("volume of a missing plugin", EVERY_TABLE, put("csi_volumes", {"PluginID": "ghost"}), "refs.volume-plugin"),
-    Damage("volume on a missing node", FRIDAY, put("host_volumes", {"NodeID": GHOST}), "refs.volume-node"),
+    Damage("volume on a missing node", FRIDAY, put("host_volumes", {"NodeID": MISSING_ID}), "refs.volume-node"),
     Damage("node in a missing pool", FRIDAY, put("nodes", {"NodePool": "ghost"}, Name="client2"), "refs.node-pool"),
     Damage("job in a missing pool", FRIDAY, put("jobs", {"NodePool": "ghost"}, ID="web"), "refs.job-pool"),
     Damage("namespace of a periodic job missing", FRIDAY, without("namespaces", Name="batch"), "refs.job-namespace"),
@@ -1017,7 +1022,7 @@ REFERENCES = [
     ),
     Damage("no root keys", FRIDAY, without("root_keys"), "state.missing-root-key"),
     Damage("root key without material", FRIDAY, edited("root_keys", sealed_elsewhere), "refs.variable-key"),
-    Damage("variable of a missing root key", FRIDAY, put("variables", {"KeyID": GHOST}), "refs.variable-key"),
+    Damage("variable of a missing root key", FRIDAY, put("variables", {"KeyID": MISSING_ID}), "refs.variable-key"),
     Damage("no root keys, 1.8", TUESDAY_1_8, without("root_key_meta"), "state.missing-root-key"),
     Damage(
         "scaling policy of a missing job",
@@ -1025,7 +1030,9 @@ REFERENCES = [
         inner("scaling_policies", "Target", {"Job": "ghost"}),
         "refs.scaling-policy-job",
     ),
-    Damage("identities of a missing root key", FRIDAY, put("allocs", {"SigningKeyID": GHOST}), "refs.identity-key"),
+    Damage(
+        "identities of a missing root key", FRIDAY, put("allocs", {"SigningKeyID": MISSING_ID}), "refs.identity-key"
+    ),
     Damage("evaluation of a missing job", FRIDAY, put("evals", {"JobID": "ghost"}, JobID="web"), "refs.eval-job"),
     Damage(
         "pending evaluation of a missing job",

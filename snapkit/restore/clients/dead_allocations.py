@@ -1,12 +1,12 @@
-"""Replaces ghosts: allocations that the restored state lists as running, although their clients have finished them.
+"""Replaces dead allocations: the restored state lists them as running, although their clients have finished them.
 
-A client does not report an allocation twice. So a stopped ghost stays a *leftover*: Nomad lists it as running, and
-reserves its ports and memory, until the client has collected it and its agent is restarted. Some releases report a
-ghost when they collect it, and an evaluation of the job is then enough. For other ghosts, `nomad alloc stop` is not:
-a replacement on another node waits for the report, and one on the same node gets the ghost's static port, after which
+A client does not report an allocation twice. So even after a stop, Nomad lists a dead allocation as running, and
+reserves its ports and memory, until the client has collected it and its agent is restarted. Some releases report an
+allocation when they collect it, and an evaluation of the job is then enough. Otherwise, `nomad alloc stop` alone fails:
+a replacement on another node waits for the report, and one on the same node gets the same static port, after which
 Nomad places nothing there. The first matching row applies:
 
-| the ghost                        | ineligible during the stop      | its replacement                               |
+| the dead allocation              | ineligible during the stop      | its replacement                               |
 | -------------------------------- | ------------------------------- | --------------------------------------------- |
 | its client has forgotten it      | no node                         | starts anywhere: the client reports the stop  |
 | it belongs to a system job       | no node                         | starts on its node, once the port is free     |
@@ -50,13 +50,13 @@ SCHEDULER_TIMEOUT = 30.0  # seconds for the scheduler to process an evaluation
 
 
 @dataclass(frozen=True, slots=True)
-class Ghost:
-    """A ghost or a leftover, with the facts from its job that decide how it is treated."""
+class DeadAllocation:
+    """A dead allocation, stopped or not, with the facts from its job that decide how it is treated."""
 
     allocation: Allocation
     pool: str
     datacenters: tuple[str, ...]  # patterns
-    is_distinct: bool  # whether its job allows only some allocations on each node, and counts a leftover
+    is_distinct: bool  # whether its job allows only some allocations on each node, and counts a stopped one
     is_sticky: bool
     has_sticky_data: bool
 
@@ -75,15 +75,15 @@ class Ghost:
         return self.allocation.sign == "forgotten"
 
     @property
-    def needs_steering(self) -> bool:
+    def needs_ineligible_nodes(self) -> bool:
         """Whether nodes have to be ineligible while it is stopped. See the table above."""
         if is_system(self.allocation):
             return False
         return self.allocation.is_superseded or not self.is_forgotten
 
 
-def read_ghosts(client: Client, allocations: Sequence[Allocation]) -> list[Ghost]:
-    ghosts = []
+def read_dead_allocations(client: Client, allocations: Sequence[Allocation]) -> list[DeadAllocation]:
+    dead_allocs = []
     with phase("Reading the allocations without a process") as progress:
         for allocation in allocations:
             record = client.find(f"/v1/{_path(allocation)}", namespace=allocation.job[0])
@@ -94,9 +94,9 @@ def read_ghosts(client: Client, allocations: Sequence[Allocation]) -> list[Ghost
             datacenters = tuple(job.get("Datacenters") or "*")
             is_sticky = _is_sticky(job, allocation.group)
             has_data = is_sticky and (allocation.sign == "silent" or has_data_directory(client, allocation.id))
-            ghosts.append(Ghost(allocation, pool, datacenters, _is_distinct(job), is_sticky, has_data))
-            progress(len(ghosts), len(allocations))
-    return ghosts
+            dead_allocs.append(DeadAllocation(allocation, pool, datacenters, _is_distinct(job), is_sticky, has_data))
+            progress(len(dead_allocs), len(allocations))
+    return dead_allocs
 
 
 def _is_distinct(job: Stub) -> bool:
@@ -116,18 +116,20 @@ def replace_allocations(client: Client, journal: Journal, allocations: Sequence[
     """Have Nomad replace lost and failed allocations. Return them, without those that are left to the operator."""
     with journal.step("restart-lost", allocations=[allocation.id for allocation in allocations]) as details:
         # Nomad already knows that a failed allocation has ended, so it needs no stop.
-        ghosts = read_ghosts(client, [allocation for allocation in allocations if allocation.state != "failed"])
+        dead_allocs = read_dead_allocations(
+            client, [allocation for allocation in allocations if allocation.state != "failed"]
+        )
 
         # These come first: a later stop can fill their nodes, and their replacements would start elsewhere, empty.
         left = set()
-        for ghost in ghosts:
-            if ghost.must_stay and not _stop_sticky(client, ghost):
-                left.add(ghost.allocation.id)
+        for dead in dead_allocs:
+            if dead.must_stay and not _stop_sticky(client, dead):
+                left.add(dead.allocation.id)
         details["left"] = sorted(left)
 
-        others = [ghost for ghost in ghosts if not ghost.must_stay]
+        others = [dead for dead in dead_allocs if not dead.must_stay]
         reported = _wait_for_reports(client, collect(client, others))
-        unreported = [ghost for ghost in others if ghost.allocation.id not in reported]
+        unreported = [dead for dead in others if dead.allocation.id not in reported]
         still_blocked = _stop_unreported(client, journal, unreported)
 
         # No stop has placed the replacements of these, so their jobs need an evaluation.
@@ -139,35 +141,35 @@ def replace_allocations(client: Client, journal: Journal, allocations: Sequence[
     return [allocation for allocation in allocations if allocation.id not in left]
 
 
-def _stop_unreported(client: Client, journal: Journal, ghosts: Sequence[Ghost]) -> list[Allocation]:
-    """Stop ghosts that Nomad still lists as running. Return those whose replacements are blocked afterwards."""
-    unsteered = [ghost for ghost in ghosts if not ghost.needs_steering]
-    stop(client, [ghost.allocation for ghost in unsteered])
-    _wait_for_reports(client, {ghost.allocation.id for ghost in unsteered if ghost.is_forgotten})
+def _stop_unreported(client: Client, journal: Journal, dead_allocs: Sequence[DeadAllocation]) -> list[Allocation]:
+    """Stop allocations that Nomad still lists as running. Return those whose replacements are then blocked."""
+    at_once = [dead for dead in dead_allocs if not dead.needs_ineligible_nodes]
+    stop(client, [dead.allocation for dead in at_once])
+    _wait_for_reports(client, {dead.allocation.id for dead in at_once if dead.is_forgotten})
 
-    steered = [ghost for ghost in ghosts if ghost.needs_steering]
-    if not steered:
+    in_rounds = [dead for dead in dead_allocs if dead.needs_ineligible_nodes]
+    if not in_rounds:
         return []
-    _stop_in_rounds(client, journal, steered)
+    _stop_in_rounds(client, journal, in_rounds)
     blocked_jobs = {job_of(evaluation) for evaluation in _evaluations(client, "blocked")}
-    return [ghost.allocation for ghost in steered if ghost.allocation.job in blocked_jobs]
+    return [dead.allocation for dead in in_rounds if dead.allocation.job in blocked_jobs]
 
 
-def _stop_sticky(client: Client, ghost: Ghost) -> bool:
-    """Stop a ghost if its replacement will get its node and its data, and will not share a port with it for long."""
-    allocation = ghost.allocation
-    if allocation.static_ports and not ghost.is_forgotten:
+def _stop_sticky(client: Client, dead: DeadAllocation) -> bool:
+    """Stop an allocation if its replacement will get its node and data, and will not share a port with it for long."""
+    allocation = dead.allocation
+    if allocation.static_ports and not dead.is_forgotten:
         return False
     if not accepts_allocations(client, allocation.node):
         return False
     stop(client, [allocation])
-    if ghost.is_forgotten:  # Until the report, a shared port blocks the node for the next one.
+    if dead.is_forgotten:  # Until the report, a shared port blocks the node for the next one.
         _wait_for_reports(client, {allocation.id})
     return True
 
 
-def _stop_in_rounds(client: Client, journal: Journal, ghosts: Sequence[Ghost]) -> None:
-    """Stop the ghosts of one node at a time, while the other nodes that their jobs may use are ineligible."""
+def _stop_in_rounds(client: Client, journal: Journal, dead_allocs: Sequence[DeadAllocation]) -> None:
+    """Stop the allocations of one node at a time, while the other nodes that their jobs may use are ineligible."""
     eligible = [node for node in client.nodes() if _is_eligible(node)]
 
     @cache
@@ -175,16 +177,16 @@ def _stop_in_rounds(client: Client, journal: Journal, ghosts: Sequence[Ghost]) -
         return frozenset(node["ID"] for node in eligible if _may_use(node, pool, datacenters))
 
     groups = defaultdict(list)  # by the node that stays eligible, or else by the nodes that the job may use
-    is_large = len({ghost.allocation.node for ghost in ghosts}) > MAX_ROUNDS
-    for ghost in ghosts:
-        if ghost.allocation.static_ports or ghost.allocation.is_superseded or (is_large and not ghost.is_distinct):
-            groups["", usable(ghost.pool, ghost.datacenters)].append(ghost)
+    is_large = len({dead.allocation.node for dead in dead_allocs}) > MAX_ROUNDS
+    for dead in dead_allocs:
+        if dead.allocation.static_ports or dead.allocation.is_superseded or (is_large and not dead.is_distinct):
+            groups["", usable(dead.pool, dead.datacenters)].append(dead)
         else:
-            groups[ghost.allocation.node, frozenset[str]()].append(ghost)
+            groups[dead.allocation.node, frozenset[str]()].append(dead)
     # Rounds with the same nodes follow each other, so that only two nodes change between them.
-    rounds: defaultdict[frozenset[str], list[tuple[str, list[Ghost]]]] = defaultdict(list)
+    rounds: defaultdict[frozenset[str], list[tuple[str, list[DeadAllocation]]]] = defaultdict(list)
     for (open_node, _), group in sorted(groups.items(), key=lambda item: item[0][0], reverse=True):
-        nodes = frozenset[str]().union(*(usable(ghost.pool, ghost.datacenters) for ghost in group))
+        nodes = frozenset[str]().union(*(usable(dead.pool, dead.datacenters) for dead in group))
         rounds[nodes].append((open_node, group))
 
     done = 0
@@ -193,9 +195,9 @@ def _stop_in_rounds(client: Client, journal: Journal, ghosts: Sequence[Ghost]) -
         for nodes, of_nodes in rounds.items():
             for open_node, group in of_nodes:
                 exclude(nodes - {open_node})
-                stop(client, [ghost.allocation for ghost in group])
+                stop(client, [dead.allocation for dead in group])
                 done += len(group)
-                progress(done, len(ghosts))
+                progress(done, len(dead_allocs))
 
 
 def _is_eligible(node: Stub) -> bool:
@@ -215,17 +217,17 @@ def _path(allocation: Allocation) -> str:
     return f"allocation/{quote(allocation.id, safe='')}"
 
 
-def collect(client: Client, ghosts: Sequence[Ghost]) -> set[str]:
+def collect(client: Client, dead_allocs: Sequence[DeadAllocation]) -> set[str]:
     """Have the clients delete the directories that nothing needs. Return the IDs of the allocations that they did."""
     collected = set()
     with phase("Collecting allocations without a process") as progress:
-        for number, ghost in enumerate(ghosts, 1):
-            allocation = ghost.allocation
-            if ghost.is_disposable and allocation.sign not in ("forgotten", "silent"):
+        for number, dead in enumerate(dead_allocs, 1):
+            allocation = dead.allocation
+            if dead.is_disposable and allocation.sign not in ("forgotten", "silent"):
                 with suppress(ClusterError):  # A client refuses one that is running, unknown, or already collected.
                     impatient(client).put(f"/v1/client/{_path(allocation)}/gc", {}, namespace=allocation.job[0])
                     collected.add(allocation.id)
-            progress(number, len(ghosts))
+            progress(number, len(dead_allocs))
     return collected
 
 

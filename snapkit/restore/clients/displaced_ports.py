@@ -1,4 +1,4 @@
-"""Words the reason and the steps for a replacement whose static port is on another address than its ghost's."""
+"""Explains why a replacement got its static port on another address of the node, and lists the steps to fix it."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from snapkit.restore.clients.running_jobs import Allocation, OperatorStep, Workl
 from snapkit.restore.messages import nomad_command
 
 
-def displacing_leftovers(workloads: Workloads) -> list[Allocation]:
-    """Return the leftovers that hold an address which a replacement should have. They can belong to another job."""
+def displacing_allocations(workloads: Workloads) -> list[Allocation]:
+    """Return the stopped allocations, of any job, that hold an address which a replacement should have."""
     identifiers: set[str] = set()
     for allocation in workloads.allocations:
         identifiers.update(port.leftover_id for port in allocation.displaced_ports)
-    return [leftover for leftover in workloads.leftovers if leftover.id in identifiers]
+    return [stopped for stopped in workloads.leftovers if stopped.id in identifiers]
 
 
 def displaced_reasons(allocations: Iterable[Allocation]) -> Iterator[str]:

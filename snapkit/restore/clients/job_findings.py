@@ -22,13 +22,13 @@ from snapkit.snapshot import Snapshot
 MAX_LISTED = 10  # names in one sentence
 JOB_UNKNOWN = "check.job-unknown"
 ONE_NODE = "check.job-on-one-node"
-LEFTOVERS = "check.job-leftovers"
+STILL_RESERVED = "check.job-leftovers"
 CONSUL_NOT_READ = "check.consul-not-read"
 DATA_NOT_BACK = "check.job-data"
 #: The checks that each look at the jobs decides anew.
 JOB_CHECKS = (
     *(JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE, JOB_UNKNOWN),
-    *(ONE_NODE, LEFTOVERS, NODE_BLOCKED, CONSUL_NOT_READ, ADDRESS_KEPT, DATA_NOT_BACK),
+    *(ONE_NODE, STILL_RESERVED, NODE_BLOCKED, CONSUL_NOT_READ, ADDRESS_KEPT, DATA_NOT_BACK),
 )
 
 
@@ -44,7 +44,7 @@ def job_findings(
     """Report the jobs that are not running.
 
     Args:
-        workloads: The last look at the jobs.
+        workloads: The latest status of the jobs.
         is_final: Whether they have had their time, so that one that is down is an error.
         may_have_newer: Whether clients may run allocations that were started since the backup, unknown to Nomad.
         repair: What was done about them, if anything.
@@ -60,7 +60,7 @@ def job_findings(
     awaits_repair = repair is None or may_have_newer  # Then the numbered list has one.
     in_steps = {step.job for step in workloads.steps}
     if workloads.steps:
-        in_steps.update(leftover.job for leftover in workloads.leftovers)
+        in_steps.update(stopped.job for stopped in workloads.leftovers)
     for job, state in workloads.jobs.items():
         affected = [allocation for allocation in by_job[job] if allocation.state == state]
         place = f"job {key_text(job)}"
@@ -100,7 +100,7 @@ def job_findings(
             yield CHECKS[JOB_IDLE].finding(
                 place, _why_starting(affected), FOLLOW_STEPS if may_have_newer else see_status
             )
-    yield from _leftover_findings(workloads)
+    yield from _stopped_allocation_findings(workloads)
 
 
 def _what_has_ended(allocations: Sequence[Allocation], *, may_have_newer: bool) -> str:
@@ -171,23 +171,23 @@ def _how_to_find_out(job: JobKey, *, waits_for_data: bool) -> str:
     return f"Look for its processes on the node. If there are none, {action} {_restart_by_name(job)}"
 
 
-def _leftover_findings(workloads: Workloads) -> Iterator[Finding]:
+def _stopped_allocation_findings(workloads: Workloads) -> Iterator[Finding]:
     advice = FOLLOW_STEPS if workloads.steps else ""
-    for allocation, leftover in workloads.shared_ports():
-        port = min(allocation.ports & leftover.ports)[1]
-        message = f"{key_text(allocation.job)} and the stopped allocation {leftover.id[:8]} both have the port {port}."
+    for allocation, stopped in workloads.shared_ports():
+        port = min(allocation.ports & stopped.ports)[1]
+        message = f"{key_text(allocation.job)} and the stopped allocation {stopped.id[:8]} both have the port {port}."
         yield CHECKS[NODE_BLOCKED].finding(f"node {allocation.node_name}", message, advice)
-    for node, count in Counter(leftover.node_name for leftover in workloads.overbooking).items():
+    for node, count in Counter(stopped.node_name for stopped in workloads.overbooking).items():
         message = f"With {counted(count, 'stopped allocation')}, more CPU or memory is reserved than the node has."
         yield CHECKS[NODE_BLOCKED].finding(f"node {node}", message, advice)
     restarted = {node for step in workloads.steps for node in step.restart_nodes}
-    if others := [leftover for leftover in workloads.leftovers if leftover.node_name not in restarted]:
-        nodes = listed(sorted({leftover.node_name for leftover in others}), MAX_LISTED)
+    if others := [stopped for stopped in workloads.leftovers if stopped.node_name not in restarted]:
+        nodes = listed(sorted({stopped.node_name for stopped in others}), MAX_LISTED)
         message = (
             f"Nomad still lists {counted(len(others), 'stopped allocation')} as running, and reserves their ports and "
             f"memory until you restart the Nomad agent of {nodes}."
         )
-        yield CHECKS[LEFTOVERS].finding("the clients", message)
+        yield CHECKS[STILL_RESERVED].finding("the clients", message)
 
 
 def crowded_jobs(workloads: Workloads, repair: Repair) -> Iterator[Finding]:

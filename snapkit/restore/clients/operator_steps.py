@@ -1,12 +1,12 @@
-"""Works out what is left to the operator after a repair, in order, with as few restarts of agents as possible.
+"""Lists what the operator has to do after a repair, in order, with as few restarts of agents as possible.
 
-1. Leftovers that still have data are collected, with a copy of the data.
+1. Stopped allocations that still have data are collected, with a copy of the data.
 2. A node that accepts no allocation is restarted before a sticky job is replaced on it.
 3. Sticky jobs are replaced, strictly one at a time: until its agent is restarted, the shared port blocks the node, and
    the next replacement would start empty.
-4. The other nodes are restarted whose leftovers keep a job down.
+4. The other nodes are restarted whose stopped allocations keep a job down.
 5. CSI volumes are freed, which Nomad does only after that restart.
-6. Deployments are ended last. Earlier, a new version would replace the ghosts in ways that the steps above avoid.
+6. Deployments are ended last. Earlier, a new version would replace dead allocations in ways that these steps avoid.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from urllib.parse import quote
 from snapkit._internal.display.text import key_text, listed
 from snapkit.client.client import Client
 from snapkit.restore.clients.client_probe import accepts_allocations
-from snapkit.restore.clients.dead_allocations import Ghost, read_ghosts
-from snapkit.restore.clients.displaced_ports import displacing_leftovers, replace_displaced
+from snapkit.restore.clients.dead_allocations import DeadAllocation, read_dead_allocations
+from snapkit.restore.clients.displaced_ports import displacing_allocations, replace_displaced
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import live_traits
 from snapkit.restore.clients.running_jobs import Allocation, OperatorStep, Workloads
@@ -47,8 +47,8 @@ def operator_steps(
 
     Args:
         client: The live cluster.
-        workloads: The last look at the jobs.
-        left: The sticky ghosts that were not stopped.
+        workloads: The latest status of the jobs.
+        left: The dead allocations with sticky data that were not stopped.
         restored_index: Later Raft indexes are new writes.
         unproven: The IDs of the nodes that have accepted no probe, and so may run tasks that Nomad does not list.
     """
@@ -58,7 +58,7 @@ def operator_steps(
             deployments.append(deployment)
     explained = {allocation.job for allocation in (*left, *workloads.leftovers)}
     explained.update(deployment.job for deployment in deployments)
-    blocking = _blocking_leftovers(workloads, explained)
+    blocking = _blocking_allocations(workloads, explained)
     names = {allocation.node: allocation.node_name for allocation in (*left, *workloads.leftovers)}
 
     def restart(nodes: Collection[str]) -> OperatorStep:
@@ -66,23 +66,23 @@ def operator_steps(
         return restart_step([names[node] for node in nodes], is_first=is_first)
 
     steps: list[OperatorStep] = []
-    for leftover in read_ghosts(client, blocking):
-        if not leftover.is_disposable:
-            steps += _collect_with_copy(leftover)
+    for stopped in read_dead_allocations(client, blocking):
+        if not stopped.is_disposable:
+            steps += _collect_with_copy(stopped)
 
-    full = {ghost.node for ghost in left if not accepts_allocations(client, ghost.node)}
-    restarted = {leftover.node for leftover in workloads.leftovers} & full
+    full = {dead.node for dead in left if not accepts_allocations(client, dead.node)}
+    restarted = {stopped.node for stopped in workloads.leftovers} & full
     if restarted:
         steps.append(restart(restarted))
-        steps.append(_wait_for_reports([leftover for leftover in blocking if leftover.node in restarted]))
+        steps.append(_wait_for_reports([stopped for stopped in blocking if stopped.node in restarted]))
     steps += _make_eligible(client, full)
-    for ghost in left:
-        steps += [_replace_sticky(ghost), restart([ghost.node]), _wait_for_reports([ghost])]
-        restarted.add(ghost.node)
+    for dead in left:
+        steps += [_replace_sticky(dead), restart([dead.node]), _wait_for_reports([dead])]
+        restarted.add(dead.node)
 
-    if remaining := {leftover.node for leftover in blocking} - restarted:
+    if remaining := {stopped.node for stopped in blocking} - restarted:
         steps.append(restart(remaining))
-    steps.append(_wait_for_reports(displacing_leftovers(workloads)))
+    steps.append(_wait_for_reports(displacing_allocations(workloads)))
     steps += replace_displaced(workloads)
     steps += _free_volumes(client, workloads.down)
     for deployment in deployments:
@@ -90,15 +90,15 @@ def operator_steps(
     return [step for step in steps if step.text]
 
 
-def _blocking_leftovers(workloads: Workloads, explained: set[JobKey]) -> list[Allocation]:
-    """Return the leftovers that keep a job down, or a node from accepting allocations."""
+def _blocking_allocations(workloads: Workloads, explained: set[JobKey]) -> list[Allocation]:
+    """Return the stopped allocations that keep a job down, or a node from accepting allocations."""
     down = set(workloads.down)
     placed = Counter(allocation.job for allocation in workloads.allocations)
     if any(placed[job] < workloads.counts[job].desired for job in down - explained):
         return list(workloads.leftovers)  # Any of them may hold the resources that such a job waits for.
-    colliding = {leftover for _, leftover in workloads.shared_ports()}
-    colliding.update(workloads.overbooking, displacing_leftovers(workloads))
-    return [leftover for leftover in workloads.leftovers if leftover.job in down or leftover in colliding]
+    colliding = {stopped for _, stopped in workloads.shared_ports()}
+    colliding.update(workloads.overbooking, displacing_allocations(workloads))
+    return [stopped for stopped in workloads.leftovers if stopped.job in down or stopped in colliding]
 
 
 def restart_step(nodes: Iterable[str], *, is_first: bool) -> OperatorStep:
@@ -139,17 +139,17 @@ def _collect_command(allocation: Allocation) -> str:
     return f"nomad operator api -X PUT {shlex.quote(path)} </dev/null"
 
 
-def _replace_sticky(ghost: Allocation) -> OperatorStep:
-    namespace = ghost.job[0]
-    stop = nomad_command("alloc stop", ghost.id, namespace=namespace, detach=True)
-    successor = f'"$({_field(shlex.quote(ghost.id), namespace, "NextAllocation")})"'
+def _replace_sticky(dead: Allocation) -> OperatorStep:
+    namespace = dead.job[0]
+    stop = nomad_command("alloc stop", dead.id, namespace=namespace, detach=True)
+    successor = f'"$({_field(shlex.quote(dead.id), namespace, "NextAllocation")})"'
     wait = f"until {_field(successor, namespace, 'ClientStatus')} 2>/dev/null | grep -qx running; do sleep 1; done"
     text = (
-        f"Replace {key_text(ghost.job)} on {ghost.node_name}. The command waits until the replacement runs with the "
+        f"Replace {key_text(dead.job)} on {dead.node_name}. The command waits until the replacement runs with the "
         "sticky data, and then deletes the old directory. If it does not end, do not go on: "
-        f"see `{status_command(ghost.job)}`."
+        f"see `{status_command(dead.job)}`."
     )
-    return OperatorStep(text, f"{stop} && {wait} && {_collect_command(ghost)}", job=ghost.job)
+    return OperatorStep(text, f"{stop} && {wait} && {_collect_command(dead)}", job=dead.job)
 
 
 def _make_eligible(client: Client, nodes: set[str]) -> Iterator[OperatorStep]:
@@ -159,9 +159,9 @@ def _make_eligible(client: Client, nodes: set[str]) -> Iterator[OperatorStep]:
             yield OperatorStep(text, nomad_command("node eligibility", node["ID"], enable=True))
 
 
-def _collect_with_copy(ghost: Ghost) -> Iterator[OperatorStep]:
-    """Have a client forget a leftover without a loss. After its restart, it finds the data where it was."""
-    allocation = ghost.allocation
+def _collect_with_copy(dead: DeadAllocation) -> Iterator[OperatorStep]:
+    """Have a client forget a stopped allocation, but keep its data where the client finds it after a restart."""
+    allocation = dead.allocation
     node = allocation.node_name
     text = f"On {node}, save the data of {key_text(allocation.job)}. {SET_DIRECTORIES}"
     yield OperatorStep(text, save_disk_command(allocation.id), node=node, job=allocation.job)

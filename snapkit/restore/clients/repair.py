@@ -22,7 +22,7 @@ from snapkit.restore.clients.stubs import Stub
 from snapkit.restore.journal import Journal
 from snapkit.restore.options import Tell
 
-POLL_INTERVAL = 2.0  # seconds between two looks at the jobs
+POLL_INTERVAL = 2.0  # seconds between two polls of the jobs
 MIN_START_TIMEOUT = 60.0  # seconds for a replacement to start, which may have to pull an image
 REPORT_DELAY = 6.0  # seconds in which a restarted client reports, and Nomad places what waited for that
 #: How often a job is restarted. A replacement can fail because a newer task, which is being killed, has its port.
@@ -37,7 +37,7 @@ class Repair:
     """What a repair has done."""
 
     restarted: dict[JobKey, int] = field(default_factory=dict)  # with the index of its newest allocation before that
-    left: list[Allocation] = field(default_factory=list)  # the ghosts that only the operator can replace
+    left: list[Allocation] = field(default_factory=list)  # dead allocations that only the operator can replace
     deleted_addresses: int = 0
     kept_addresses: list[KeptAddress] = field(default_factory=list)  # those that the last attempt could not delete
     held: set[JobKey] = field(default_factory=set)  # the lost jobs that it was too early to restart
@@ -49,7 +49,7 @@ class Repair:
 
 
 class Repairer:
-    """Replaces each dead allocation once, and looks at the jobs until they run or waiting can't help."""
+    """Replaces each dead allocation once, and polls the jobs until they run or waiting can't help."""
 
     def __init__(
         self,
@@ -84,7 +84,7 @@ class Repairer:
         awaits_data: bool = False,
         only: Collection[JobKey] | None = None,
     ) -> tuple[Repair, Workloads]:
-        """Return what was done, and the last look.
+        """Return what was done, and the last status of the jobs.
 
         Args:
             named: More jobs to restart, as in `Workloads.to_restart()`.
@@ -96,7 +96,7 @@ class Repairer:
         self._repair.only = only
         self._ignoring = ignoring
         self._awaits_data = awaits_data
-        workloads = self._watch.look()
+        workloads = self._watch.read()
         while True:
             workloads = self._wait_for_newer_tasks(workloads, named)
             workloads = self._replace_all(workloads, named)
@@ -105,7 +105,7 @@ class Repairer:
                 while not self._due(workloads, named) and (waiting := self._waiting(workloads, started, timeout)):
                     progress(len(workloads.jobs) - len(waiting), len(workloads.jobs))
                     time.sleep(POLL_INTERVAL)
-                    workloads = self._watch.look()
+                    workloads = self._watch.read()
             if not self._due(workloads, named):
                 break
         self._clean_up(workloads)
@@ -123,7 +123,7 @@ class Repairer:
         while dead := [each for each in self._due(workloads, named) if self._has_to_wait(each, named)]:
             self._awaited.update(allocation.id for allocation in dead)
             self._repair.outlasting.update(self._newer_tasks.wait(dead))
-            workloads = self._watch.look()
+            workloads = self._watch.read()
         return workloads
 
     def _has_to_wait(self, allocation: Allocation, named: Collection[str]) -> bool:
@@ -144,9 +144,9 @@ class Repairer:
                 self._repair.held.add(allocation.job)
             else:
                 candidates.append(allocation)
-        for allocation, leftover in workloads.shared_ports():
-            # By chance, a replacement can get the dynamic port of its ghost. The next one gets another.
-            if allocation.state == "running" and not allocation.static_ports & leftover.ports:
+        for allocation, stopped in workloads.shared_ports():
+            # By chance, a replacement can get the dynamic port of its predecessor. The next one gets another.
+            if allocation.state == "running" and not allocation.static_ports & stopped.ports:
                 candidates.append(allocation)
         unhandled = [allocation for allocation in candidates if allocation.id not in self._handled]
         return [allocation for allocation in unhandled if self._attempts[allocation.job] < MAX_ATTEMPTS]
@@ -189,10 +189,10 @@ class Repairer:
             self._repair.origins[allocation.job, allocation.group].add(allocation.node_name)
             if allocation.state != "failed":
                 self._tell(f"Stopped allocation {allocation.id[:8]} of {key_text(allocation.job)}.")
-        return self._watch.look()
+        return self._watch.read()
 
     def _as_its_client_acts(self, allocation: Allocation) -> Allocation:
-        """Treat a ghost as remembered if its client ignores the scheduler, and so would not report the stop."""
+        """Treat an allocation as remembered if its client ignores the scheduler, and so would not report the stop."""
         if allocation.sign == "forgotten" and allocation.node in self._ignoring:
             return replace(allocation, sign="ended")
         return allocation
@@ -207,17 +207,17 @@ class Repairer:
         return restarting | may_recover(workloads, elapsed)
 
     def _clean_up(self, workloads: Workloads) -> None:
-        """Delete dead addresses, and have the clients collect leftovers, so that a restart of the agent ends them."""
+        """Delete dead addresses, and have clients collect stopped allocations, so that an agent restart ends them."""
         addresses = dead_addresses(self._client, workloads.allocations)
-        leftovers = [leftover for leftover in workloads.leftovers if leftover.sign != "forgotten"]
+        stopped_allocs = [stopped for stopped in workloads.leftovers if stopped.sign != "forgotten"]
         if addresses and not self._is_confirmed:
             self._confirm([], addresses)
         self._delete(addresses)
         # `replace_allocations()` has collected the others, but not those whose sticky data has moved since.
         uncollected = []
-        for ghost in dead_allocations.read_ghosts(self._client, leftovers):
-            if ghost.is_sticky or ghost.allocation.id not in self._handled:
-                uncollected.append(ghost)
+        for dead in dead_allocations.read_dead_allocations(self._client, stopped_allocs):
+            if dead.is_sticky or dead.allocation.id not in self._handled:
+                uncollected.append(dead)
         dead_allocations.collect(self._client, uncollected)
 
     def _delete(self, addresses: Sequence[Stub]) -> None:
@@ -241,7 +241,7 @@ def may_recover(workloads: Workloads, elapsed: float) -> set[JobKey]:
     lost = jobs_with(workloads, "lost", "failed")
     if elapsed < REPORT_DELAY:
         return down - lost
-    blocked = {leftover.job for leftover in workloads.leftovers} - jobs_with(workloads, "starting")
+    blocked = {stopped.job for stopped in workloads.leftovers} - jobs_with(workloads, "starting")
     return down - lost - blocked
 
 
@@ -249,11 +249,11 @@ def may_recover(workloads: Workloads, elapsed: float) -> set[JobKey]:
 def wait_for_jobs(watch: JobWatch, timeout: float) -> Workloads:
     """Look at the jobs until all run that may do so without help, or until the timeout."""
     started = time.monotonic()
-    looks: deque[Workloads] = deque(maxlen=1)
+    latest: deque[Workloads] = deque(maxlen=1)
 
     def recovering() -> set[JobKey]:
-        looks.append(watch.look())
-        return may_recover(looks[-1], time.monotonic() - started)
+        latest.append(watch.read())
+        return may_recover(latest[-1], time.monotonic() - started)
 
     poll(recovering, timeout, POLL_INTERVAL)
-    return looks[-1]
+    return latest[-1]

@@ -33,7 +33,7 @@ _WORST_LAST: Sequence[State] = ("running", "starting", "unknown", "failed", "los
 
 
 class DisplacedPort(NamedTuple):
-    """A static port that Nomad put on another address of the node, because a leftover holds the first one."""
+    """A static port that Nomad put on another address of the node, because a stopped allocation holds the first one."""
 
     number: int
     address: str
@@ -95,7 +95,7 @@ class Workloads:
     down: tuple[JobKey, ...] = ()  # the jobs that are known to have fewer working allocations than in the snapshot
     halted: frozenset[JobKey] = frozenset()  # the jobs whose deployment has failed, so that waiting does not help
     steps: tuple[OperatorStep, ...] = ()  # what a repair has left to the operator, in order
-    #: The leftovers with which a node has more CPU or memory reserved than it has. Nomad places nothing on that node.
+    #: Those of `leftovers` with which a node has more CPU or memory reserved than it has. Nomad places nothing there.
     overbooking: tuple[Allocation, ...] = ()
     #: The jobs that may still run on clients that can't be reached, with the names of these clients.
     elsewhere: Mapping[JobKey, tuple[str, ...]] = field(default_factory=dict)
@@ -146,11 +146,11 @@ class Workloads:
         return chosen
 
     def shared_ports(self) -> list[tuple[Allocation, Allocation]]:
-        """Return each live allocation that has the port of a leftover, with it. Nomad places nothing on that node."""
+        """Return the pairs of a live and a stopped allocation that share a port. Nomad places nothing on that node."""
         reserved = {}
-        for leftover in self.leftovers:
-            for port in leftover.ports:
-                reserved[leftover.node, port] = leftover
+        for stopped in self.leftovers:
+            for port in stopped.ports:
+                reserved[stopped.node, port] = stopped
         pairs = {}
         for allocation in self.allocations:
             for port in allocation.ports:
@@ -160,7 +160,7 @@ class Workloads:
 
 
 class JobWatch:
-    """Compares what a cluster runs with the goals of a snapshot, as often as `look()` is called."""
+    """Compares what a cluster runs with the goals of a snapshot, as often as `read()` is called."""
 
     def __init__(
         self,
@@ -178,7 +178,7 @@ class JobWatch:
         self._settled: dict[tuple[str, int], Allocation] = {}  # by ID and ModifyIndex: a client reports each change
 
     def start_over(self) -> None:
-        """Ask for all allocations again at the next look. Otherwise, only unsettled and changed ones are queried."""
+        """Ask for all allocations again at the next `read()`. Otherwise, it queries only unsettled and changed ones."""
         self._settled = {}
 
     def check_again(self) -> None:
@@ -191,7 +191,7 @@ class JobWatch:
                 del self._settled[key]
 
     @phase("Reading the allocations")
-    def look(self, only: Collection[JobKey] | None = None) -> Workloads:
+    def read(self, only: Collection[JobKey] | None = None) -> Workloads:
         """Query the clients for each allocation that Nomad lists as running. `only` selects jobs."""
         jobs = {(job["Namespace"], job["ID"]): job for job in self._client.jobs() or ()}
         listed_stubs = stubs.list_allocations(self._client)
@@ -201,7 +201,7 @@ class JobWatch:
         ready_nodes = self._ready_nodes()
         goals = self._current_goals(jobs)
 
-        by_job, leftovers = self._live_and_leftovers(listed_stubs, jobs, ready_nodes)
+        by_job, stopped_allocs = self._live_and_stopped(listed_stubs, jobs, ready_nodes)
         for stub in self._not_replaced(listed_stubs, goals, ready_nodes):
             by_job[job_of(stub)].append(_allocation(stub, jobs, "failed"))
 
@@ -229,10 +229,10 @@ class JobWatch:
             jobs=job_states,
             counts=counts,
             newest=_newest_indexes(listed_stubs),
-            leftovers=tuple(leftovers),
+            leftovers=tuple(stopped_allocs),
             down=tuple(sorted(down)),
             halted=frozenset(key for key, goal in goals.items() if goal.failed_version is not None),
-            overbooking=_overbooking(allocations, leftovers, ready_nodes),
+            overbooking=_overbooking(allocations, stopped_allocs, ready_nodes),
             elsewhere=self._elsewhere,
         )
 
@@ -251,27 +251,27 @@ class JobWatch:
                 goals[key] = goal
         return goals
 
-    def _live_and_leftovers(
+    def _live_and_stopped(
         self, listed_stubs: Sequence[Stub], jobs: Mapping[JobKey, Stub], ready_nodes: Mapping[str, Stub]
     ) -> tuple[defaultdict[JobKey, list[Allocation]], list[Allocation]]:
         """Return the allocations that should run, by job, and the stopped ones whose end no client will report."""
         not_ended = [stub for stub in listed_stubs if stubs.should_run(stub) or stubs.is_stopping(stub)]
         judged = self._judge_all(not_ended, jobs, ready_nodes)
         live = []
-        leftovers = []
+        stopped_allocs = []
         for stub, allocation in zip(not_ended, judged, strict=True):
             if stubs.should_run(stub):
                 live.append(allocation)
             elif allocation.state == "lost":
-                leftovers.append(allocation)
+                stopped_allocs.append(allocation)
 
-        holders = _port_holders(leftovers)
+        holders = _port_holders(stopped_allocs)
         by_job = defaultdict(list)
         for allocation in live:
-            # An allocation of the snapshot got its addresses before there were leftovers.
+            # An allocation of the snapshot got its addresses before any dead allocation was stopped.
             is_new = allocation.id not in self._goals.started
             by_job[allocation.job].append(_with_displaced_ports(allocation, holders) if is_new else allocation)
-        return by_job, leftovers
+        return by_job, stopped_allocs
 
     def _is_down(self, count: JobCount, allocations: Sequence[Allocation]) -> bool:
         """Whether a job has too few working allocations, even if all unknown ones work."""
@@ -397,41 +397,41 @@ def _newest_indexes(listed_stubs: Sequence[Stub]) -> dict[JobKey, int]:
     return newest
 
 
-def _port_holders(leftovers: Sequence[Allocation]) -> dict[tuple[str, StaticPort], Allocation]:
-    """Return the leftovers by their node and static port."""
+def _port_holders(stopped_allocs: Sequence[Allocation]) -> dict[tuple[str, StaticPort], Allocation]:
+    """Return the stopped allocations by their node and static port."""
     holders = {}
-    for leftover in leftovers:
-        for port in leftover.static_addresses:
-            holders[leftover.node, port] = leftover
+    for stopped in stopped_allocs:
+        for port in stopped.static_addresses:
+            holders[stopped.node, port] = stopped
     return holders
 
 
 def _with_displaced_ports(allocation: Allocation, holders: Mapping[tuple[str, StaticPort], Allocation]) -> Allocation:
-    """Note the static ports that a leftover holds on another address of the same host network.
+    """Note the static ports that a stopped allocation holds on another address of the same host network.
 
     The scheduler does not wait for such a port, but tries the next address, such as that of IPv6.
     Source: NetworkIndex.AssignPorts in Nomad's nomad/structs/network.go.
     """
     displaced = []
     for port, address in allocation.static_addresses.items():
-        leftover = holders.get((allocation.node, port))
-        if leftover is not None and leftover.static_addresses[port] != address:
-            displaced.append(DisplacedPort(port.number, address, leftover.static_addresses[port], leftover.id))
+        stopped = holders.get((allocation.node, port))
+        if stopped is not None and stopped.static_addresses[port] != address:
+            displaced.append(DisplacedPort(port.number, address, stopped.static_addresses[port], stopped.id))
     return replace(allocation, displaced_ports=tuple(displaced)) if displaced else allocation
 
 
 def _overbooking(
-    allocations: Sequence[Allocation], leftovers: Sequence[Allocation], ready_nodes: Mapping[str, Stub]
+    allocations: Sequence[Allocation], stopped_allocs: Sequence[Allocation], ready_nodes: Mapping[str, Stub]
 ) -> tuple[Allocation, ...]:
-    """Return the leftovers of overbooked nodes. Nomad ignores a ghost only in the plan that stops and replaces it."""
+    """Return the stopped allocations of overbooked nodes. Nomad ignores one only in the plan that replaces it."""
     claimed: defaultdict[str, Counter[str]] = defaultdict(Counter)
-    for allocation in (*allocations, *leftovers):
+    for allocation in (*allocations, *stopped_allocs):
         claimed[allocation.node] += allocation.claimed
     overbooked = set()
     for node_id, node in ready_nodes.items():
         if any(claimed[node_id][kind] > amount for kind, amount in stubs.capacity(node).items()):
             overbooked.add(node_id)
-    return tuple(leftover for leftover in leftovers if leftover.node in overbooked)
+    return tuple(stopped for stopped in stopped_allocs if stopped.node in overbooked)
 
 
 def _count(goal: JobGoal, allocations: Sequence[Allocation], ready_nodes: Collection[str]) -> JobCount:

@@ -50,7 +50,7 @@ def _advice(job: JobKey, checked: Checked, workloads: Workloads, steps: StepList
         return "waiting for the newer task to stop"
     if is_dead and (checked.repair is None or job in checked.repair.held):
         return f"back with step {repair}"
-    nodes = sorted({leftover.node_name for leftover in workloads.leftovers if leftover.job == job})
+    nodes = sorted({stopped.node_name for stopped in workloads.leftovers if stopped.job == job})
     if not nodes or any(step.job == job for step in workloads.steps):
         return "needs the steps below" if restart or "other" in steps.numbers else f"step {repair} prints what it needs"
     advice = f"waiting for an agent restart on {listed(nodes, MAX_LISTED)}"

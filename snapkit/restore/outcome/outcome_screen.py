@@ -10,7 +10,7 @@ from snapkit._internal.display.text import counted, key_text, listed
 from snapkit.errors import as_sentence
 from snapkit.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, Finding, by_kind
 from snapkit.restore.clients import client_status, raised_index
-from snapkit.restore.clients.job_findings import LEFTOVERS
+from snapkit.restore.clients.job_findings import STILL_RESERVED
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.disk_commands import sticky_recipe
 from snapkit.restore.messages import FOLLOW_STEPS, SWAP_TOKENS
@@ -27,7 +27,7 @@ MAX_PLACES = 20  # in one line
 MIN_REPEATS = 4  # findings with one text, which then share a line
 INDEX = "check.index"
 #: These are no reason to interrupt the steps, so only the last outcome has them.
-LATER = (INDEX, LEFTOVERS, "check.server-not-compared")
+LATER = (INDEX, STILL_RESERVED, "check.server-not-compared")
 _IN_ROWS = (JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE)
 
 
@@ -151,7 +151,7 @@ def _closing(outcome: Outcome, findings: Sequence[Finding]) -> Iterator[Line]:
 
 
 def _later(finding: Finding, outcome: Outcome) -> str:
-    if finding.check == LEFTOVERS and outcome.workloads is not None:
+    if finding.check == STILL_RESERVED and outcome.workloads is not None:
         dead = outcome.workloads.leftovers
         nodes = listed(sorted({allocation.node_name for allocation in dead}), MAX_LISTED)
         return f"restart the agent of {nodes} to free the ports and memory of {counted(len(dead), 'dead allocation')}."

@@ -79,7 +79,7 @@ class _Prediction:
         self._definitions = {change.key: change.happens for change in changes if change.table == "jobs"}
         self._volumes = _changed_volumes(changes)
         self._removed = _by_job(_removed(now, restored))
-        self._dead = {} if are_new_servers else _by_job(_ghosts(now, restored))
+        self._dead = {} if are_new_servers else _by_job(_dead_allocations(now, restored))
         self._on_lost_nodes = {} if are_new_servers else _by_job(_on_lost_nodes(now, restored))
         self._disk_holders = _by_job(_disk_holders(now, restored))
         self._deployments = {
@@ -282,7 +282,7 @@ def _is_cut_off(alloc: Alloc, now: Evidence) -> bool:
     return alloc.is_live and (is_disconnected or alloc.ClientStatus == "unknown")
 
 
-def _ghosts(now: Evidence, restored: Evidence) -> list[Alloc]:
+def _dead_allocations(now: Evidence, restored: Evidence) -> list[Alloc]:
     """Return the allocations that a restored state lists as running, and that have ended since."""
     running = {alloc.ID for alloc in now.allocs if _is_listed(alloc)}
     # The other clients can't report.

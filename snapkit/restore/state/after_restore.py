@@ -152,7 +152,7 @@ def check_cluster(
             blocked = sorted(_blocked(live) - _blocked(expected))
             findings += blocked_findings(blocked)
             clients = _ready_clients(live)
-        workloads = watch.look()
+        workloads = watch.read()
         if may_have_newer:
             workloads = workloads.with_unknown_versions()
         findings += job_findings(workloads, may_have_newer=may_have_newer)
@@ -323,8 +323,8 @@ def _variables(client: Client, expected: Snapshot, live: Snapshot) -> Iterator[F
 def _nodes(live: Snapshot, expected: Snapshot, before: Snapshot | None, silent: Collection[str]) -> Iterator[Finding]:
     """Report clients that are not connected as in the backup, if the restore can be the reason.
 
-    A client has vanished if it was connected right before the restore, and Nomad does not list it any more. It is a
-    ghost if Nomad lists it as ready like the backup, although it is not connected, and was not before the restore.
+    A client has vanished if it was connected right before the restore, and Nomad does not list it any more. Its status
+    is stale if Nomad lists it as ready like the backup, although it is not connected, and was not before the restore.
     """
     nodes = live.table("nodes", ["Name", "Status"])
     should_be_ready = ready_nodes(expected)

@@ -143,9 +143,9 @@ OUTAGES = {}
 
 
 def outage(repaired):
-    def add(story):
-        OUTAGES[story] = repaired
-        return story
+    def add(scenario):
+        OUTAGES[scenario] = repaired
+        return scenario
 
     return add
 

@@ -49,11 +49,11 @@ def paste(world, command):
 
 def staged(world, jobs, pool):
     """Play all outages side by side. Return a snapshot from before them, and one from after them."""
-    stories = [story(job) for story, job in jobs.items()]
+    scenarios = [scenario(job) for scenario, job in jobs.items()]
     files = [world.folder / "before.snap", world.folder / "after.snap"]
-    list(pool.map(next, stories))
+    list(pool.map(next, scenarios))
     files[0].write_bytes(world.request("GET", "operator/snapshot").content)
-    list(pool.map(list, stories))
+    list(pool.map(list, scenarios))
     for job in jobs.values():
         job.wait_for({})
     files[1].write_bytes(world.request("GET", "operator/snapshot").content)
@@ -64,7 +64,7 @@ def staged(world, jobs, pool):
 def test_each_step_repairs_its_job_or_only_looks(world):
     if agents.release() < (1, 9):
         pytest.skip("snapshots have the keys of variables since Nomad 1.9")
-    jobs = {story: Job(world, story.__name__) for story in OUTAGES}
+    jobs = {scenario: Job(world, scenario.__name__) for scenario in OUTAGES}
     bystander = Job(world, "bystander")
     bystander.register()
     with ThreadPoolExecutor(len(jobs)) as pool:
@@ -72,15 +72,15 @@ def test_each_step_repairs_its_job_or_only_looks(world):
         bystander.wait_for({1: 1})
         others = world.processes()
         with snapkit.open(files[0]) as before, snapkit.open(files[1]) as after:
-            answers = {story: snapkit.why((NAMESPACE, job.name), before, after) for story, job in jobs.items()}
+            answers = {scenario: snapkit.why((NAMESPACE, job.name), before, after) for scenario, job in jobs.items()}
         print(*answers.values(), sep="\n\n")  # pytest shows it if the test fails
         commands = [answer.command for answer in answers.values()]
         assert all(commands)
-        looked_at = [jobs[story] for story, repaired in OUTAGES.items() if repaired is None]
+        looked_at = [jobs[scenario] for scenario, repaired in OUTAGES.items() if repaired is None]
         versions = [job.get()["Version"] for job in looked_at]
         list(pool.map(lambda command: paste(world, command), commands))
-    for story, repaired in OUTAGES.items():
-        jobs[story].wait_for(repaired or {})
+    for scenario, repaired in OUTAGES.items():
+        jobs[scenario].wait_for(repaired or {})
     assert [job.get()["Version"] for job in looked_at] == versions
     assert world.request("GET", "var/nomad/jobs/variable_changed").json()["Items"] == {"password": "wrong"}
     assert others.items() <= world.processes().items()
