@@ -22,6 +22,7 @@ from snapkit._internal.display.text import counted
 from snapkit._internal.formats import REPORT_SCHEMA, REPORTS_SCHEMA
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.schema.types import format_version_range
+from snapkit._internal.time_units import EPOCH
 from snapkit.archive import Member
 from snapkit.errors import as_sentence
 
@@ -41,7 +42,6 @@ COPY = "archive.copy"  # a note that every display shows, because it changes wha
 JOB_SETTING = "target.job-setting"  # a job to change before an upgrade, so every display names each one
 JOB_REJECTED = "rehearse.job-rejected"  # the same, according to a real server
 MORE_FINDINGS = "and so on"  # the location of a finding that counts a check's omitted findings
-EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 JOB_LOST = "check.job-lost"  # after a restore: the state is correct, but a job is not running
 JOB_FAILED = "check.job-failed"  # the same, and Nomad has detected it
 JOB_IDLE = "check.job-idle"  # the same, but it needs no restart

@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from snapkit._internal.remedies import remedy
+from snapkit._internal.time_units import SECOND
 from snapkit.archive import age
 from snapkit.archive.copy_marks import SAFETY, kind_of_copy, safety_snapshots, without_copies
 from snapkit.archive.data_directory import find_data_directory
@@ -99,7 +100,7 @@ class Found:
     def time_of(self, file: Location) -> datetime:
         """Return when a backup was taken. If its header is damaged, when the file was modified."""
         taken = created_time(str(self.headers[file.path].meta.get("ID", "")))
-        return taken or datetime.fromtimestamp((file.modified or 0) / 10**9, UTC)
+        return taken or datetime.fromtimestamp((file.modified or 0) / SECOND, UTC)
 
 
 def why_not_checked(file: Location) -> str:

@@ -14,6 +14,7 @@ from typing import IO, Any, Literal
 
 from snapkit._internal.files import open_regular
 from snapkit._internal.schema.codec import parse_time
+from snapkit._internal.time_units import SECOND
 from snapkit.archive.age import Identity
 from snapkit.archive.globbing import matching_paths
 from snapkit.archive.model import DEFAULT_LIMITS, Limits
@@ -339,7 +340,7 @@ def _modified(info: Mapping[str, Any]) -> int | None:
     for name in ("LastModified", "last_modified", "updated", "mtime"):
         value = info.get(name)
         if isinstance(value, int | float):
-            return int(value * 10**9)
+            return int(value * SECOND)
         if value is not None:
             return parse_time(str(value))
     return None

@@ -7,10 +7,11 @@ import math
 import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from typing import IO, Any, Protocol, TypeAlias, runtime_checkable
 
 from snapkit._compat import with_old_attributes
+from snapkit._internal.time_units import EPOCH, MILLISECOND
 from snapkit.errors import ArchiveError, LimitError
 
 META, STATE, SUMS = "meta.json", "state.bin", "SHA256SUMS"
@@ -210,7 +211,8 @@ def check_ratio(size: int, compressed: int, limits: Limits, place: str = "") -> 
 def created_milliseconds(snapshot_id: str) -> int:
     """Return the Unix milliseconds in `<term>-<index>-<milliseconds>`, or 0 if they are missing or after 2262."""
     last = snapshot_id.rpartition("-")[2]
-    if last.isascii() and last.isdigit() and len(last) < 14 and int(last) < 2**63 // 10**6:  # in 64 bits as nanoseconds
+    is_number = last.isascii() and last.isdigit() and len(last) < 14
+    if is_number and int(last) < 2**63 // MILLISECOND:  # in 64 bits as nanoseconds
         return int(last)
     return 0
 
@@ -219,5 +221,5 @@ def created_time(snapshot_id: str) -> datetime | None:
     """Return the time in a snapshot's ID, or None if it is missing or after 2262."""
     milliseconds = created_milliseconds(snapshot_id)
     if milliseconds:
-        return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=milliseconds)
+        return EPOCH + timedelta(milliseconds=milliseconds)
     return None

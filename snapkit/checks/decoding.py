@@ -32,6 +32,7 @@ from snapkit._internal.schema.codec import (
     walk,
 )
 from snapkit._internal.schema.types import ANY, BY_BYTE, TIME_TABLE, RecordType, Type, fields, type_name
+from snapkit._internal.time_units import SECOND
 from snapkit.errors import RecordError
 from snapkit.findings import PlaceAndMessage
 
@@ -182,7 +183,7 @@ def _unix_nanoseconds(name: str, raw: bytes) -> int | None:
         return None
     if len(raw) == 16 and raw[:2] == b"\xaf\1":
         seconds = int.from_bytes(raw[2:10], "big", signed=True) - UNIX_EPOCH
-        return seconds * 1_000_000_000 + int.from_bytes(raw[10:14], "big", signed=True)
+        return seconds * SECOND + int.from_bytes(raw[10:14], "big", signed=True)
     if raw[:1] in EXTENSIONS:
         raise RecordError(f"The value is a msgpack extension, which servers do not accept - at '$.{name}'")
     try:

@@ -33,6 +33,7 @@ from snapkit._internal.hash_chain import (
     read_chain,
 )
 from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.time_units import SECOND
 from snapkit.archive.age import IdentityMissingError
 from snapkit.archive.data_directory import find_data_directory
 from snapkit.checks import evidence_folder
@@ -243,7 +244,7 @@ def describe_file(path: Path) -> dict[str, Any]:
     if _file_state(before) != _file_state(after):
         raise _changed(str(path))
     size, modified = _file_state(after)
-    seconds, nanoseconds = divmod(modified, 10**9)
+    seconds, nanoseconds = divmod(modified, SECOND)
     stamp = ""
     with suppress(ValueError, OverflowError, OSError):  # a file can have a time in the year 60,000
         stamp = f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{nanoseconds:09d}Z"

@@ -7,6 +7,7 @@ from itertools import groupby, pairwise, repeat
 
 from snapkit._internal.schema.codec import GoTime
 from snapkit._internal.schema.types import BY_TABLE, STREAM_ORDER, TYPES, fields, index_row, record_type, type_name
+from snapkit._internal.time_units import SECOND
 from snapkit.archive import created_milliseconds
 from snapkit.checks.check_input import CheckInput
 from snapkit.checks.decoding import INDEXES
@@ -194,7 +195,7 @@ def time_future(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     for kind in TYPES:
         table = kind.table
         for name in kind.past_times:
-            per_second = 1 if fields(kind.struct)[name].time_unit == "s" else 10**9
+            per_second = 1 if fields(kind.struct)[name].time_unit == "s" else SECOND
             latest = (created + MAX_CLOCK_SKEW) * per_second // 1000
             if any(value > latest for value in subject.column(table, name) if value is not None):
                 for key, value in subject.keyed(table, (name,)):

@@ -21,6 +21,7 @@ from snapkit._internal.display.text import counted, format_time, key_text
 from snapkit._internal.schema.codec import NIL, GoTime, Mask, go_duration, pick, to_json, unpack
 from snapkit._internal.schema.task_events import with_masked_events
 from snapkit._internal.schema.types import RecordType
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.diff.changed_object import ChangedObject
 from snapkit.errors import NotInSnapshotError
@@ -377,7 +378,7 @@ def _times(change: FieldChange, mask: Mask) -> list[int | None]:
     """Return both values of an integer time in nanoseconds. None for other fields, and for a time that is not set."""
     if not change.time_unit:
         return [None, None]
-    factor = 1 if change.time_unit == "ns" else 10**9
+    factor = 1 if change.time_unit == "ns" else SECOND
     return [
         value * factor if type(value) is int and 0 < value * factor < 2**63 else None for value in change.values(mask)
     ]
@@ -404,7 +405,7 @@ def _readable_time(value: Any, unit: str) -> Any:
     if not unit or not isinstance(value, int) or value == 0:  # 0 means not set
         return value
     if unit == "ns":
-        return str(GoTime(*divmod(value, 10**9)))
+        return str(GoTime(*divmod(value, SECOND)))
     return str(GoTime(value, 0))
 
 

@@ -24,6 +24,7 @@ from typing import IO, Any, NamedTuple
 import msgspec
 
 from snapkit._internal.schema.codec import parse_duration
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.access.authority import Identity, TokenExpiredError, TokenNotFoundError
 from snapkit.archive import Source, age, describe
 from snapkit.emulator.api.core import Api, ApiError, Request, Response, Server, Session
@@ -324,7 +325,7 @@ class SimulatedCluster:
 def seconds_to_wait(query: Mapping[str, str]) -> float:
     """Return the timeout of a blocking query, in seconds."""
     try:
-        seconds = parse_duration(query.get("wait")) / 10**9
+        seconds = parse_duration(query.get("wait")) / SECOND
     except RecordError as error:
         raise ApiError(400, "Invalid wait time") from error
     return min(seconds if seconds > 0 else DEFAULT_WAIT, MAX_WAIT)

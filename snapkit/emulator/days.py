@@ -21,6 +21,7 @@ from snapkit import archive
 from snapkit._internal.display.text import format_time
 from snapkit._internal.files import temporary_folder
 from snapkit._internal.raftlog.entries import OutsideLogError, find_log
+from snapkit._internal.time_units import EPOCH
 from snapkit.analysis.log import open_log
 from snapkit.archive import Source, age
 from snapkit.archive.reading import read_meta
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
     from snapkit.restore.rebuild import RebuiltState
 
 WRITES = "writes"  # a reserved name, for the endpoint that lists the writes
-EARLIEST, LATEST = datetime(1970, 1, 1, tzinfo=UTC), datetime(2262, 1, 1, tzinfo=UTC)  # for nanosecond timestamps
+EARLIEST, LATEST = EPOCH, datetime(2262, 1, 1, tzinfo=UTC)  # for nanosecond timestamps
 
 
 @dataclass(eq=False)

@@ -20,6 +20,7 @@ from typing import IO
 
 from snapkit import archive
 from snapkit._internal.files import closed_on_error, read_errors
+from snapkit._internal.time_units import MILLISECOND
 from snapkit.analysis.access.authority import Authority
 from snapkit.archive import Source, age
 from snapkit.checks import verify
@@ -137,7 +138,7 @@ class ServedState:
                 writer.write(piece)
                 size += len(piece)
             meta = dict(self.snapshot.archive.meta)
-            snapshot_id = f"{meta.get('Term', 1)}-{index}-{time.time_ns() // 1_000_000}"
+            snapshot_id = f"{meta.get('Term', 1)}-{index}-{time.time_ns() // MILLISECOND}"
             meta |= {"Index": index, "ID": snapshot_id, "Size": size}
             container = replace(self.snapshot.archive, meta=meta, members=())
             snapshot = writer.snapshot(container, self.snapshot.mask)

@@ -25,6 +25,7 @@ from snapkit._internal.hash_chain import Chain, ChainWriter, read_chain, whoami
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.schema.codec import maps
 from snapkit._internal.schema.types import Field, fields, table_type
+from snapkit._internal.time_units import SECOND
 from snapkit.archive.backup_search import backups_in
 from snapkit.checks.evidence import describe_file, refuse_folder_of
 from snapkit.errors import SnapshotError
@@ -255,7 +256,7 @@ def _fact(value: Any, field: Field | None) -> str:
         return ""
     if field is not None and field.time_unit and isinstance(value, int):
         with suppress(ValueError, OverflowError, OSError):  # not a valid timestamp
-            seconds = value // 10**9 if field.time_unit == "ns" else value
+            seconds = value // SECOND if field.time_unit == "ns" else value
             return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%SZ}"
     return str(value)
 

@@ -22,6 +22,7 @@ from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import size_text
 from snapkit._internal.schema.codec import go_duration
+from snapkit._internal.time_units import DAY, MICROSECOND, SECOND
 from snapkit.errors import SnapshotError, suggest
 from snapkit.investigate.overview.health_tables import TONES, Tone
 from snapkit.snapshot.conditions import parse_condition
@@ -261,8 +262,8 @@ def text_of(value: Any) -> str:
                 return ""
             return f"{value:.6g}"
         case timedelta() if value is not pd.NaT:
-            seconds = value.days * 86_400 + value.seconds
-            return go_duration(seconds * 10**9 + value.microseconds * 1_000 + getattr(value, "nanoseconds", 0))
+            nanoseconds = value.days * DAY + value.seconds * SECOND + value.microseconds * MICROSECOND
+            return go_duration(nanoseconds + getattr(value, "nanoseconds", 0))
     if value is pd.NA or value is pd.NaT:
         return ""
     return plain_line(str(value))

@@ -29,6 +29,7 @@ from snapkit._internal.raftlog.boltdb import BusyFileError
 from snapkit._internal.raftlog.continuity import Continuity, continuity, is_jump, runs_of
 from snapkit._internal.raftlog.entries import RAFT_DB, Entries, Entry, OutsideLogError, read_entries, write_entries
 from snapkit._internal.remedies import remedy
+from snapkit._internal.time_units import MILLISECOND
 from snapkit.analysis.log import open_log
 from snapkit.archive import Source, copies
 from snapkit.archive.copy_marks import marked
@@ -128,7 +129,7 @@ def rebuild(
         meta = dict(state.archive.meta)
         time = state.meta.created
         if entries and (entry := entries[-1]).index == last:
-            meta["ID"] = f"{entry.term}-{entry.index}-{(entry.time or 0) // 1_000_000}"
+            meta["ID"] = f"{entry.term}-{entry.index}-{(entry.time or 0) // MILLISECOND}"
             time = None if entry.time is None else pd.Timestamp(entry.time, tz="UTC")
         archive.write(target, marked(meta, "rebuilt"), state.chunks(), state.meta.size, overwrite=overwrite)
     result = RebuiltState(os.fspath(target), last, time, version, " ".join(filter(None, notes)))

@@ -10,6 +10,7 @@ import pandas as pd
 import pyarrow as pa
 
 from snapkit._internal.display.dataframe import STR, DataFrame
+from snapkit._internal.time_units import DAY
 
 _DTYPES = {
     pa.large_string(): STR,
@@ -74,7 +75,7 @@ def with_snapshot_types(table: pa.Table) -> pa.Table:
         elif pa.types.is_decimal(dtype) and dtype.scale == 0:  # a sum of integers
             dtype = pa.int64()
         elif pa.types.is_interval(dtype):  # a month has 30 days, as in DuckDB
-            days = [v and (30 * v.months + v.days) * 86_400 * 10**9 + v.nanoseconds for v in values.to_pylist()]
+            days = [v and (30 * v.months + v.days) * DAY + v.nanoseconds for v in values.to_pylist()]
             values, dtype = pa.chunked_array([pa.array(days, pa.duration("ns"))]), pa.duration("ns")
         try:
             table = table.set_column(position, column.name, values.cast(dtype))

@@ -17,6 +17,7 @@ from snapkit._internal.schema.codec import parse_time, text_field
 from snapkit._internal.schema.credentials import MASKED, Mask
 from snapkit._internal.schema.masking import shown_text
 from snapkit._internal.schema.types import ANY, INTEGER_TIMES, LIST_NAMES, Type
+from snapkit._internal.time_units import SECOND
 from snapkit.errors import SnapshotError, suggest
 
 if TYPE_CHECKING:
@@ -38,8 +39,7 @@ _ORDER: Mapping[str, Callable[[Any, Any], Any]] = {
 #: The fields that name an item of a list, as in `TaskGroups["front"]`.
 _ITEM_NAMES = tuple(dict.fromkeys(LIST_NAMES.values()))
 #: The fields with times that are integers -> the nanoseconds of one unit.
-_TIME_UNITS = {place.partition(".")[2]: 10**9 if unit == "s" else 1 for place, unit in INTEGER_TIMES.items()}
-_SECOND = 10**9  # nanoseconds
+_TIME_UNITS = {place.partition(".")[2]: SECOND if unit == "s" else 1 for place, unit in INTEGER_TIMES.items()}
 
 #: The kind of a value, by its type in Python. Values of different kinds are never equal: in Python, True == 1.
 _KINDS = {int: "number", float: "number", str: "text", bool: "constant", type(None): "constant"}
@@ -83,8 +83,8 @@ class FieldComparison:
         self.moment = parse_time(value)  # the value in Unix nanoseconds. None if it is not a time
         #: The precision of the time in nanoseconds. Tables show whole seconds, and users copy them.
         self.precision = 1
-        if self.moment is not None and self.moment % _SECOND == 0:
-            self.precision = _SECOND
+        if self.moment is not None and self.moment % SECOND == 0:
+            self.precision = SECOND
         #: The nanoseconds of one unit, if the field has times as integers. Otherwise 0.
         self.unit = _TIME_UNITS.get(path.rpartition(".")[2], 0)
 

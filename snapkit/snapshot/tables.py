@@ -33,6 +33,7 @@ from snapkit._internal.schema.codec import (
 from snapkit._internal.schema.credentials import HINT, mask_credentials
 from snapkit._internal.schema.json_text import JsonEncoder
 from snapkit._internal.schema.types import ANY, Field, RecordType, Type, fields
+from snapkit._internal.time_units import SECOND
 from snapkit.errors import LimitError, RecordError
 
 BATCH = 512  # records that are split at once, while they are in the CPU cache
@@ -257,7 +258,7 @@ def _column(packed: bytes, field: Field, mask: Mask) -> pa.Array:
     if kind in (*INTEGERS, "duration") and not types <= {int, type(None)}:
         raise TypeError("not an integer")  # Arrow would drop the fraction
     if field.time_unit:
-        factor = {"s": 1_000_000_000, "ns": 1}[field.time_unit]
+        factor = {"s": SECOND, "ns": 1}[field.time_unit]
         times = [_in_64_bits(value * factor) if value else None for value in values]  # 0: the time is not set
         return pa.array(times, TIMES)
     return pa.array(values, SCALARS[kind])

@@ -12,6 +12,7 @@ from pathlib import Path
 from snapkit._internal.bundled import shared
 from snapkit._internal.files import atomic
 from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.time_units import SECOND
 from snapkit.archive.writing import write_to
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.edit import Edits, Record, edited
@@ -65,9 +66,9 @@ def _move_submit_time(job: Record) -> bool:
     """Move a job's SubmitTime to the day before the first night that has this version."""
     for night, sample in STATES.items():
         taken = _taken(sample)
-        if job[b"SubmitTime"] <= taken.timestamp() * 1e9:
+        if job[b"SubmitTime"] <= taken.timestamp() * SECOND:
             afternoon = FIRST + timedelta(days=night - 1, hours=-12)
-            job[b"SubmitTime"] += int((afternoon - taken).total_seconds()) * 10**9
+            job[b"SubmitTime"] += int((afternoon - taken).total_seconds()) * SECOND
             return True
     return False
 

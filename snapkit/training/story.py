@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from snapkit import archive
+from snapkit._internal.time_units import MILLISECOND
 from snapkit.archive import META, STATE, SUMS
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.edit import Edits, Record, edited
@@ -137,7 +138,7 @@ def continue_story(data: bytes, chapter: str) -> bytes:
     for row, index in events["stamps"].items():  # such as `"jobs": 143`, for the Index table
         edits.stamp(index, row)
     with open_snapshot(data) as snapshot:
-        milliseconds = events["created"] // 10**6  # from nanoseconds
+        milliseconds = events["created"] // MILLISECOND
         meta = {"Index": events["index"], "ID": f"{snapshot.meta.term}-{events['index']}-{milliseconds}"}
         return with_state(snapshot, b"".join(edited(snapshot, edits=edits)), meta)
 

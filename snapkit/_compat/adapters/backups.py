@@ -13,6 +13,7 @@ import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.frames import TIME, typed_frame
+from snapkit._internal.time_units import MILLISECOND
 from snapkit.investigate.fleet.backup import Backup, created_at
 from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.investigate.fleet.check import check
@@ -40,7 +41,7 @@ GAPS = {
 
 def created(backup: Backup) -> int | None:
     """Return when a backup was taken, in nanoseconds since 1970."""
-    return backup.created * 1_000_000 if backup.created else None
+    return backup.created * MILLISECOND if backup.created else None
 
 
 def is_outdated(backup: Backup) -> bool:

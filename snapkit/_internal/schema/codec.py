@@ -24,6 +24,7 @@ import msgspec
 from snapkit._internal.schema.credentials import Mask as Mask
 from snapkit._internal.schema.masking import entry_type, shown_text
 from snapkit._internal.schema.types import ANY, OMIT_EMPTY, Field, Type, fields
+from snapkit._internal.time_units import EPOCH, HOUR, MICROSECOND, MILLISECOND, MINUTE, SECOND
 from snapkit.errors import RecordError
 
 MAX_DEPTH = 200  # Nomad's records are nested about 15 deep
@@ -180,7 +181,7 @@ class GoTime(NamedTuple):
     @property
     def unix_nanoseconds(self) -> int:
         """The time in Unix nanoseconds."""
-        return self.seconds * 1_000_000_000 + self.nanoseconds
+        return self.seconds * SECOND + self.nanoseconds
 
     def __str__(self) -> str:
         """Return the time as in Go's JSON: RFC 3339 without trailing zeros in the fraction, and with Z for UTC."""
@@ -211,7 +212,7 @@ def go_time(raw: Any) -> GoTime | None:
             if minutes == -1:
                 offset = 0
             nanoseconds = int.from_bytes(raw[9:13], "big", signed=True)
-            if 0 <= nanoseconds < 1_000_000_000:
+            if 0 <= nanoseconds < SECOND:
                 return GoTime(int.from_bytes(raw[1:9], "big", signed=True) - UNIX_EPOCH, nanoseconds, offset)
         case bytes() if len(raw) in (4, 8, 12):
             with suppress(ValueError):  # more than 999,999,999 nanoseconds
@@ -234,7 +235,7 @@ def parse_time(value: Any) -> int | None:
         return None
     if moment.tzinfo is None:
         moment = moment.replace(tzinfo=UTC)
-    nanoseconds = (moment - datetime(1970, 1, 1, tzinfo=UTC)) // timedelta(microseconds=1) * 1000
+    nanoseconds = (moment - EPOCH) // timedelta(microseconds=1) * MICROSECOND
     if rest := re.search(r"\.\d{6}(\d{1,3})", value):  # datetime has only microseconds
         nanoseconds += int(rest[1].ljust(3, "0"))
     return nanoseconds
@@ -246,11 +247,11 @@ def go_duration(nanoseconds: int) -> str:
         return f"-{go_duration(-nanoseconds)}"
     if nanoseconds == 0:
         return "0s"
-    for unit, size in (("ns", 1), ("µs", 1_000), ("ms", 1_000_000)):
+    for unit, size in (("ns", 1), ("µs", MICROSECOND), ("ms", MILLISECOND)):
         if nanoseconds < size * 1_000:
             return f"{Decimal(nanoseconds) / size:f}{unit}"
-    minutes, rest = divmod(nanoseconds, 60_000_000_000)
-    seconds = f"{Decimal(rest) / 1_000_000_000:f}s"
+    minutes, rest = divmod(nanoseconds, MINUTE)
+    seconds = f"{Decimal(rest) / SECOND:f}s"
     if minutes >= 60:
         return f"{minutes // 60}h{minutes % 60}m{seconds}"
     if minutes:
@@ -259,7 +260,7 @@ def go_duration(nanoseconds: int) -> str:
 
 
 _DURATION = re.compile(r"(\d+(?:\.\d+)?|\.\d+)(ns|us|µs|ms|s|m|h)")
-_UNITS = {"ns": 1, "us": 10**3, "µs": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
+_UNITS = {"ns": 1, "us": MICROSECOND, "µs": MICROSECOND, "ms": MILLISECOND, "s": SECOND, "m": MINUTE, "h": HOUR}
 
 
 def parse_duration(value: Any) -> int:
@@ -520,7 +521,7 @@ def _time_from_json(value: str) -> bytes:
     time = parse_time(value)
     if time is None:
         raise RecordError(f"The value is not a time: {value!r:.60}")
-    seconds, nanoseconds = divmod(time, 1_000_000_000)
+    seconds, nanoseconds = divmod(time, SECOND)
     since_year_1 = (seconds + UNIX_EPOCH).to_bytes(8, "big", signed=True)
     return b"\1" + since_year_1 + nanoseconds.to_bytes(4, "big") + b"\xff\xff"
 

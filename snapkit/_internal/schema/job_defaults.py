@@ -13,11 +13,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any, TypeAlias
 
 from snapkit._internal.schema.types import set_by_server
+from snapkit._internal.time_units import HOUR, MINUTE, SECOND
 
 Object: TypeAlias = dict[str, Any]
 
-SECOND = 10**9
-MINUTE, HOUR = 60 * SECOND, 3600 * SECOND
 
 _UPDATE: Mapping[str, Any] = {
     "Stagger": 30 * SECOND, "MaxParallel": 1, "HealthCheck": "checks", "MinHealthyTime": 10 * SECOND,

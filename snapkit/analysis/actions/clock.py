@@ -28,6 +28,7 @@ from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.raftlog.requests import text_if_bytes
 from snapkit._internal.schema.codec import MSGSPEC_ERRORS, Buffer, pick, split_list
 from snapkit._internal.schema.types import BY_TABLE, fields
+from snapkit._internal.time_units import MILLISECOND, SECOND
 from snapkit.analysis.records.packed import MAX_SECONDS, REPLICATED, number, replicates_acls, time_of
 from snapkit.errors import RecordError
 from snapkit.snapshot.keys import part_of_key
@@ -45,7 +46,7 @@ if TYPE_CHECKING:
 #: How far the time in a record may be from the moment that its entry was applied, in nanoseconds. It covers the latency
 #: of Raft (client updates wait up to 0.2 s to be written in one entry), and clock skew between servers. The time of a
 #: snapshot has no tolerance, because nothing in it is later.
-TOLERANCE = 10**9
+TOLERANCE = SECOND
 
 NAT: int = np.iinfo(np.int64).min  # stands for an unknown time, as in pandas' NaT
 _MAX_INDEX = 2**62 - 1  # larger indexes are clamped to this, so that twice an index fits into 64 bits
@@ -375,7 +376,7 @@ def _bounds(snapshot: Snapshot) -> Iterator[Pair]:
             # come from no entry: each server starts with them.
             yield Pair(1, created, "cluster_metadata", (), "CreateTime", After=True)
     if snapshot.meta.index is not None and snapshot.meta.taken is not None:
-        taken = round(snapshot.meta.taken.timestamp() * 1000) * 10**6
+        taken = round(snapshot.meta.taken.timestamp() * 1000) * MILLISECOND
         yield Pair(snapshot.meta.index, taken, "", (), "created", After=True, Tolerance=0)
 
 

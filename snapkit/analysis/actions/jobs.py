@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import EMPTY_MAP, NIL, Buffer, is_map, pack, pick, split_map, text_field, unpack
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Deletion, Period
 from snapkit.analysis.actions.probes import LOOKALIKE, PROBE_ACTIONS, has_probe_name, is_probe, resembles_probe
@@ -138,7 +139,7 @@ class JobActions:
             run = str(name).removeprefix(parent)  # `/periodic-1766536800` of `backup/periodic-1766536800`
             if parent and RUN.match(run):
                 # The name of a run has whole seconds. Another launch in the same second becomes its next version.
-                is_same_second = 0 <= (time or -1) - _launch_time(run) < 10**9
+                is_same_second = 0 <= (time or -1) - _launch_time(run) < SECOND
                 is_launched_again = is_same_second and not fields.get(b"Stop") and not kept_submit_time(record, before)
                 if index == number(fields, "CreateIndex") or is_launched_again:
                     yield self._start_of_run((namespace, parent), run, record, index, time)
@@ -298,7 +299,7 @@ class JobActions:
         launch_time = _launch_time(run)
         if version is None:
             return self._action(Verb.LAUNCHED, job, "by its schedule, or somebody forced it", index=index, time=time)
-        if not launch_time or _next_due(version, launch_time - 10**9) in (0, launch_time):
+        if not launch_time or _next_due(version, launch_time - SECOND) in (0, launch_time):
             return self._action(Verb.LAUNCHED, job, SCHEDULED, index=index, time=time)
         # A restore also sets back the time of the last launch.
         was_due = _next_due(version, self._last_launch(job, launch_time, version)) < launch_time
@@ -594,7 +595,7 @@ def run_as_job(run: bytes, job: bytes | None) -> bytes:
 def _launch_time(run: str) -> int:
     """Return the time of a run such as `/periodic-1766536800`, in Unix nanoseconds; 0 for other strings."""
     match = re.match(r"/periodic-(\d{1,10})", run)
-    return int(match[1]) * 10**9 if match else 0
+    return int(match[1]) * SECOND if match else 0
 
 
 def _next_due(job: bytes, time: int) -> int:

@@ -15,6 +15,7 @@ from weakref import WeakKeyDictionary, ref
 from snapkit._internal.display.text import counted
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pack
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions.from_log import collections_only_in_log
 from snapkit.analysis.actions.jobs import JobActions
 from snapkit.analysis.actions.merge import with_log
@@ -31,7 +32,7 @@ from snapkit.snapshot import Snapshot
 if TYPE_CHECKING:
     from snapkit.analysis.log import Log
 
-SAME_TIME = 10**9  # nanoseconds between two records of one action
+SAME_TIME = SECOND  # the time between two records of one action
 #: For each snapshot, the actions in the period before it, and the series that they were last computed for. A report
 #: needs them for triage, the timeline and its charts. An entry lives as long as its snapshot.
 _CACHE: WeakKeyDictionary[Snapshot, tuple[list[ref[Snapshot]], Sequence[Action]]] = WeakKeyDictionary()

@@ -16,6 +16,7 @@ from snapkit._internal.raftlog.requests import field_of
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import entries, maps, pack, pick, text_field, unpack
 from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.time_units import MINUTE
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Period, indexes_around, log_covers
 from snapkit.analysis.log.authors import Author, sender_of
@@ -42,7 +43,7 @@ _EVENTS = {
 }
 _UNREACHABLE = ("down", "disconnected")
 #: A disconnected node gets an event for each heartbeat that it misses. Those within this time are one outage.
-REPEAT_INTERVAL = 300 * 10**9
+REPEAT_INTERVAL = 5 * MINUTE
 #: The maps that a client sends as nil or as empty.
 _MAPS = (b"Meta", b"HostVolumes", b"HostNetworks", b"Drivers", b"CSINodePlugins")
 

@@ -13,6 +13,7 @@ from datetime import datetime
 from snapkit._internal.raftlog.verbs import ROUTINE, Verb
 from snapkit._internal.schema.codec import EMPTY_MAP, pick, text, unpack
 from snapkit._internal.schema.types import TYPES
+from snapkit._internal.time_units import MILLISECOND
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.rules import parse_rules
 from snapkit.analysis.access.scopes import summarize_acl
@@ -241,4 +242,5 @@ def _had_expired(token: bytes | None, taken: datetime | None) -> bool:
     if token is None or taken is None:
         return False
     expires = time_of(pick(token, {"ExpirationTime": None}), "ExpirationTime")
-    return expires is not None and expires < int(taken.timestamp() * 1000) * 10**6  # snapshot times have milliseconds
+    taken_at = int(taken.timestamp() * 1000) * MILLISECOND  # snapshot times have milliseconds
+    return expires is not None and expires < taken_at

@@ -12,6 +12,7 @@ from typing import Any
 
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import maps, text_field, unpack
+from snapkit._internal.time_units import HOUR
 from snapkit.analysis.records.packed import Key, number
 
 PREFIX = "snapkit-probe-"
@@ -23,7 +24,7 @@ _GROUP_FIELDS = {b"Name", b"Count", b"Constraints", b"RestartPolicy", b"Reschedu
 _TASK_FIELDS = {b"Name", b"Driver", b"Config", b"Resources", b"RestartPolicy", b"LogConfig", b"KillTimeout"}
 _DEFAULTS = {b"Consul", b"Identity", b"Update", b"Disconnect"}  # these matter only to a task that runs
 MAX_MEMORY = 10  # MB
-MAX_LIFETIME = 3_600 * 10**9  # nanoseconds
+MAX_LIFETIME = HOUR
 LOOKALIKE = "probably snapkit's probe of the clients; only the Raft log has its content"
 
 

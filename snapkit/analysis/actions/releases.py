@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from snapkit._internal.time_units import DAY, HOUR, SECOND
 from snapkit.analysis.records.packed import Key, Records, index_of, number
 
-DAY = 24 * 3600 * 10**9
 #: By default, servers replace a root key after 30 days. Since 1.9, they create the new key after half of that time.
 EARLIEST_AUTOMATIC_ROTATION = 15 * DAY
 
@@ -48,5 +48,5 @@ def is_automatic_rotation(key: Mapping[bytes, Any], previous: Mapping[bytes, Any
     """
     previous_time = number(previous, "CreateTime")
     if publish_time := number(key, "PublishTime"):
-        return (publish_time - previous_time) % 10**9 == 0
-    return 30 * DAY <= number(key, "CreateTime") - previous_time <= 30 * DAY + DAY // 24
+        return (publish_time - previous_time) % SECOND == 0
+    return 30 * DAY <= number(key, "CreateTime") - previous_time <= 30 * DAY + HOUR

@@ -7,6 +7,7 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from snapkit._internal.schema.codec import pick, text_field
+from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.actions.periods import Period
 from snapkit.analysis.actions.releases import EARLIEST_AUTOMATIC_ROTATION, is_automatic_rotation
 from snapkit.analysis.records.packed import number, time_of
@@ -14,7 +15,7 @@ from snapkit.analysis.records.packed import number, time_of
 TABLES = ("root_key_meta", "root_keys")  # before 1.9, and since
 _FIELDS = dict.fromkeys(("KeyID", "State", "CreateIndex", "ModifyIndex", "CreateTime", "PublishTime"))
 #: A server that is interrupted while it re-encrypts variables resumes within this time, by default.
-REKEY_INTERVAL = 600 * 10**9
+REKEY_INTERVAL = 10 * MINUTE
 VARIABLES_PER_SECOND = 100  # core_sched.go, rotateVariables
 
 
@@ -69,7 +70,7 @@ class RootKeys:
         if number(fields, "CreateIndex") > rotated:
             return False  # It never had another key.
         delay = number(fields, "ModifyTime") - number(key, "CreateTime")
-        duration = len(self._period.state("variables")) * 10**9 // VARIABLES_PER_SECOND
+        duration = len(self._period.state("variables")) * SECOND // VARIABLES_PER_SECOND
         if delay > REKEY_INTERVAL + duration:
             return False
         older = [each for _, each in self._keys.values() if number(each, "CreateIndex") < rotated]

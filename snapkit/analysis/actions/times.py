@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from snapkit._internal.display.text import format_time
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions.objects import Action
 from snapkit.snapshot import Snapshot
 
@@ -42,8 +43,8 @@ class ActionTimes:
 def time_text(first: int | None, last: int | None) -> str:
     """Format a time or a time range, given in Unix nanoseconds: `2026-12-24 09:00:00 to 10:00:00`."""
     if last is not None and last != first:
-        last += 10**9 - 1  # round up, because the action may have happened within this second
-    seconds = (None if time is None else datetime.fromtimestamp(time // 10**9, UTC) for time in (first, last))
+        last += SECOND - 1  # round up, because the action may have happened within this second
+    seconds = (None if time is None else datetime.fromtimestamp(time // SECOND, UTC) for time in (first, last))
     earliest, latest = ("" if time is None else format_time(time) for time in seconds)
     if earliest == latest:
         return earliest or "unknown"

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.text import counted
 from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.time_units import HOUR
 from snapkit.analysis.health.deployments import outdated_version, rollout_health
 from snapkit.analysis.health.desired_allocations import Slot, live_slot, slots
 from snapkit.analysis.health.faults import Fault, Kind
@@ -43,7 +44,7 @@ STATES = (
 )
 NOT_FINE = STATES[:5]
 MAX_FAULTS = 5  # of a job
-SHORT_IDENTITY_TTL = 3600 * 10**9  # nanoseconds. The default is 24 hours
+SHORT_IDENTITY_TTL = HOUR  # The default is 24 hours
 
 
 class NodeHealth(NamedTuple):

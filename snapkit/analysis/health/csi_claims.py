@@ -6,12 +6,13 @@ Source: `CSIVolume.claimWrite` in nomad/structs/csi.go, and client/allocrunner/c
 
 from __future__ import annotations
 
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.record_index import Evidence
 from snapkit.analysis.health.records import Alloc, CsiVolume, Job, JobGroup, decoded
 from snapkit.analysis.health.specs import VolumeRequest
 
-HANDOVER = 15 * 10**9  # nanoseconds in which an allocation usually gets the volume of the one that it replaces
+HANDOVER = 15 * SECOND  # the time in which an allocation usually gets the volume of the one that it replaces
 
 
 def blocking_claim(evidence: Evidence, alloc: Alloc) -> Fault | None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.time_units import DAY, MINUTE
 from snapkit.analysis.health.desired_allocations import Slot, current_deployment, live_slot
 from snapkit.analysis.health.exit_reasons import quoted
 from snapkit.analysis.health.faults import Fault, Kind
@@ -16,8 +17,8 @@ from snapkit.analysis.health.record_index import Evidence
 from snapkit.analysis.health.records import Alloc, Deployment, Job, JobGroup, Rollout, decoded, nanoseconds
 from snapkit.analysis.health.tasks import failure_of, last_start, located
 
-GRACE = 60 * 10**9  # nanoseconds after a deadline in which Nomad ends the deployment
-FORGOTTEN = 24 * 3_600 * 10**9  # nanoseconds after which a canary that waits for its promotion needs attention
+GRACE = MINUTE  # the time after a deadline in which Nomad ends the deployment
+FORGOTTEN = DAY  # the time after which a canary that waits for its promotion needs attention
 
 
 def rollout_health(evidence: Evidence, job: Job, allocs: Sequence[Alloc], slots: Sequence[Slot]) -> JobHealth | None:

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
+from snapkit._internal.time_units import HOUR
 from snapkit.analysis.health.csi_claims import blocking_claim
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.job_health import MAX_WORDS, clock_time, decisive, reason
@@ -26,7 +27,7 @@ from snapkit.analysis.health.tasks import (
 )
 
 #: Nanoseconds. An allocation that has not been modified for this long has no task in a crash loop.
-RECENT = 3_600 * 10**9
+RECENT = HOUR
 #: The states of unhealthy slots, worst first.
 SEVERITY = ("failed", "degraded", "recovering", "waiting", "unknown", "starting")
 NO_RESCHEDULE = "not rescheduled"

@@ -7,13 +7,14 @@ from collections.abc import Sequence
 
 from snapkit._internal.display.text import counted
 from snapkit._internal.schema.codec import pack
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.constraints import is_in_pool
 from snapkit.analysis.health.job_health import JobHealth, name_or_count, reason, waiting_time
 from snapkit.analysis.health.record_index import Evidence
 from snapkit.analysis.health.records import Alloc, Job, JobGroup
 
 _NOMAD_SERVICE = pack("Provider") + pack("nomad")  # in a packed service
-SETTLED = 10 * 10**9  # nanoseconds after its last update in which an allocation may still register its services
+SETTLED = 10 * SECOND  # the time after its last update in which an allocation may still register its services
 
 
 def unscheduled_version(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:

@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
 from snapkit._internal.display.text import counted, duration_text, format_time
+from snapkit._internal.time_units import HOUR, SECOND
 from snapkit.analysis.health.faults import Fault
 
 MAX_WORDS = 12  # the maximum length of a reason
@@ -79,17 +80,17 @@ def first_words(text: str, limit: int) -> str:
 def clock_time(time: int, now: int) -> str:
     """Return a time in Unix nanoseconds such as `22:03 UTC`, with its date if that is not within a day of `now`."""
     try:
-        moment = datetime.fromtimestamp(time / 10**9, UTC)
+        moment = datetime.fromtimestamp(time / SECOND, UTC)
     except (OverflowError, OSError, ValueError):
         return "an unknown time"
     # With 24 hours, a time from yesterday could be mistaken for the current time.
-    is_near = abs(time - now) < timedelta(hours=20).total_seconds() * 10**9
+    is_near = abs(time - now) < 20 * HOUR
     return f"{moment:%H:%M} UTC" if is_near else f"{format_time(moment, seconds=False)} UTC"
 
 
 def waiting_time(nanoseconds: int) -> str:
     """Return a duration such as `40 s` or `12 min`."""
-    seconds = nanoseconds // 10**9
+    seconds = nanoseconds // SECOND
     return f"{seconds} s" if seconds < 120 else duration_text(timedelta(seconds=seconds))
 
 

@@ -15,12 +15,13 @@ from zoneinfo import ZoneInfo
 from cronsim import CronSim, CronSimError
 
 from snapkit._internal.display.text import counted
+from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.job_health import JobHealth, clock_time, decisive, reason, waiting_time
 from snapkit.analysis.health.record_index import Evidence
 from snapkit.analysis.health.records import NIL, Job, Periodic, decoded
 
-GRACE = 60 * 10**9  # nanoseconds in which a new run needs no allocation yet
+GRACE = MINUTE  # the time in which a new run needs no allocation yet
 ACTIVE = ("healthy", "deploying")  # the states of a run that is in progress
 #: Predefined schedules -> their cron expressions.
 NAMED_SCHEDULES = {
@@ -179,7 +180,7 @@ def _next(spec: str, zone: str, now: int) -> int:
         fields[-1] = re.sub(r"-0?7\b", "-6", fields[-1])
         fields[-3] = fields[-3].replace("*/", "1-31/")
         fields[-1] = re.sub(r"(?<![-\w])(\*|\w+)/", lambda start: f"{start[1].replace('*', '0')}-6/", fields[-1])
-        start = datetime.fromtimestamp(now / 10**9, UTC).astimezone(ZoneInfo(zone or "UTC"))
+        start = datetime.fromtimestamp(now / SECOND, UTC).astimezone(ZoneInfo(zone or "UTC"))
         seconds = [] if len(fields) > 5 else ["0"]  # with them, CronSim treats daylight saving time as Nomad does
-        return int(next(CronSim(" ".join([*seconds, *fields]), start)).timestamp()) * 10**9
+        return int(next(CronSim(" ".join([*seconds, *fields]), start)).timestamp()) * SECOND
     return 0

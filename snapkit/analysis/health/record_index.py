@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from functools import cached_property
 from typing import TypeVar
 
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.job_health import clock_time
 from snapkit.analysis.health.placement import Placement
 from snapkit.analysis.health.records import (
@@ -162,7 +163,7 @@ class Evidence:
         taken = self.snapshot.meta.taken
         # The clocks of servers differ, so an allocation can have a later time than the snapshot.
         times = [alloc.ModifyTime for alloc in self.allocs]
-        return max([*times, 0 if taken is None else int(taken.timestamp() * 10**9)])
+        return max([*times, 0 if taken is None else int(taken.timestamp() * SECOND)])
 
     def describe_outage(self, node: Node) -> str:
         """Describe since when a node has been down or unreachable."""

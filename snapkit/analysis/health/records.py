@@ -14,6 +14,7 @@ import msgspec
 
 from snapkit._internal.schema.codec import MSGSPEC_ERRORS, Buffer, moment_field, pack, unpack
 from snapkit._internal.schema.task_events import with_masked_events
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.specs import Lifecycle, Network, Port, Service, Task, VolumeRequest
 from snapkit.errors import RecordError
 from snapkit.snapshot import Snapshot
@@ -570,7 +571,7 @@ class Node(msgspec.Struct, gc=False):
         newest_first = reversed(decoded(self.Events, list[NodeEvent]) or [])
         missed = takewhile(lambda event: event.Message == "Node heartbeat missed", newest_first)
         times = [time for event in missed if (time := nanoseconds(event.Timestamp))]
-        return times[-1] if times else self.StatusUpdatedAt * 10**9
+        return times[-1] if times else self.StatusUpdatedAt * SECOND
 
 
 def read(snapshot: Snapshot, table: str, kind: type[T]) -> list[T]:

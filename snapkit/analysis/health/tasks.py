@@ -9,15 +9,16 @@ import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
+from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.health.exit_reasons import last_failure, quoted, restarts, root_cause, unplanned_events
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.job_health import clock_time, reason
 from snapkit.analysis.health.records import Alloc, TaskEvent, TaskRun
 
-SLOW = 300 * 10**9  # nanoseconds that a task's setup step may take
+SLOW = 5 * MINUTE  # the time that a task's setup step may take
 LOOP = 3  # restarts after which a task is in a crash loop. Fewer can have a transient cause
-LONG_RUN = 600 * 10**9  # nanoseconds. A crash after such a run is no sign that the next run will crash
-REPORT_DELAY = 5 * 10**9
+LONG_RUN = 10 * MINUTE  # A crash after such a run is no sign that the next run will crash
+REPORT_DELAY = 5 * SECOND
 
 #: The dependency type of a template, as consul-template names it -> the noun in messages.
 SOURCES = {

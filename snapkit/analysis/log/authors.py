@@ -19,6 +19,7 @@ from snapkit._internal.raftlog.entries import Entry
 from snapkit._internal.raftlog.requests import RequestType, field_of, fields_of, request_type_of
 from snapkit._internal.schema.codec import EMPTY_LIST, EMPTY_MAP, NIL, Buffer, pick, split_list, split_map, text_field
 from snapkit._internal.schema.credentials import Mask, mask_credentials
+from snapkit._internal.time_units import MINUTE
 from snapkit.analysis.records.packed import REPLICATED, number
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
@@ -33,7 +34,7 @@ _USER_TRIGGERS = ("alloc-stop", "job-register")
 _USER_DESCRIPTIONS = ("Deployment is paused", "Deployment is running", "Deployment marked as failed")
 #: Nomad's own requests that users can also send with their token.
 _ALSO_WITH_TOKENS = ("EvalDelete", "ServiceRegistrationDeleteByID")
-_REKEYING_WINDOW = 60 * 10**9  # nanoseconds after a full rotation in which an unknown secret is the leader's
+_REKEYING_WINDOW = MINUTE  # the time after a full rotation in which an unknown secret is the leader's
 #: The tables whose records have a secret -> the kind of sender, and the field with the ID.
 _OWNERS: Mapping[str, tuple[Kind, str]] = {"acl_tokens": ("token", "AccessorID"), "nodes": ("node", "ID")}
 

@@ -19,6 +19,7 @@ from snapkit._internal.raftlog.requests import RequestType, command_type, field_
 from snapkit._internal.remedies import remedy
 from snapkit._internal.schema.codec import to_json, unpack
 from snapkit._internal.schema.types import ANY, BY_TABLE, Type
+from snapkit._internal.time_units import HOUR, MINUTE, SECOND
 from snapkit.analysis.log.authors import SERVER, UNKNOWN, Author, Authors, is_user_write
 from snapkit.analysis.log.frames import frame_of, is_token
 from snapkit.analysis.log.outcomes import OutcomeEvidence
@@ -42,8 +43,8 @@ LIMITS = (
     "client addresses. A write may have had no effect, and the newest ones may not be committed."
 )
 NO_WRITE = ObjectWrite("", (), "")  # of an entry that changes no object, or can't be read
-EVAL_GC_THRESHOLD = 3600 * 10**9  # nanoseconds that Nomad retains an evaluation, unless eval_gc_threshold is set
-COLLECTION_WINDOW = 60 * 10**9  # nanoseconds in which all deletions belong to one garbage collection
+EVAL_GC_THRESHOLD = HOUR  # the time that Nomad retains an evaluation, unless eval_gc_threshold is set
+COLLECTION_WINDOW = MINUTE  # the time in which all deletions belong to one garbage collection
 
 
 @with_progress("Reading")
@@ -373,7 +374,7 @@ class Log:
             age = time - written.get(key, 0)  # of an evaluation from before the log: more than an hour
             # `nomad eval delete` also deletes new ones, but it sends a token.
             if row.author.kind not in ("token", "task") and age < EVAL_GC_THRESHOLD and time - last > COLLECTION_WINDOW:
-                yield row.entry, age // 10**9
+                yield row.entry, age // SECOND
                 last = time
 
     # -- rows

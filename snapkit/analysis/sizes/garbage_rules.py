@@ -18,14 +18,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from snapkit._internal.schema.codec import Buffer, as_list, number_field, text, text_field
 from snapkit._internal.schema.types import BY_TABLE
+from snapkit._internal.time_units import HOUR, SECOND
 from snapkit.analysis.sizes.fields import records_by_type, table_in_errors, unpacked
 from snapkit.analysis.sizes.parts import labels_of
 
 if TYPE_CHECKING:
     from snapkit.snapshot import Snapshot
 
-SECOND = 10**9  # nanoseconds
-HOUR = 3_600 * SECOND
 NEVER = 2**63 - 1
 #: The tables whose records are removed with their job.
 JOB_TABLES = (

@@ -20,6 +20,7 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import go_duration, moment_field, number_field, text_field
 from snapkit._internal.schema.credentials import Mask, mask_credentials
 from snapkit._internal.schema.types import BY_TABLE, TYPES, RecordType
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions.ledger import actions_in
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Deletion, Period, periods
@@ -485,10 +486,10 @@ def _time(value: Any) -> int | None:
     if time is None:
         return moment_field(value)
     if time <= MAX_SECONDS:
-        time *= 10**9
+        time *= SECOND
     return number_field(time) or None  # None for 0, and for seconds that are too many for 64 bits in nanoseconds
 
 
 def _is_new(time: int | None, timestamps: Iterable[int | None]) -> bool:
     """Whether a time is known, and at least two seconds from all times that are already reported."""
-    return time is not None and all(abs(time - other) >= 2 * 10**9 for other in timestamps if other is not None)
+    return time is not None and all(abs(time - other) >= 2 * SECOND for other in timestamps if other is not None)

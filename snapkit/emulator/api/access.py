@@ -10,6 +10,7 @@ from operator import itemgetter
 from typing import Any
 
 from snapkit._internal.schema.codec import go_duration
+from snapkit._internal.time_units import SECOND
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, authorize, route, without
 from snapkit.emulator.api.lists import Selection, full_list, paginate
 from snapkit.emulator.api.table import Row
@@ -128,7 +129,7 @@ def issue_one_time_token(api: Api, request: Request) -> Response:
     token = {
         "OneTimeSecretID": api.session.issue(request.secret, _ONE_TIME_SECONDS),
         "AccessorID": request.identity.accessor_id or api.session.accessor_id,
-        "ExpiresAt": api.time(_ONE_TIME_SECONDS * 10**9),
+        "ExpiresAt": api.time(_ONE_TIME_SECONDS * SECOND),
         "CreateIndex": 0,
         "ModifyIndex": 0,
     }

@@ -15,6 +15,7 @@ from typing import Any
 
 from snapkit._internal.schema.codec import GoTime
 from snapkit._internal.schema.types import index_row
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.authority import Authority, Identity
 from snapkit.emulator.api.table import Cache, Row, Table
@@ -283,7 +284,7 @@ class Api:
 
     def time(self, after: int = 0) -> str:
         """Return the time of the write, or some nanoseconds after it, formatted as in Nomad's JSON."""
-        return str(GoTime(*divmod(self.now + after, 10**9)))
+        return str(GoTime(*divmod(self.now + after, SECOND)))
 
     def write_response(self, body: Any = None, status: int = 200) -> Response:
         return Response(body, self.next_index, status=status, write=True)

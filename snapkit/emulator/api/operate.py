@@ -12,6 +12,7 @@ import uuid
 from collections.abc import Collection
 
 from snapkit._internal.schema.codec import compress_payload
+from snapkit._internal.time_units import SECOND
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, authorize, check_uuid, route
 from snapkit.emulator.api.jobs import is_periodic_or_parameterized, tagged_version
 from snapkit.emulator.api.write_jobs import count_children, job_status, put_evaluation, put_job, register_canonical
@@ -255,7 +256,7 @@ def _new_child(api: Api, request: Request, parent: Object) -> Object:
     prefix = str(request.body.get("IdPrefixTemplate") or "")
     if prefix:
         prefix += "-"
-    child_id = f"{parent['ID']}/dispatch-{prefix}{api.now // 10**9}-{uuid.uuid4().hex[:8]}"
+    child_id = f"{parent['ID']}/dispatch-{prefix}{api.now // SECOND}-{uuid.uuid4().hex[:8]}"
     token = str(request.body.get("IdempotencyToken") or request.query.get("idempotency_token") or "")
     return parent | {
         "ID": child_id, "Name": child_id, "ParentID": parent["ID"], "Dispatched": True, "Status": "",
@@ -382,7 +383,7 @@ def fail_nodes_except(api: Api, existing: Collection[str]) -> None:
     for node in api.objects("nodes"):
         if node["Status"] != "ready" or node["ID"] in existing:
             continue
-        api.put("nodes", node | {"Status": "down", "StatusUpdatedAt": api.now // 10**9})
+        api.put("nodes", node | {"Status": "down", "StatusUpdatedAt": api.now // SECOND})
         lost = {
             "DesiredStatus": "stop",
             "DesiredDescription": "alloc is lost since its node is down",

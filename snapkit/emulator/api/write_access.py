@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from snapkit._internal.schema.codec import go_duration, parse_duration, to_json
 from snapkit._internal.schema.types import ANY, BY_TABLE, Type, fields
+from snapkit._internal.time_units import DAY
 from snapkit.analysis.access.rules import RulesError, parse_rules
 from snapkit.emulator.api.access import decrypt, redact_auth_method, variable_stub
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, authorize, route
@@ -31,7 +32,6 @@ _UUID = re.compile("[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 _POOL_NAME = re.compile("[a-zA-Z0-9-_]{1,128}")
 _RPC = "RPC Error:: 400,"  # Nomad puts this before an error that comes from the leader
 _MAX_VARIABLE_SIZE = 64 << 10  # bytes in a variable's items
-_DAY = 24 * 3600 * 10**9  # nanoseconds
 
 
 # -- variables
@@ -248,7 +248,7 @@ def put_node_pool(api: Api, request: Request) -> Response:
         raise ApiError(400, f'invalid node pool "{name}": invalid name "{name}"')
     if name in ("all", "default"):
         raise ApiError(400, f'modifying node pool "{name}" is not allowed')
-    submitted["NodeIdentityTTL"] = parse_duration(submitted.get("NodeIdentityTTL")) or _DAY
+    submitted["NodeIdentityTTL"] = parse_duration(submitted.get("NodeIdentityTTL")) or DAY
     _put(api, "node_pools", submitted)
     return api.write_response()
 

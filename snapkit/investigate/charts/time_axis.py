@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from typing import Any
 
 import numpy as np
 
+from snapkit._internal.time_units import DAY, EPOCH, SECOND
 from snapkit.investigate.charts.canvas import GAP, PAINT, POINT, RIGHT, SMALL, Canvas
 
-SECOND, DAY = 10**9, 86_400 * 10**9
 STEPS_IN_SECONDS = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200)
 STEPS_IN_DAYS = (1, 2, 4, 7, 14, 30, 61, 91, 182, 365, 730, 1461, 3652, 7305, 18262, 36524, 73048)
 STEPS = (*(step * SECOND for step in STEPS_IN_SECONDS), *(step * DAY for step in STEPS_IN_DAYS))
@@ -20,7 +20,6 @@ MARGIN = 0.02  # of the span, on each side
 AXIS_HEIGHT = 38  # pixels below a plot, for the labels of its ticks
 NAMES_HEIGHT = 20  # pixels above a plot, for the names of snapshots
 DOT_SLOT = 14  # pixels within which events share a dot
-EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class TimePlot:

@@ -10,6 +10,7 @@ from datetime import UTC, date, datetime, timedelta
 from typing import Any, Literal, TypeAlias
 
 from snapkit._internal.display.html import plain_line
+from snapkit._internal.time_units import EPOCH
 from snapkit.archive.locations import Location, version_of
 from snapkit.findings import Finding
 from snapkit.snapshot.cluster_identity import server_ids
@@ -115,7 +116,6 @@ def servers_text(meta: Mapping[str, Any]) -> str:
     return plain_line(" ".join(sorted(server_ids(meta.get("Configuration", {}).get("Servers")))))
 
 
-EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _DATE = re.compile(r"(?<!\d)(20\d\d)-?([01]\d)-?([0-3]\d)")
 #: Seconds or nanoseconds since 1970, as `nomad operator snapshot save` and the snapshot agent put them into names.
 _UNIX_TIME = re.compile(r"(?<!\d)(1[4-9]\d{8})(?:\d{3}){0,3}(?!\d)")

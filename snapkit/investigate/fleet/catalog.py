@@ -27,6 +27,7 @@ from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.text import counted
 from snapkit._internal.parameters import as_flag, as_path, normalize_arguments
 from snapkit._internal.progress import with_progress
+from snapkit._internal.time_units import MILLISECOND
 from snapkit._internal.workers import Workers
 from snapkit.archive import DEFAULT_LIMITS, Limits, Progress
 from snapkit.archive.age import Identity
@@ -259,7 +260,7 @@ class Catalog:
             "SHA256": "str",
         }  # fmt: skip
         rows = [
-            (b.file, names[b.path], b.created * 1_000_000 if b.created else None, b.verdict, b.error, b.index,
+            (b.file, names[b.path], b.created * MILLISECOND if b.created else None, b.verdict, b.error, b.index,
              b.version, b.size, b.state_bytes, len(b.findings), b.cluster_id, b.sha256)
             for b in backups
         ]  # fmt: skip

@@ -24,6 +24,7 @@ from snapkit._internal.display.text import counted, format_time, key_text
 from snapkit._internal.schema.codec import GoTime, pack
 from snapkit._internal.schema.credentials import Mask
 from snapkit._internal.schema.types import BY_TABLE, RecordType, fields
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import SAME_CONTENT
 from snapkit.analysis.records.packed import positive
 from snapkit.diff.changed_object import ChangedObject
@@ -365,7 +366,7 @@ def _object(kind: RecordType, row: Mapping[str, Any]) -> Record:
         if type_.nested:
             record[name] = json.loads(value)
         elif definitions[name].time_unit or type_.kind == "time":
-            record[name] = str(GoTime(*divmod(value, 10**9)))
+            record[name] = str(GoTime(*divmod(value, SECOND)))
         elif isinstance(value, bytes):
             record[name] = base64.b64encode(value).decode()
         else:

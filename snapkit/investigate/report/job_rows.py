@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from snapkit._internal.display.incident_picture import Cell, Mark
 from snapkit._internal.display.text import counted
+from snapkit._internal.time_units import SECOND
 from snapkit.investigate.report.facts import MAX_EXPLAINED, Incident, JobFacts
 from snapkit.investigate.report.headline import how_ended, moment
 from snapkit.investigate.why.display import leading_changes, marks_of
@@ -96,9 +97,9 @@ def _text(incident: Incident, job: JobFacts) -> str:
         return job.reason or "not in the last snapshot"
     earliest, latest = job.ending.window
     if latest is not None and latest != earliest:
-        latest += 10**9 - 1  # round up, because the action may have happened within this second
+        latest += SECOND - 1  # round up, because the action may have happened within this second
     return f"{job.ending.action.action.value} · {incident.axis.when(_time(earliest), _time(latest))}"
 
 
 def _time(nanoseconds: int | None) -> datetime | None:
-    return None if nanoseconds is None else datetime.fromtimestamp(nanoseconds // 10**9, UTC)
+    return None if nanoseconds is None else datetime.fromtimestamp(nanoseconds // SECOND, UTC)

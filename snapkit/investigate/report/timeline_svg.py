@@ -14,6 +14,7 @@ import pandas as pd
 
 from snapkit._internal.display.html import brief, render
 from snapkit._internal.display.text import format_time, key_text
+from snapkit._internal.time_units import DAY, SECOND
 from snapkit.analysis.actions.clock import NAT, nanoseconds
 
 if TYPE_CHECKING:
@@ -31,7 +32,6 @@ MEASURES = {"LEFT": LEFT, "WIDTH": WIDTH, "RIGHT": RIGHT, "LINE": LINE, "BEYOND"
 #: Tick intervals: from a second to half a day, and from a day to 1,000 years.
 STEPS_IN_SECONDS = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 14400, 21600, 43200)
 STEPS_IN_DAYS = (1, 2, 7, 14, 30, 60, 91, 182, 365, 730, 1826, 3652, 36524, 365242)
-SECOND, DAY = 10**9, 86_400 * 10**9  # in nanoseconds
 
 
 def timeline_svg(events: pd.DataFrame, end: pd.Timestamp | None = None) -> str:

@@ -16,6 +16,7 @@ from snapkit._internal.display.text import listed
 from snapkit._internal.raftlog.verbs import Verb, with_object
 from snapkit._internal.schema.codec import EMPTY_MAP, Buffer, GoTime, entries, pick, text_field
 from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import Action, ActionTimes, author_of, name_of, summary, time_text
 from snapkit.analysis.actions.summaries import is_by_nomad
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
@@ -33,7 +34,6 @@ MAX_LINES = 8  # of the changes of one action
 MAX_NAMES = 10  # of other objects with the same change
 MAX_STEPS = 12  # of the trail of a token
 MAX_LENGTH = 120  # characters of a value
-SECOND = 10**9  # nanoseconds
 CONTEXT = 20  # characters before the first difference between two long strings
 MAX_REMARKS = 3  # indicators of an action in its line
 #: Indicators that add nothing to a line: it has the image already, and the title of a finding says the rest.
@@ -153,7 +153,7 @@ class ActionTexts:
                         still_running = f", and was still running in {snapshot}"
         if not starts:
             return "No snapshot shows that it started."
-        seconds = (time // 10**9 for time in (min(starts), max(ends, default=0)))
+        seconds = (time // SECOND for time in (min(starts), max(ends, default=0)))
         first, last = (str(GoTime(time, 0)).replace("T", " ").removesuffix("Z") for time in seconds)
         until = still_running or f" to {last.removeprefix(first[:11])}"  # the same day is not repeated
         return f"It ran on {', '.join(sorted(nodes))} from {first}{until}."

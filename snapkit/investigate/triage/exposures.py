@@ -10,6 +10,7 @@ from functools import cache, cached_property
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pick
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import Action
 from snapkit.analysis.records.packed import Key, time_of
 from snapkit.investigate.triage.rule_files import NEXT_STEPS, FactFinder
@@ -110,7 +111,7 @@ class Exposures:
             return last.salvage is None  # Otherwise its record may be lost.
         expires = time_of(pick(record, {"ExpirationTime": None}), "ExpirationTime")
         taken = last.meta.taken
-        return expires is not None and taken is not None and expires <= taken.timestamp() * 10**9
+        return expires is not None and taken is not None and expires <= taken.timestamp() * SECOND
 
     @cached_property
     def _uses(self) -> Mapping[str, Sequence[Action]]:

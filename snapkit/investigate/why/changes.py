@@ -10,6 +10,7 @@ from snapkit._internal.display.text import key_text, told_apart
 from snapkit._internal.raftlog.verbs import BY_NOMAD, Verb
 from snapkit._internal.schema.codec import Mask
 from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.access.scopes import summarize_acl
 from snapkit.analysis.actions import Action, describe_actions, name_of
 from snapkit.analysis.actions.objects import capabilities_of
@@ -46,7 +47,7 @@ def described_changes(outage: Outage, suspects: Sequence[SuspectChange], actions
         change.headline = _headline(outage, action, change.object)
         change.difference = _difference(suspect, action, series.mask)
         if latest is not None and latest != earliest:
-            latest += 10**9 - 1  # round up, as in `when`
+            latest += SECOND - 1  # round up, as in `when`
         change.earliest, change.latest = _time(earliest), _time(latest)
         change.raft_index = action.latest_index
         change.by_nomad = action.action in BY_NOMAD

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit._internal.display import html
 from snapkit._internal.display.text import counted, format_time
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.job_health import state_word
 from snapkit.errors import as_sentence
 from snapkit.investigate.why.display import explanation_html
@@ -211,7 +212,7 @@ class Explanation:
 
 def utc_time(nanoseconds: int) -> datetime:
     """Return a time in Unix nanoseconds, to the second."""
-    return datetime.fromtimestamp(min(nanoseconds, 2**63) // 10**9, UTC)
+    return datetime.fromtimestamp(min(nanoseconds, 2**63) // SECOND, UTC)
 
 
 def _named(moment: Moment) -> str:

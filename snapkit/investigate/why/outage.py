@@ -8,6 +8,7 @@ from functools import cached_property
 import msgspec
 
 from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.periodic_jobs import is_parent
@@ -19,7 +20,6 @@ from snapkit.investigate.why.nodes import NodeHistory
 from snapkit.investigate.why.observations import Attempt, Observation
 from snapkit.investigate.why.series import JobEdit, SnapshotSeries, is_off
 
-SECOND = 10**9
 SKEW = SECOND  # by which the clocks of a client and a server may differ
 #: A process worked if it ran this many times as long as the failing ones do, plus the margin.
 OUTLASTS, MARGIN = 1.5, 5 * SECOND

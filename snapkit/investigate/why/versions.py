@@ -7,6 +7,7 @@ from functools import cached_property
 
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pack
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.field_diff import FieldChange
@@ -22,7 +23,7 @@ from snapkit.investigate.why.job_fields import (
     replaces_allocations,
 )
 from snapkit.investigate.why.observations import Attempt
-from snapkit.investigate.why.outage import MARGIN, SECOND, SKEW, Outage
+from snapkit.investigate.why.outage import MARGIN, SKEW, Outage
 from snapkit.investigate.why.series import JobEdit
 from snapkit.investigate.why.suspects import Rank, SuspectChange
 

@@ -24,6 +24,7 @@ from typing import Any, Literal, NamedTuple, TypeAlias, TypeVar
 from urllib.parse import quote
 
 from snapkit._internal.progress import phase
+from snapkit._internal.time_units import SECOND
 from snapkit.client.allocation_files import list_files
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
@@ -36,7 +37,7 @@ PAUSE = 1.5  # seconds before a sign of an end is read again. A restarted agent 
 SOCKET = "api.sock"
 FIRST_WITH_SOCKET = (1, 5)
 MAX_SOCKET_PATH = {"darwin": 103, "freebsd": 103}  # bytes. Other systems allow 107
-STATS_DELAY = 3 * 10**9  # nanoseconds by which the statistics of a running task can lag behind those of its host
+STATS_DELAY = 3 * SECOND  # the time by which the statistics of a running task can lag behind those of its host
 
 #: `forgotten`: it has ended, and the client has no record of that. `silent`: the client does not respond.
 Sign: TypeAlias = Literal["alive", "ended", "forgotten", "unknown", "silent"]

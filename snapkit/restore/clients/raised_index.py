@@ -17,6 +17,7 @@ from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.progress import phase
 from snapkit._internal.raftlog.continuity import MIN_RAISE
 from snapkit._internal.remedies import remedy
+from snapkit._internal.time_units import MILLISECOND
 from snapkit.archive.model import STATE
 from snapkit.archive.writing import write_to
 from snapkit.client.client import Client
@@ -98,7 +99,7 @@ def raised(index: int) -> int:
 
     It is the time in milliseconds, which outruns any earlier raise, unless that raise was ahead of the clock.
     """
-    now = time.time_ns() // 10**6
+    now = time.time_ns() // MILLISECOND
     return now if now > index else index + MIN_RAISE
 
 

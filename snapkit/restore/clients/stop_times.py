@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 
+from snapkit._internal.time_units import SECOND
 from snapkit.restore.clients.job_traits import Record
 
 CLEANUP = 3.0  # seconds for the hooks and the directory of one allocation
@@ -50,4 +51,4 @@ def _kind_of(task: Record) -> str:
 
 
 def _seconds(block: Record, name: str) -> float:
-    return max(float(block.get(name) or 0), 0) / 1e9
+    return max(float(block.get(name) or 0), 0) / SECOND

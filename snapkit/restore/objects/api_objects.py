@@ -18,6 +18,7 @@ from snapkit._internal.parameters import check_arguments
 from snapkit._internal.remedies import remedy
 from snapkit._internal.schema.codec import from_json
 from snapkit._internal.schema.types import ANY, BY_TABLE, Type, fields, set_by_server
+from snapkit._internal.time_units import DAY
 from snapkit.client.client import Client
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError, did_you_mean
 from snapkit.restore.objects.job_files import submission_of
@@ -36,7 +37,7 @@ _NOT_SENT = (*set_by_server("Job"), "VersionTag", "Payload", "VaultToken", "Cons
 #: The defaults that a server sets for empty values. Older releases lack these fields.
 _DEFAULTS = {
     ("ACLAuthMethod", "TokenNameFormat"): "${auth_method_type}-${auth_method_name}",
-    ("NodePool", "NodeIdentityTTL"): 24 * 3600 * 10**9,
+    ("NodePool", "NodeIdentityTTL"): DAY,
     ("Vault", "Cluster"): "default",
 }
 #: A constraint that the server adds to a group with identities on each registration, so it would be duplicated.

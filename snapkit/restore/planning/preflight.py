@@ -15,6 +15,7 @@ from snapkit._internal.parameters import check_arguments
 from snapkit._internal.progress import phase
 from snapkit._internal.raftlog.continuity import RAISED_INDEX
 from snapkit._internal.remedies import remedy
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.periodic_jobs import next_run
 from snapkit.analysis.health.records import Periodic
 from snapkit.archive import RereadableSource, Source
@@ -257,7 +258,7 @@ def _periodic(backup: Snapshot, jobs: pd.DataFrame, now: datetime) -> Iterator[F
         last_run = format_time(last, seconds=False)
         if due == 0:
             message = f"It last ran at {last_run} UTC. Its next run time can't be calculated."
-        elif due < now.timestamp() * 10**9:
+        elif due < now.timestamp() * SECOND:
             message = f"It last ran at {last_run} UTC, and will start immediately."
         else:
             continue

@@ -1,0 +1,12 @@
+"""Units of time in nanoseconds, in which Nomad stores its durations and most of its times."""
+
+from datetime import UTC, datetime
+
+MICROSECOND = 1_000
+MILLISECOND = 1_000 * MICROSECOND
+SECOND = 1_000 * MILLISECOND
+MINUTE = 60 * SECOND
+HOUR = 60 * MINUTE
+DAY = 24 * HOUR
+
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)  # Unix time 0
