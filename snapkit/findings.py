@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
 from xml.etree import ElementTree as ET
 
 from snapkit._compat import with_old_arguments, with_old_attributes
+from snapkit._internal.display.dates import format_iso
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import page as html_page
 from snapkit._internal.display.html import plain_line, render
@@ -363,7 +364,7 @@ def junit(
         fail_on: The lowest severity that fails a case.
         now: The time for the timestamps that the schemas require. The default is 1970.
     """
-    timestamp = f"{(now or EPOCH).astimezone(UTC):%Y-%m-%dT%H:%M:%S}"
+    timestamp = format_iso((now or EPOCH).astimezone(UTC), zone=False)
     root = ET.Element("testsuites")
     for report in reports:
         _report_suite(root, report, fail_on, timestamp)

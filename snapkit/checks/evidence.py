@@ -21,6 +21,7 @@ import msgspec
 
 from snapkit import archive
 from snapkit._compat import with_old_arguments
+from snapkit._internal.display.dates import format_iso
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.files import read_errors
 from snapkit._internal.formats import EVIDENCE
@@ -115,7 +116,7 @@ def record(
     if now.tzinfo is None:
         raise SnapshotError("The datetime has no time zone.", "now", "Use a time such as datetime.now(UTC).")
     entry = {
-        "recorded": f"{now.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}",
+        "recorded": format_iso(now.astimezone(UTC)),
         "tool": _tool(),
         "arguments": {str(name): _argument(value) for name, value in arguments.items()},
         "sources": [_source(report, target) for report in reports],
@@ -247,7 +248,7 @@ def describe_file(path: Path) -> dict[str, Any]:
     seconds, nanoseconds = divmod(modified, SECOND)
     stamp = ""
     with suppress(ValueError, OverflowError, OSError):  # a file can have a time in the year 60,000
-        stamp = f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{nanoseconds:09d}Z"
+        stamp = f"{format_iso(datetime.fromtimestamp(seconds, UTC), zone=False)}.{nanoseconds:09d}Z"
     attributes = {"path": str(path.absolute()), "size": size, "modified": stamp, "modified_ns": modified}
     return attributes | {"sha256": digest}
 

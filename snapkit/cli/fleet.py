@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 import typer
 
 from snapkit._compat import with_old_arguments
-from snapkit._internal.display.text import counted, format_time
+from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.text import counted
 from snapkit.cli.app import App, Group, app
 from snapkit.cli.inputs import moment_of, require_free
 from snapkit.cli.options import Identity, Json, Limit, Overwrite, Target, argument, option

@@ -7,7 +7,8 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
-from snapkit._internal.display.text import counted, format_time, told_apart
+from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.text import counted, told_apart
 from snapkit._internal.progress import paused
 from snapkit.cli.app import app
 from snapkit.cli.inputs import end_of, moment_of, note_gaps, note_missing, require_free

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
-from snapkit._internal.display.text import counted, format_time, size_text
+from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.text import counted, size_text
 from snapkit._internal.progress import phase, title_of
 from snapkit.cli.app import app
 from snapkit.cli.disk_usage import introduce_directory, show_disk_usage

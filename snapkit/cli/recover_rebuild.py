@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.schema.types import BY_TABLE, table_name
 from snapkit.cli.app import app
@@ -414,7 +415,7 @@ def rebuild(
     )
     time, text = None, f"{result.path}: the state at entry {result.index:,}"
     if result.time is not None:
-        time, text = result.time.isoformat(), f"{text}, {result.time:%Y-%m-%d %H:%M:%S} UTC"
+        time, text = result.time.isoformat(), f"{text}, {format_time(result.time)} UTC"
     details = {"Path": result.path, "Index": result.index, "Time": time, "Release": result.release}
     print_result(json_, details | {"Lost": [list(each) for each in result.lost], "Complete": not result.loss}, text)
     if result.note:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from snapkit._internal.display.dates import format_for_file_name
 from snapkit._internal.progress import phase
 from snapkit.cli.app import app
 from snapkit.cli.inputs import require_free, source_of
@@ -151,7 +152,7 @@ def restore(
     if not plan_ and confirm is None and not can_prompt:
         advice = "Add --confirm with the eight characters that --plan shows"
         raise SnapshotError(f"The restore into {client.address} is not confirmed", "", advice)
-    new_journal = journal or Path(f"restore-{datetime.now(UTC):%Y%m%dT%H%M%SZ}.jsonl")
+    new_journal = journal or Path(f"restore-{format_for_file_name(datetime.now(UTC))}.jsonl")
     with _rereadable(file) as source_at_start:
         if apply_ is not None:
             planned = Plan.load(apply_)

@@ -21,6 +21,7 @@ from typing import IO, TYPE_CHECKING, Any, Self, cast
 
 from snapkit import archive
 from snapkit._compat import with_old_attributes
+from snapkit._internal.display.dates import format_for_file_name
 from snapkit._internal.files import closed_on_error, publish, refuse_existing, temporary_name
 from snapkit._internal.parameters import as_text, normalize_arguments
 from snapkit._internal.progress import with_progress
@@ -341,7 +342,7 @@ class Client:
         taken = archive.created_time(str(meta.get("ID", ""))) or datetime.now(UTC)
         host = self._connection.endpoint.host.replace("[::1]", "localhost")
         cluster = re.sub(r"[^A-Za-z0-9.]+", "-", self.region or host).strip("-.") or "local"
-        return f"nomad-{cluster}-{taken:%Y%m%dT%H%M%SZ}-{meta.get('Index', 0)}.snap"
+        return f"nomad-{cluster}-{format_for_file_name(taken)}-{meta.get('Index', 0)}.snap"
 
     def _file_name(self, saved: Saved) -> str:
         name = self.default_name(saved.meta)

@@ -11,7 +11,8 @@ from functools import cache
 from typing import Any
 from urllib.parse import unquote_plus
 
-from snapkit._internal.display.text import counted, format_time, key_text, listed
+from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.progress import with_progress
 from snapkit._internal.schema.codec import NIL, unpack

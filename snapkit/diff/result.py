@@ -15,9 +15,10 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit._compat import with_old_attributes
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, page, plain_line, render
-from snapkit._internal.display.text import counted, format_time, key_text
+from snapkit._internal.display.text import counted, key_text
 from snapkit._internal.schema.codec import NIL, GoTime, Mask, go_duration, pick, to_json, unpack
 from snapkit._internal.schema.task_events import with_masked_events
 from snapkit._internal.schema.types import RecordType

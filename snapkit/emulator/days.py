@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from snapkit import archive
-from snapkit._internal.display.text import format_time
+from snapkit._internal.display.dates import format_iso, format_time
 from snapkit._internal.files import temporary_folder
 from snapkit._internal.raftlog.entries import OutsideLogError, find_log
 from snapkit._internal.time_units import EPOCH
@@ -60,7 +60,7 @@ class Day:
         """Its timestamp in URLs; empty if unknown."""
         if self.taken is None:
             return ""
-        return f"{self.taken:%Y-%m-%dT%H:%M:%SZ}"
+        return format_iso(self.taken)
 
     def is_until(self, point: int | datetime) -> bool:
         """Whether this state is at or before a Raft index or a time."""

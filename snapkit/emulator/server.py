@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from snapkit._compat import with_old_attributes
-from snapkit._internal.display.text import format_time
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.files import closed_on_error
 from snapkit._internal.parameters import check_arguments, normalize_arguments
 from snapkit._internal.progress import paused

@@ -17,8 +17,9 @@ from typing import Any, NamedTuple, TypedDict
 import msgspec
 
 from snapkit import archive
+from snapkit._internal.display.dates import format_iso, format_time
 from snapkit._internal.display.html import brief, page, plain_line, render
-from snapkit._internal.display.text import counted, format_time
+from snapkit._internal.display.text import counted
 from snapkit._internal.files import atomic
 from snapkit._internal.formats import CASE
 from snapkit._internal.hash_chain import Chain, ChainWriter, read_chain, whoami
@@ -146,7 +147,7 @@ class Case:
         files = [_describe(snapshot) for snapshot in mark.snapshots]
         with ChainWriter(self.path, CASE, timeout=TIMEOUT) as writer:
             entry = _Entry(
-                time=f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}",
+                time=format_iso(datetime.now(UTC)),
                 who=whoami(),
                 title=brief(mark.title),
                 note=note.strip(),
@@ -257,7 +258,7 @@ def _fact(value: Any, field: Field | None) -> str:
     if field is not None and field.time_unit and isinstance(value, int):
         with suppress(ValueError, OverflowError, OSError):  # not a valid timestamp
             seconds = value // SECOND if field.time_unit == "ns" else value
-            return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%SZ}"
+            return format_iso(datetime.fromtimestamp(seconds, UTC))
     return str(value)
 
 

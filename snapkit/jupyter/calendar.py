@@ -14,6 +14,7 @@ from typing import NamedTuple
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
+from snapkit._internal.display.dates import format_clock, format_date
 from snapkit._internal.display.html import COLOURS, RED, brief, escaped, label, plain_line, table
 from snapkit.investigate.case import Examined, Mark
 from snapkit.investigate.fleet.backup import Backup, created_at, day_of
@@ -78,7 +79,7 @@ class BackupCalendar(Browser):
         cluster, monday = self._calendar.index[position]
         day = date.fromisoformat(monday) + timedelta(days=max(self.grid.column - 2, 0))  # after the columns of the key
         self._night = night = Night(cluster, day)
-        title = f"<p><b>{escaped(f'{cluster}, {day:%A %Y-%m-%d}')}</b>"
+        title = f"<p><b>{escaped(f'{cluster}, {day:%A} {format_date(day)}')}</b>"
         if night not in self._backups:
             self.tell(f"{title}: {self._state(night) or 'no backup'}</p>", leads_on=False)
             return
@@ -160,7 +161,7 @@ def _backups_table(backups: list[Backup]) -> str:
     """Return the backups of a night as an HTML table."""
     rows = []
     for each in backups[:MAX_LISTED]:
-        taken = f"{created_at(each):%H:%M:%S}" if each.created else ""
+        taken = format_clock(created_at(each)) if each.created else ""
         file = f'<span title="{escaped(each.file)}">{escaped(each.name)}</span>'
         rows.append([taken, escaped(each.verdict), file, escaped(brief(each.error))])
     return table(rows, ("Time (UTC)", "State", "File", "Problem")) + omitted_rows_note(len(backups), MAX_LISTED)

@@ -18,8 +18,8 @@ import numpy.typing as npt
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.html import brief, escaped, plain_line, render, time_element
-from snapkit._internal.display.text import format_time
 from snapkit._internal.display.theme import LIGHT
 from snapkit.analysis.actions.clock import NAT, nanoseconds
 from snapkit.diff.history import ActionTable, actions_between

@@ -19,6 +19,7 @@ import numpy.typing as npt
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
+from snapkit._internal.display.dates import format_iso, format_iso_exact
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import size_text
 from snapkit._internal.schema.codec import go_duration
@@ -71,10 +72,10 @@ class Column:
     def _cell(self, value: Any) -> Cell:
         match self.kind, self.name:
             case "time", _:
-                full = value.isoformat().replace("+00:00", "Z")
+                full = format_iso_exact(value)
                 if value.tzinfo is None:
-                    return value.strftime("%Y-%m-%dT%H:%M:%S"), None, full
-                return value.strftime("%Y-%m-%dT%H:%M:%SZ"), value.timestamp() * 1000, full
+                    return format_iso(value, zone=False), None, full
+                return format_iso(value), value.timestamp() * 1000, full
             case "number", "Count":
                 return f"{value:,}"
             case "number", "Share":

@@ -9,6 +9,7 @@ from typing import Any, TypeAlias
 
 import pandas as pd
 
+from snapkit._internal.display.dates import TIME_WITHOUT_YEAR
 from snapkit._internal.display.html import brief, plain_line
 from snapkit.errors import NotInSnapshotError
 from snapkit.investigate.overview.health_tables import TONES
@@ -18,7 +19,6 @@ MAX_ROWS = 30  # of one section
 MAX_EVENTS = 10
 MAX_LENGTH = 300  # characters of a cell
 SHORT_ID = 8  # characters, as the nomad command prints them
-TIME_FORMAT = "%m-%d %H:%M:%S"
 #: The columns that are read from stored tables.
 _STORED = {
     "allocs": [
@@ -176,7 +176,7 @@ class Summaries:
         runs = states["AllocImage"].fillna(states["AllocCommand"])
         tasks = states[["Task", "State", "Restarts"]].assign(**{"Image or command": runs})
         events = self._rows("task_events", AllocID=id_).sort_values("Time", kind="stable")[::-1]
-        events = events.assign(UTC=events["Time"].dt.strftime(TIME_FORMAT))
+        events = events.assign(UTC=events["Time"].dt.strftime(TIME_WITHOUT_YEAR))
         event_columns = ["UTC", "Task", "Type", "Message"] if len(states) > 1 else ["UTC", "Type", "Message"]
         return [
             _section("Placement", _frame(placement)),
@@ -213,7 +213,7 @@ class Summaries:
         rows = []
         for event in map(_map, reversed(events) if isinstance(events, list) else ()):
             time = pd.to_datetime(str(event.get("Timestamp")), utc=True, errors="coerce", format="ISO8601")
-            utc = None if pd.isna(time) else time.strftime(TIME_FORMAT)
+            utc = None if pd.isna(time) else time.strftime(TIME_WITHOUT_YEAR)
             rows.append({"UTC": utc, "Subsystem": event.get("Subsystem"), "Message": event.get("Message")})
         return _frame(rows)
 

@@ -17,6 +17,7 @@ import numpy as np
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
+from snapkit._internal.display.dates import format_iso, format_iso_exact
 from snapkit._internal.display.html import brief, plain_line
 from snapkit._internal.display.text import size_text
 from snapkit._internal.display.theme import tone_of
@@ -351,8 +352,8 @@ def _time_node(value: Any, unit: str) -> Node:
             stamp = pd.Timestamp(value).tz_convert("UTC")
     except (ValueError, OverflowError, TypeError):
         return {"text": plain_line(str(value))}
-    full = stamp.isoformat().replace("+00:00", "Z")
-    return {"text": stamp.strftime("%Y-%m-%dT%H:%M:%SZ"), "hint": full, "moment": stamp.timestamp() * 1000}
+    full = format_iso_exact(stamp)
+    return {"text": format_iso(stamp), "hint": full, "moment": stamp.timestamp() * 1000}
 
 
 def _text(value: str, reveal: bool) -> Node:

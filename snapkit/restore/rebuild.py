@@ -21,7 +21,7 @@ from typing import Any
 import pandas as pd
 
 from snapkit import archive
-from snapkit._internal.display.text import format_time
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.files import refuse_existing, temporary_folder
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.progress import with_progress

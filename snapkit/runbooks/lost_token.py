@@ -11,8 +11,9 @@ from operator import attrgetter
 from pathlib import Path
 from string import ascii_lowercase
 
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.incident_picture import capitalized
-from snapkit._internal.display.text import counted, format_time, listed
+from snapkit._internal.display.text import counted, listed
 from snapkit._internal.files import atomic, read_errors
 from snapkit._internal.parameters import as_text, is_number_of
 from snapkit._internal.text_files import decode

@@ -9,8 +9,9 @@ from typing import Any, NoReturn
 
 import pandas as pd
 
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.html import brief
-from snapkit._internal.display.text import counted, format_time, key_text, listed
+from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.parameters import as_flag, as_list
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.findings import Finding

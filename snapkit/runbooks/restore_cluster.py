@@ -10,7 +10,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
 
-from snapkit._internal.display.text import counted, format_time, key_text, listed
+from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.parameters import as_flag, as_list, as_text, expand_home, normalize_arguments
 from snapkit._internal.remedies import remedy
 from snapkit.archive import RereadableSource, age

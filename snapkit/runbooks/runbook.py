@@ -22,7 +22,8 @@ from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
-from snapkit._internal.display.text import counted, duration_text, format_time
+from snapkit._internal.display.dates import format_date, format_time
+from snapkit._internal.display.text import counted, duration_text
 from snapkit._internal.files import temporary_folder
 from snapkit._internal.hash_chain import whoami
 from snapkit._internal.parameters import as_flag, as_number, as_path, as_text, expand_home, normalize_arguments
@@ -292,7 +293,7 @@ class Runbook(StepRunner):
             directory = self._stack.enter_context(temporary_folder())
             self._replacements[str(directory)] = "WORK"
             return directory
-        directory = self._given_work or INCIDENTS.expanduser() / f"{datetime.now(UTC):%Y-%m-%d}-{self.host}"
+        directory = self._given_work or INCIDENTS.expanduser() / f"{format_date(datetime.now(UTC))}-{self.host}"
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
-from snapkit._internal.display.text import format_time
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.parameters import as_text
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import advice_for

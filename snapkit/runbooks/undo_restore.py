@@ -8,7 +8,8 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from snapkit._internal.display.text import counted, format_time, key_text, listed
+from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.parameters import check_arguments
 from snapkit.restore.journal import CHANGED_NOTHING, moved_with, read, state_of
 from snapkit.restore.restore import apply, plan

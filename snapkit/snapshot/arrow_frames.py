@@ -10,6 +10,7 @@ import pandas as pd
 import pyarrow as pa
 
 from snapkit._internal.display.dataframe import STR, DataFrame
+from snapkit._internal.display.dates import format_iso_exact
 from snapkit._internal.time_units import DAY
 
 _DTYPES = {
@@ -51,7 +52,7 @@ def json_value(value: Any) -> Any:
     if pd.isna(value):
         return None
     if isinstance(value, pd.Timestamp):
-        return value.isoformat().replace("+00:00", "Z")
+        return format_iso_exact(value)
     if isinstance(value, pd.Timedelta):
         return value.value
     if isinstance(value, bytes):

@@ -19,6 +19,7 @@ from typing import Any
 
 from snapkit._internal import formats
 from snapkit._internal.bundled import shared
+from snapkit._internal.display.dates import format_for_file_name
 from snapkit._internal.display.html import AMBER, GREEN, escaped, label
 from snapkit._internal.files import atomic, lock, temporary_folder
 from snapkit.errors import SnapshotError, SourceError
@@ -107,7 +108,7 @@ class CourseFolder:
         if not self.private:  # a trainer has read-only access
             raise SourceError("is damaged", str(self._path), "The learner's next answer creates a new file.")
         with suppress(SnapshotError, OSError):
-            self._path.replace(self._path.with_name(f"{self._path.stem}-unreadable-{now():%Y%m%dT%H%M%SZ}.json"))
+            self._path.replace(self._path.with_name(f"{self._path.stem}-unreadable-{format_for_file_name(now())}.json"))
             self.write({})  # is_copy() needs a file
         return {}
 

@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from snapkit._internal.display.dates import format_date
 from snapkit._internal.display.html import escaped, page, table
 from snapkit._internal.display.text import counted
 from snapkit._internal.files import atomic
@@ -122,7 +123,7 @@ class Course:
 
     def to_html(self) -> str:
         """Return the summary page: the learner's answers, times and hints used."""
-        parts = [f"<p>{now():%Y-%m-%d}. I learned to read the backups of a Nomad cluster, and to restore them.</p>"]
+        parts = [f"<p>{format_date(now())}. I learned to read the backups of a Nomad cluster, and to restore them.</p>"]
         for plan, row in self._rows():
             if row["State"] == "open":
                 continue

@@ -10,6 +10,7 @@ from typing import Any, TypeAlias
 import pandas as pd
 
 from snapkit._compat.adapters.backups import created, series
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.schema.types import BY_TABLE, fields
 from snapkit.investigate.fleet.backup import Backup
@@ -89,5 +90,5 @@ def _deletions(catalog: Catalog, table: str) -> Iterator[Anomaly]:
     """)
     backups = {backup.file: backup for backup in catalog.mine}
     for file, start, end, *parts in deleted.itertuples(index=False):
-        between = f"between {start:%Y-%m-%d %H:%M:%S} and {end:%Y-%m-%d %H:%M:%S} UTC"
+        between = f"between {format_time(start)} and {format_time(end)} UTC"
         yield backups[file], "acl-deletion", table, tuple(parts), f"{kind.name} {'/'.join(parts)} was deleted {between}"

@@ -13,8 +13,9 @@ from functools import cache
 from importlib.resources import files
 from typing import TYPE_CHECKING, Any
 
+from snapkit._internal.display.dates import format_iso, format_time
 from snapkit._internal.display.incident_picture import capitalized
-from snapkit._internal.display.text import counted, format_time
+from snapkit._internal.display.text import counted
 from snapkit._internal.display.theme import notebook_css, page_css, text_colour
 
 if TYPE_CHECKING:
@@ -79,6 +80,7 @@ def _environment() -> Environment:
     environment.filters["brief"] = brief
     environment.filters["capitalized"] = capitalized
     environment.filters["counted"] = counted
+    environment.filters["format_time"] = format_time
     return environment
 
 
@@ -123,7 +125,7 @@ def label(text: str, colour: str = "") -> str:
 def time_element(when: datetime) -> str:
     """Return a UTC time as HTML. A script may add the reader's local time (jupyter/front.js, the viewer)."""
     shown = f"{format_time(when)} UTC"
-    return f'<time datetime="{when:%Y-%m-%dT%H:%M:%SZ}" style="white-space:nowrap">{shown}</time>'
+    return f'<time datetime="{format_iso(when)}" style="white-space:nowrap">{shown}</time>'
 
 
 def table(rows: Iterable[Sequence[str]], names: Sequence[str] = (), numbers: Collection[int] = ()) -> str:

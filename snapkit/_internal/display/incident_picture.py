@@ -14,7 +14,7 @@ from datetime import datetime, timedelta
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from snapkit._internal.display.text import format_time
+from snapkit._internal.display.dates import format_clock, format_day, format_time
 from snapkit._internal.display.theme import Tone
 
 MAX_LANE = 574  # pixels, for all columns
@@ -110,7 +110,7 @@ class Axis:
 
     def _clock(self, time: datetime, *, round_up: bool = False) -> str:
         if self.is_one_day and time.date() == self._times[0].date():
-            return f"{time:%H:%M:%S}"
+            return format_clock(time)
         return self._day_and_time(time, round_up=round_up)
 
     def _day_and_time(self, time: datetime, *, round_up: bool = False) -> str:
@@ -119,7 +119,7 @@ class Axis:
             time += timedelta(seconds=59)
         if {each.year for each in self._times} != {time.year}:
             return format_time(time, seconds=False)
-        return f"{time.day} {time:%b %H:%M}"
+        return f"{format_day(time)} {format_clock(time, seconds=False)}"
 
     def headings(self) -> list[Heading]:
         """Return the headings: the names of the files if they fit, and else weekdays or numbers."""
@@ -140,14 +140,14 @@ class Axis:
             return "Raft log"
         if column.time is None or self.is_one_day:
             return f"#{position + 1}"
-        return f"{column.time.day} {column.time:%b}"
+        return format_day(column.time)
 
     def _heading_time(self, column: Column) -> str:
         if column.time is None:
             return "afterwards" if column.is_log else ""
         if self.is_one_day:
-            return f"{column.time:%H:%M:%S}"
-        return f"{column.time:%a %H:%M}"
+            return format_clock(column.time)
+        return f"{column.time:%a} {format_clock(column.time, seconds=False)}"
 
     def blank_lane(self) -> list[Cell]:
         return [Cell() for _ in self.columns]

@@ -7,7 +7,7 @@ import re
 import textwrap
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from datetime import datetime, timedelta
+from datetime import timedelta
 from typing import Any
 
 
@@ -53,11 +53,6 @@ def size_text(size: float) -> str:
             return f"{size:,.1f} {unit}"
         size /= 1000
     return f"{size:,.1f} TB"
-
-
-def format_time(moment: datetime, *, seconds: bool = True) -> str:
-    """Return a time without its time zone: `2026-11-23 22:08:21`."""
-    return f"{moment:%Y-%m-%d %H:%M:%S}" if seconds else f"{moment:%Y-%m-%d %H:%M}"
 
 
 def key_text(key: Iterable[object]) -> str:

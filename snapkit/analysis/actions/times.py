@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from snapkit._internal.display.text import format_time
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions.objects import Action
 from snapkit.snapshot import Snapshot

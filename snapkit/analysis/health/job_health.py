@@ -5,7 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
-from snapkit._internal.display.text import counted, duration_text, format_time
+from snapkit._internal.display.dates import format_clock, format_time
+from snapkit._internal.display.text import counted, duration_text
 from snapkit._internal.time_units import HOUR, SECOND
 from snapkit.analysis.health.faults import Fault
 
@@ -85,7 +86,7 @@ def clock_time(time: int, now: int) -> str:
         return "an unknown time"
     # With 24 hours, a time from yesterday could be mistaken for the current time.
     is_near = abs(time - now) < 20 * HOUR
-    return f"{moment:%H:%M} UTC" if is_near else f"{format_time(moment, seconds=False)} UTC"
+    return f"{format_clock(moment, seconds=False)} UTC" if is_near else f"{format_time(moment, seconds=False)} UTC"
 
 
 def waiting_time(nanoseconds: int) -> str:

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 import pandas as pd
 
+from snapkit._internal.display.dates import format_iso_exact
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.formats import AUDIT
 from snapkit._internal.hash_chain import ChainWriter, read_chain, require_end
@@ -76,7 +77,7 @@ def append(log: Log, path: str | os.PathLike[str]) -> Appended:
 
 def _json_rows(rows: pd.DataFrame) -> Iterator[dict[str, Any]]:
     for index, row in zip(rows.index, rows.to_dict("records"), strict=True):
-        time = None if pd.isna(row["Time"]) else row["Time"].isoformat().replace("+00:00", "Z")
+        time = None if pd.isna(row["Time"]) else format_iso_exact(row["Time"])
         strings = {name.lower(): row[name] for name in STRING_COLUMNS}
         if not row["Accessor"] and row["Author"] != "unknown":  # a task or a node
             strings["sender"] = row["Author"]

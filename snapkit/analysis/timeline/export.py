@@ -12,6 +12,7 @@ import pyarrow.compute as pc
 import pyarrow.csv
 import pyarrow.parquet
 
+from snapkit._internal.display.dates import ISO_UTC, ISO_WITHOUT_ZONE
 from snapkit._internal.display.frames import KEY_TEXT
 from snapkit._internal.display.spreadsheets import sanitize_table
 from snapkit._internal.display.text import printable_json
@@ -76,11 +77,13 @@ def _for_timesketch(frame: pd.DataFrame) -> pa.Table:
     ]
     head = {
         "message": events["Message"],
-        "datetime": pc.strftime(pc.cast(timestamps, pa.timestamp("us", "UTC"), safe=False), "%Y-%m-%dT%H:%M:%S+00:00"),
+        "datetime": pc.strftime(
+            pc.cast(timestamps, pa.timestamp("us", "UTC"), safe=False), f"{ISO_WITHOUT_ZONE}+00:00"
+        ),
         "timestamp_desc": pc.coalesce(*descriptions, "Not Known"),
     }
     rest = {name: events[name] for name in events.column_names if name != "Message"}
-    formatted_times = {name: pc.strftime(events[name], "%Y-%m-%dT%H:%M:%SZ") for name in _TIME_DESCRIPTIONS}
+    formatted_times = {name: pc.strftime(events[name], ISO_UTC) for name in _TIME_DESCRIPTIONS}
     return pa.table(head | rest | formatted_times)
 
 

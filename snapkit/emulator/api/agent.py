@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.time_units import SECOND
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, Server, authorize, query_meta, route
 
@@ -107,7 +108,7 @@ def agent_health(api: Api, request: Request) -> Response:
 def metrics(api: Api, request: Request) -> Response:
     """Return empty lists: no metrics are collected."""
     now = datetime.fromtimestamp(api.now // SECOND, UTC)
-    body: Object = {"Timestamp": f"{now:%Y-%m-%d %H:%M:%S} +0000 UTC"}
+    body: Object = {"Timestamp": f"{format_time(now)} +0000 UTC"}
     return Response(body | {"Counters": [], "Gauges": [], "Points": [], "Samples": []})
 
 

@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import timedelta
 from typing import Any
 
 import numpy as np
 
+from snapkit._internal.display.time_ticks import chart_ticks
 from snapkit._internal.time_units import DAY, EPOCH, SECOND
 from snapkit.investigate.charts.canvas import GAP, PAINT, POINT, RIGHT, SMALL, Canvas
 
-STEPS_IN_SECONDS = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200)
-STEPS_IN_DAYS = (1, 2, 4, 7, 14, 30, 61, 91, 182, 365, 730, 1461, 3652, 7305, 18262, 36524, 73048)
-STEPS = (*(step * SECOND for step in STEPS_IN_SECONDS), *(step * DAY for step in STEPS_IN_DAYS))
 MIN_SPAN = 4 * SECOND  # so that a single moment has several ticks
-MAX_INTERVALS = 6  # between ticks
 MARGIN = 0.02  # of the span, on each side
 AXIS_HEIGHT = 38  # pixels below a plot, for the labels of its ticks
 NAMES_HEIGHT = 20  # pixels above a plot, for the names of snapshots
@@ -33,7 +29,7 @@ class TimePlot:
         margin = int(span * MARGIN)
         self.start = last - span - margin
         self.end = last + margin
-        labels = ticks(self.start, self.end)
+        labels = chart_ticks(self.start, self.end)
         self.axes.xaxis_date()
         self.axes.set_xticks(days(list(labels)), list(labels.values()))
         self.axes.set_xlim(*days([self.start, self.end]))
@@ -96,23 +92,3 @@ def days(times: Any) -> Any:
 
     epoch = date2num(EPOCH)  # type: ignore[no-untyped-call]
     return epoch + np.asarray(times, dtype=float) / DAY
-
-
-def ticks(start: int, end: int) -> dict[int, str]:
-    """Return round times with their labels. The first tick of each day has the date."""
-    fitting = (step for step in STEPS if (end - start) / step <= MAX_INTERVALS)
-    step = next(fitting, STEPS[-1])
-    first = start + -start % step
-    labels = {}
-    previous_date = ""
-    for time in range(first, end + 1, step):
-        moment = EPOCH + timedelta(seconds=time // SECOND)
-        date = f"{moment:%Y-%m-%d}"
-        label = f"{moment:%H:%M:%S}" if step < 60 * SECOND else f"{moment:%H:%M}"
-        if step >= DAY:
-            label = date if previous_date else f"{date}\nUTC"
-        elif date != previous_date:
-            label += f"\n{date}" if previous_date else f"\n{date} UTC"
-        labels[time] = label
-        previous_date = date
-    return labels

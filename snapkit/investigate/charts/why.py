@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from math import ceil
 from typing import TYPE_CHECKING
 
+from snapkit._internal.display.dates import format_clock, format_date
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.theme import tone_of
 from snapkit.errors import SnapshotError
@@ -72,8 +73,8 @@ def _name_snapshots(canvas: Canvas, moments: Sequence[Moment], step: float) -> N
         y = canvas.top + LINE / 2
         name = SMALL.bold.fit(snapshot_name(moment.source), stride * step - 4)
         canvas.text(x, y, name, "ink", SMALL.bold, "center")
-        canvas.text(x, y + LINE, f"{moment.time:%Y-%m-%d}", "soft", SMALL, "center")
-        canvas.text(x, y + 2 * LINE, f"{moment.time:%H:%M:%S}", "soft", SMALL, "center")
+        canvas.text(x, y + LINE, format_date(moment.time), "soft", SMALL, "center")
+        canvas.text(x, y + 2 * LINE, format_clock(moment.time), "soft", SMALL, "center")
 
 
 def _draw_health(canvas: Canvas, y: float, moments: Sequence[Moment], step: float) -> list[Key]:

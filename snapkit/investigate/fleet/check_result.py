@@ -14,18 +14,10 @@ from typing import TYPE_CHECKING, Any
 
 from snapkit._compat import with_old_attributes
 from snapkit._internal import formats
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.display.text import (
-    aligned,
-    counted,
-    duration_text,
-    format_time,
-    listed,
-    shortened,
-    size_text,
-    wrapped,
-)
+from snapkit._internal.display.text import aligned, counted, duration_text, listed, shortened, size_text, wrapped
 from snapkit._internal.files import atomic
 from snapkit._internal.formats import FLEET_CHECK_SCHEMA
 from snapkit._internal.remedies import remedy

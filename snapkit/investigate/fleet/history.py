@@ -18,9 +18,10 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 import msgpack
 import pandas as pd
 
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.html import plain_line, render
-from snapkit._internal.display.text import counted, format_time, key_text
+from snapkit._internal.display.text import counted, key_text
 from snapkit._internal.schema.codec import GoTime, pack
 from snapkit._internal.schema.credentials import Mask
 from snapkit._internal.schema.types import BY_TABLE, RecordType, fields

@@ -8,7 +8,8 @@ from collections.abc import Collection, Iterator, Sequence
 from datetime import timedelta
 from itertools import pairwise
 
-from snapkit._internal.display.text import counted, duration_text, format_time, listed
+from snapkit._internal.display.dates import format_date, format_time
+from snapkit._internal.display.text import counted, duration_text, listed
 from snapkit._internal.remedies import remedy
 from snapkit.archive.copy_marks import without_copies
 from snapkit.findings import Severity, at_or_above
@@ -84,7 +85,7 @@ def _problems(
     if not cluster.listed:
         last = cluster.newest_good or cluster.backups[-1]
         advice = f"If the cluster was retired, run `snapkit fleet check … --forget {shlex.quote(name)}`"
-        message = f"All backups were deleted. The last one was {last.file} from {created_at(last):%Y-%m-%d}"
+        message = f"All backups were deleted. The last one was {last.file} from {format_date(created_at(last))}"
         yield Problem("gone", name, message, advice, lasting=True)
         return
     limit = cluster.default_max_age if max_age is None else max_age
@@ -156,5 +157,5 @@ def _problems_of_backup(
     elif failing and backup.verdict == "ok":
         yield Problem("finding", cluster.name, f"{backup.file}: {failing[0].message}", failing[0].advice, backup.file)
     if from_future(backup, cluster.now):
-        message = f"{backup.file} has a timestamp in the future: {created_at(backup):%Y-%m-%d}"
+        message = f"{backup.file} has a timestamp in the future: {format_date(created_at(backup))}"
         yield Problem("clock", cluster.name, message, "Check the clocks of the servers", backup.file)

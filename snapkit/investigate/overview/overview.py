@@ -16,9 +16,10 @@ from typing import Any, NamedTuple
 
 import pandas as pd
 
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.health_summary import cluster_headline
 from snapkit._internal.display.html import AMBER, RED, brief, plain_line, render
-from snapkit._internal.display.text import aligned, counted, duration_text, format_time, listed
+from snapkit._internal.display.text import aligned, counted, duration_text, listed
 from snapkit._internal.display.theme import SIZES, text_colour, tone_of
 from snapkit._internal.formats import OVERVIEW_SCHEMA
 from snapkit._internal.schema.types import format_version_range

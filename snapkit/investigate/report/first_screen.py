@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from snapkit._internal.display.dates import format_clock, format_day
 from snapkit._internal.display.html import as_ascii, page_style, render, style_sheet
 from snapkit._internal.display.incident_picture import key_of
 from snapkit._internal.display.text import counted, listed
@@ -92,11 +93,13 @@ def _period(incident: Incident) -> str:
     times = sorted(snapshot.meta.taken for snapshot in incident.snapshots if snapshot.meta.taken is not None)
     if not times:
         return ""
-    first, last = (f"{time.day} {time:%b %Y, %H:%M}" for time in (times[0], times[-1]))
+    first, last = (
+        f"{format_day(time)} {time:%Y}, {format_clock(time, seconds=False)}" for time in (times[0], times[-1])
+    )
     if first == last:
         return f"{first} UTC"
     if incident.axis.is_one_day:
-        return f"{first} to {times[-1]:%H:%M} UTC"
+        return f"{first} to {format_clock(times[-1], seconds=False)} UTC"
     return f"{first} to {last} UTC"
 
 

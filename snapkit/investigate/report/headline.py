@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from snapkit._internal.display.dates import format_clock, format_day
 from snapkit._internal.display.incident_picture import capitalized
 from snapkit._internal.display.text import counted, listed
 from snapkit.investigate.report.evidence_files import EvidenceFile
@@ -165,8 +166,8 @@ def moment(incident: Incident, position: int = -1) -> str:
     if taken is None:
         return "in the last snapshot" if position == -1 else f"in snapshot {position + 1}"
     if incident.axis.is_one_day:
-        return f"at {taken:%H:%M}"
-    return f"on {taken.day} {taken:%b} at {taken:%H:%M}"
+        return f"at {format_clock(taken, seconds=False)}"
+    return f"on {format_day(taken)} at {format_clock(taken, seconds=False)}"
 
 
 # -- the three answers

@@ -6,15 +6,16 @@ share a line.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 import pandas as pd
 
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.html import brief, render
-from snapkit._internal.display.text import format_time, key_text
-from snapkit._internal.time_units import DAY, SECOND
+from snapkit._internal.display.text import key_text
+from snapkit._internal.display.time_ticks import report_ticks
 from snapkit.analysis.actions.clock import NAT, nanoseconds
 
 if TYPE_CHECKING:
@@ -29,9 +30,6 @@ BEYOND = 48  # pixels from the end of the axis to the markers of later events
 STEP = 2  # pixels: events within a step merge into one marker
 DOTS = ((100, 10), (10, 8), (2, 6), (1, 4))  # a number of events, and the pixels of a dot for as many or more
 MEASURES = {"LEFT": LEFT, "WIDTH": WIDTH, "RIGHT": RIGHT, "LINE": LINE, "BEYOND": BEYOND}
-#: Tick intervals: from a second to half a day, and from a day to 1,000 years.
-STEPS_IN_SECONDS = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 14400, 21600, 43200)
-STEPS_IN_DAYS = (1, 2, 7, 14, 30, 60, 91, 182, 365, 730, 1826, 3652, 36524, 365242)
 
 
 def timeline_svg(events: pd.DataFrame, end: pd.Timestamp | None = None) -> str:
@@ -122,15 +120,8 @@ class _Axis(NamedTuple):
 
     def ticks(self) -> Iterator[tuple[int, str]]:
         """Yield the x coordinate and the label of each tick."""
-        step = _step(self.end - self.begin)
-        date_format = "%Y-%m-%d"
-        if step < DAY:
-            date_format = "%m-%d %H:%M"
-        if step < 60 * SECOND:
-            date_format = "%H:%M:%S"
-        first = -(-self.begin // step) * step  # rounded up to a step
-        for moment in range(first, self.end + 1, step):
-            yield self.position(moment), pd.Timestamp(moment, unit="ns").strftime(date_format)
+        for time, label in report_ticks(self.begin, self.end).items():
+            yield self.position(time), label
 
 
 def _merge(ranges: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
@@ -156,12 +147,6 @@ def _axis_range(first: Integers, last: Integers, end: pd.Timestamp | None) -> tu
     if 0 < until - percentile_5 < (until - begin) / 10:
         return max(begin, percentile_5 - (until - percentile_5) // 10), until  # 10% margin
     return begin, until
-
-
-def _step(span: int) -> int:
-    """Return a round tick interval in nanoseconds, for at most six ticks."""
-    steps: Sequence[int] = [*(n * SECOND for n in STEPS_IN_SECONDS), *(n * DAY for n in STEPS_IN_DAYS)]
-    return next((step for step in steps if span / step <= 6), steps[-1])
 
 
 def utc(time: int) -> str:

@@ -12,8 +12,9 @@ from typing import NamedTuple
 
 import pandas as pd
 
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.frames import typed_frame
-from snapkit._internal.display.text import counted, format_time
+from snapkit._internal.display.text import counted
 from snapkit._internal.schema.credentials import mask_credentials, names_credential
 from snapkit.analysis.access.holders import Holders
 from snapkit.analysis.access.rotation import Secret, exposed, text_fields, unseen_jobs

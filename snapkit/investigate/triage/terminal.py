@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from snapkit._internal.display.dates import DATE
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
 from snapkit.investigate.triage.lines import Line, count_kinds
@@ -149,7 +150,7 @@ def _fitting(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]
 def _common_date(triage: Triage) -> str:
     """Return the day or else the year of all snapshots, as the start of a formatted time. Empty if they differ."""
     times = [snapshot.time for snapshot in triage.snapshots if snapshot.time is not None]
-    for pattern in ("%Y-%m-%d ", "%Y-"):
+    for pattern in (f"{DATE} ", "%Y-"):
         dates = {time.strftime(pattern) for time in times}
         if len(dates) == 1:
             return dates.pop()

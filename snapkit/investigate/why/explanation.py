@@ -10,7 +10,8 @@ from itertools import groupby
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit._internal.display import html
-from snapkit._internal.display.text import counted, format_time
+from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.text import counted
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.job_health import state_word
 from snapkit.errors import as_sentence

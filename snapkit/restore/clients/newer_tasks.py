@@ -21,6 +21,7 @@ from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from typing import Literal, NamedTuple, TypeAlias
 
+from snapkit._internal.display.dates import format_clock
 from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.progress import phase
 from snapkit.client.agent_profile import goroutine_profile
@@ -64,7 +65,8 @@ class NewerTask(NamedTuple):
         if self.seconds <= 0:
             return f"A newer task may still run on {nodes}, which takes longer to stop its tasks than their jobs allow."
         end = datetime.now(UTC) + timedelta(seconds=self.seconds + 1)
-        return f"A newer task may still run on {nodes} for {math.ceil(self.seconds):,} s, until {end:%H:%M:%S} UTC."
+        seconds = math.ceil(self.seconds)
+        return f"A newer task may still run on {nodes} for {seconds:,} s, until {format_clock(end)} UTC."
 
 
 def combined(tasks: Collection[NewerTask]) -> NewerTask:

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, TypeAlias, Unpack
 
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import listed
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.remedies import remedy
@@ -104,7 +105,7 @@ def api_objects(
         with open_snapshot(path) as older_state:
             note = "from an older state"
             if older_state.meta.taken:
-                note += f", of {older_state.meta.taken:%Y-%m-%d %H:%M} UTC"
+                note += f", of {format_time(older_state.meta.taken, seconds=False)} UTC"
             older_objects, remaining_errors = _convert(older_state, missing, options)
         converted += [replace(obj, notes=(note, *obj.notes)) for obj in older_objects]
         errors = {key: error for key, error in errors.items() if key not in missing} | remaining_errors

@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypedDict, Unpack
 
 import msgspec
 
+from snapkit._internal.display.dates import format_iso, format_time
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import display, page, plain_line, render
-from snapkit._internal.display.text import counted, format_time
+from snapkit._internal.display.text import counted
 from snapkit._internal.files import atomic
 from snapkit._internal.formats import PLAN
 from snapkit._internal.hash_chain import canonical, digest
@@ -364,7 +365,7 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         "region": inputs.region,
         "cluster_id": live.meta.cluster_id,
         "index": live.meta.index,
-        "taken": f"{inputs.now.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}",
+        "taken": format_iso(inputs.now.astimezone(UTC)),
         "servers": [f"{server.name} {server.build} {server.status}" for server in inputs.servers],
         "autopilot": inputs.autopilot,
         "server_ids": sorted(inputs.server_ids or server_ids(live.meta.servers)),

@@ -7,8 +7,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.shell import shell_line
-from snapkit._internal.display.text import counted, format_time, key_text, listed
+from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.remedies import remedy
 from snapkit.errors import as_sentence
 from snapkit.findings import COPY

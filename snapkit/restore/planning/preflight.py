@@ -10,7 +10,8 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, Unpack
 
-from snapkit._internal.display.text import counted, duration_text, format_time
+from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.text import counted, duration_text
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.progress import phase
 from snapkit._internal.raftlog.continuity import RAISED_INDEX

@@ -19,7 +19,8 @@ from math import inf
 from typing import Any
 from urllib.parse import quote
 
-from snapkit._internal.display.text import counted, format_time, key_text
+from snapkit._internal.display.dates import format_iso, format_time
+from snapkit._internal.display.text import counted, key_text
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy
 from snapkit.client.client import Client
@@ -217,7 +218,7 @@ def _wait_for_clients(client: Client, before: Snapshot | None, deadline: float) 
             ready = {node["ID"] for node in client.nodes() if node["Status"] == "ready"}
             pending = client.get("/v1/evaluations", namespace="*", status="pending").value or []
             # Some are deliberately delayed. Others have no time, or `0001-01-01T00:00:00Z`.
-            now = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S}Z"
+            now = format_iso(datetime.now(UTC))
             due = [evaluation for evaluation in pending if str(evaluation.get("WaitUntil") or "") < now]
             return bool(due or expected - ready)
         return True
