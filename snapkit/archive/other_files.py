@@ -11,6 +11,7 @@ from snapkit._internal.files import open_regular
 from snapkit._internal.raftlog.boltdb import MAGIC, BoltFile
 from snapkit._internal.raftlog.other_directories import CLIENT_STATE, DEBUG_BUNDLE, SOURCE_ADVICE, is_client_state
 from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.shortening import shorten_to_range
 from snapkit.archive.model import BLOCK, GZIP_HEADER, GZIP_MAGIC, GZIP_WBITS
 from snapkit.errors import ArchiveError, SnapshotError
 
@@ -165,6 +166,4 @@ def _without_tags(html: str) -> str:
 def quoted(text: str) -> str:
     """Return a string from a file for a message, shortened and without credentials."""
     text = _LONG_WORD.sub("…", mask_credentials(text, lambda _: "…", free_text=True))
-    if len(text) > 120:
-        return f"“{text[:120]}…”"
-    return f"“{text}”"
+    return f"“{shorten_to_range(text, end=120)}”"

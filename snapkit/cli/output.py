@@ -16,10 +16,11 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
-from snapkit._internal.display.html import brief, plain_line
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.shell import with_ascii_words
 from snapkit._internal.display.text import printable_json
 from snapkit._internal.progress import paused
+from snapkit._internal.shortening import shorten
 from snapkit.cli.progress import writing_to
 from snapkit.errors import SnapshotError
 
@@ -77,7 +78,7 @@ def printable(text: str) -> str:
 
 def cell(text: str) -> str:
     """Truncate a string to one line for a table cell."""
-    return plain_line(brief(text, 2_000))
+    return plain_line(shorten(text, 2_000))
 
 
 def note_warnings(archive: Archive, tallies: dict[int, TypeCount] | None = None) -> None:

@@ -13,8 +13,9 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from textwrap import wrap
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
-from snapkit._internal.display.html import brief, plain_line
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import aligned, counted
+from snapkit._internal.shortening import shorten
 from snapkit.cli.output import cell, echo, print_json, print_text, width
 
 if TYPE_CHECKING:
@@ -112,7 +113,7 @@ def _text(value: Any, name: str, is_key: bool) -> str:
     if isinstance(value, tuple):
         return cell("/".join(str(part) for part in value))
     if isinstance(value, dict | list):
-        return plain_line(brief(json.dumps(value, ensure_ascii=False), 60))  # --json shows all
+        return plain_line(shorten(json.dumps(value, ensure_ascii=False), 60))  # --json shows all
     return cell(FRACTIONAL_TIME.sub(r"\1Z", str(value)))
 
 

@@ -17,11 +17,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from snapkit._compat import with_old_attributes
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.frames import TIME, typed_frame
-from snapkit._internal.display.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, page, plain_line, render
+from snapkit._internal.display.html import BLUE, COLOURS, GREEN, RED, escaped, label, page, plain_line, render
 from snapkit._internal.display.text import counted, key_text
 from snapkit._internal.schema.codec import NIL, GoTime, Mask, go_duration, pick, to_json, unpack
 from snapkit._internal.schema.task_events import with_masked_events
 from snapkit._internal.schema.types import RecordType
+from snapkit._internal.shortening import shorten
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.diff.changed_object import ChangedObject
@@ -440,7 +441,7 @@ def short_value(value: Any) -> str:
     """Return a value as one line of at most `MAX_VALUE_LENGTH` characters, without control characters."""
     if not isinstance(value, str):
         value = json.dumps(value, ensure_ascii=False)
-    return brief(plain_line(value), MAX_VALUE_LENGTH)
+    return shorten(plain_line(value), MAX_VALUE_LENGTH)
 
 
 def field_lines(row: Mapping[str, Any]) -> Iterator[str]:

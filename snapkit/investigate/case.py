@@ -18,7 +18,7 @@ import msgspec
 
 from snapkit import archive
 from snapkit._internal.display.dates import format_iso, format_time
-from snapkit._internal.display.html import brief, page, plain_line, render
+from snapkit._internal.display.html import page, plain_line, render
 from snapkit._internal.display.text import counted
 from snapkit._internal.files import atomic
 from snapkit._internal.formats import CASE
@@ -26,6 +26,7 @@ from snapkit._internal.hash_chain import Chain, ChainWriter, read_chain, whoami
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.schema.codec import maps
 from snapkit._internal.schema.types import Field, fields, table_type
+from snapkit._internal.shortening import shorten
 from snapkit._internal.time_units import SECOND
 from snapkit.archive.backup_search import backups_in
 from snapkit.checks.evidence import describe_file, refuse_folder_of
@@ -149,9 +150,9 @@ class Case:
             entry = _Entry(
                 time=format_iso(datetime.now(UTC)),
                 who=whoami(),
-                title=brief(mark.title),
+                title=shorten(mark.title),
                 note=note.strip(),
-                facts=[(name, brief(value, MAX_FACT_LENGTH)) for name, value in mark.facts.items()],
+                facts=[(name, shorten(value, MAX_FACT_LENGTH)) for name, value in mark.facts.items()],
                 snapshots=files,
                 code=mark.code,
             )

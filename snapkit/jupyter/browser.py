@@ -16,8 +16,9 @@ from urllib.parse import quote
 
 import pandas as pd
 
-from snapkit._internal.display.html import GREEN, brief, escaped
+from snapkit._internal.display.html import GREEN, escaped
 from snapkit._internal.schema.types import table_type
+from snapkit._internal.shortening import shorten
 from snapkit.archive import open_decrypted, read_meta
 from snapkit.archive.backup_search import backups_in
 from snapkit.client.client import Client
@@ -306,7 +307,7 @@ def recovered_files(snapshot: Snapshot, table: str, key: tuple[Any, ...]) -> Any
 
     write = partial(write_files, snapshot, [(table, *map(str, key))])
     folder, written = write_new(str(Path("recovered").absolute()), "", write)
-    name = escaped(brief("/".join([table, *map(str, key)])))
+    name = escaped(shorten("/".join([table, *map(str, key)])))
     commands = "\n".join(escaped(line) for each in written for line in each.lines)
     return prose(
         f"<p>Wrote <b>{name}</b> from <b>{escaped(snapshot.meta.source)}</b> to the directory "

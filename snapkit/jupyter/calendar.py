@@ -15,7 +15,8 @@ import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.dates import format_clock, format_date
-from snapkit._internal.display.html import COLOURS, RED, brief, escaped, label, plain_line, table
+from snapkit._internal.display.html import COLOURS, RED, escaped, label, plain_line, table
+from snapkit._internal.shortening import shorten
 from snapkit.investigate.case import Examined, Mark
 from snapkit.investigate.fleet.backup import Backup, created_at, day_of
 from snapkit.investigate.fleet.catalog import Catalog
@@ -111,7 +112,7 @@ class BackupCalendar(Browser):
         if self._night is None or self._night not in self._backups:
             return None
         backups = self._backups[self._night]
-        facts = {each.file: f"{each.verdict} {brief(each.error)}" for each in backups}
+        facts = {each.file: f"{each.verdict} {shorten(each.error)}" for each in backups}
         title = f"Backups of {self._night.cluster} on {self._night.day}"
         return Mark(title, facts, [Examined(each.file, "") for each in backups])
 
@@ -163,5 +164,5 @@ def _backups_table(backups: list[Backup]) -> str:
     for each in backups[:MAX_LISTED]:
         taken = format_clock(created_at(each)) if each.created else ""
         file = f'<span title="{escaped(each.file)}">{escaped(each.name)}</span>'
-        rows.append([taken, escaped(each.verdict), file, escaped(brief(each.error))])
+        rows.append([taken, escaped(each.verdict), file, escaped(shorten(each.error))])
     return table(rows, ("Time (UTC)", "State", "File", "Problem")) + omitted_rows_note(len(backups), MAX_LISTED)

@@ -13,8 +13,9 @@ import numpy as np
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
-from snapkit._internal.display.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, table
+from snapkit._internal.display.html import BLUE, COLOURS, GREEN, RED, escaped, label, table
 from snapkit._internal.display.text import counted, key_text
+from snapkit._internal.shortening import shorten, shorten_with_length
 from snapkit.analysis.actions import ACL_TABLES
 from snapkit.analysis.records.changed_fields import noun
 from snapkit.diff.field_groups import field_groups
@@ -23,7 +24,6 @@ from snapkit.diff.result import Changes
 from snapkit.investigate.case import facts_of
 from snapkit.investigate.triage.findings import Triage
 from snapkit.jupyter.grid import first_rows, omitted_rows_note
-from snapkit.jupyter.grid_columns import truncate
 from snapkit.jupyter.tree import Node, TreeBuilder, record_kind
 from snapkit.jupyter.widgets import sentences
 from snapkit.snapshot import Snapshot
@@ -79,7 +79,9 @@ class ActionRows(ChangeRows):
     def detail(self, position: int) -> str:
         action = self._positions[position]
         when, token, what = self._actions.lines[action]
-        parts = [f"<p><b>{escaped(brief(what))}</b><br><small>{escaped(when)} UTC, token: {escaped(token)}</small></p>"]
+        parts = [
+            f"<p><b>{escaped(shorten(what))}</b><br><small>{escaped(when)} UTC, token: {escaped(token)}</small></p>"
+        ]
         parts.append(_fields(pd.DataFrame(self._actions.changes(action))))
         if results := self._actions.results(action, self._changes):
             cells = [[label(o.kind.table), _change_label(o.change), _object_label(o.key)] for o in results[:MAX_ROWS]]
@@ -103,7 +105,7 @@ class ActionRows(ChangeRows):
     def to_html(self, positions: list[int]) -> str:
         names = ["When (UTC)", "Token", "What"]
         lines = self.frame.iloc[positions][names].to_numpy().tolist()
-        rows = [[escaped(brief(text)) for text in line] for line in lines[:MAX_STATIC]]  # longer than a grid cell
+        rows = [[escaped(shorten(text)) for text in line] for line in lines[:MAX_STATIC]]  # longer than a grid cell
         return table(rows, names) + omitted_rows_note(len(lines), MAX_STATIC)
 
 
@@ -186,7 +188,7 @@ class LeadRows(ChangeRows):
 def object_html(changes: Changes, name: str, key: tuple[Any, ...]) -> str:
     """Return the changed fields of an object as HTML. Routine changes are last, and collapsed."""
     rows = changes.readable(name, *key)
-    title = f"<p><b>{escaped(name)} {escaped(brief('/'.join(map(str, key))))}</b>"
+    title = f"<p><b>{escaped(name)} {escaped(shorten('/'.join(map(str, key))))}</b>"
     whole = rows[rows["Path"] == ""]
     if len(whole):
         first = whole.iloc[0]
@@ -204,7 +206,7 @@ def object_html(changes: Changes, name: str, key: tuple[Any, ...]) -> str:
 def _record(name: str, record: Any) -> str:
     """Return an object with readable times and durations, and without its empty fields."""
     nodes = TreeBuilder(find_link=lambda *_: None, reveal=False).build(record, record_kind(name))
-    return _pre(map(escaped, truncate("\n".join(_outline(nodes)), MAX_TEXT).splitlines()))
+    return _pre(map(escaped, shorten_with_length("\n".join(_outline(nodes)), MAX_TEXT).splitlines()))
 
 
 def _outline(nodes: Iterable[Node], indent: str = "") -> Iterator[str]:
@@ -223,9 +225,9 @@ def _outline(nodes: Iterable[Node], indent: str = "") -> Iterator[str]:
 
 def _object_label(key: tuple[Any, ...], name: Any = "") -> str:
     """Return the key of an object, after its name if it has one."""
-    shown = brief(key_text(key))
+    shown = shorten(key_text(key))
     if isinstance(name, str) and name:
-        shown = f"{brief(name)} ({shown})"
+        shown = f"{shorten(name)} ({shown})"
     return escaped(shown)
 
 
@@ -234,7 +236,7 @@ def _fields(rows: pd.DataFrame) -> str:
     parts = []
     for path, fields in field_groups(rows.head(MAX_ROWS).to_dict("records")):
         if path:
-            lines = [f"<div>{_code(brief(field['Path']))}: {_values(field)}</div>" for field in fields]
+            lines = [f"<div>{_code(shorten(field['Path']))}: {_values(field)}</div>" for field in fields]
             parts.append(_field(fields[0]["Change"], path, "".join(lines)))
         else:
             parts += [_field(field["Change"], field["Path"], _values(field)) for field in fields]
@@ -243,14 +245,14 @@ def _fields(rows: pd.DataFrame) -> str:
 
 def _field(change: str, path: str, values: str) -> str:
     """Return a path with its values below it. Beside it, a narrow pane would have no room for them."""
-    heading = f"{_change_label(change if change in SIGNS else 'changed')} {_code(brief(path))}"
+    heading = f"{_change_label(change if change in SIGNS else 'changed')} {_code(shorten(path))}"
     return f'<div class="snapkit-field"><div>{heading}</div><div style="margin-left:16px">{values}</div></div>'
 
 
 def _values(row: Mapping[Any, Any]) -> str:
     """Return a field's old and new value, or the diff of a multi-line string."""
     if row["Diff"]:
-        return _pre(map(_diff_line, truncate(row["Diff"], MAX_TEXT).splitlines()))
+        return _pre(map(_diff_line, shorten_with_length(row["Diff"], MAX_TEXT).splitlines()))
     before, after = (_code(_text(row[name])) for name in ("Before", "After"))
     if row["Change"] != "summary":
         before, after = f'<span style="color:{RED}">{before}</span>', f'<span style="color:{GREEN}">{after}</span>'
@@ -286,7 +288,7 @@ def _text(value: Any) -> str:
     """Format a JSON value as a truncated string."""
     if not isinstance(value, str):
         value = json.dumps(value, ensure_ascii=False)
-    return truncate(value, MAX_VALUE)
+    return shorten_with_length(value, MAX_VALUE)
 
 
 def _collapsed(title: str, html: str) -> str:

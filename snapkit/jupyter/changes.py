@@ -11,8 +11,9 @@ from typing import Any
 
 import pandas as pd
 
-from snapkit._internal.display.html import COLOURS, brief, escaped, label, plain_line, time_element
+from snapkit._internal.display.html import COLOURS, escaped, label, plain_line, time_element
 from snapkit._internal.display.text import counted
+from snapkit._internal.shortening import shorten
 from snapkit.analysis.access.who import who_could_write
 from snapkit.analysis.actions import ACL_TABLES
 from snapkit.analysis.log import LogSource, enter_log
@@ -386,7 +387,7 @@ def _header(comparison: Comparison, shows_findings: bool) -> str:
         for side in (changes.a, changes.b)
     )
     findings = "".join(
-        f"<p>{label(f.severity, COLOURS[f.severity])} {escaped(brief(f.located))}</p>"
+        f"<p>{label(f.severity, COLOURS[f.severity])} {escaped(shorten(f.located))}</p>"
         for f in changes.finding_list[:MAX_FINDINGS]
     )
     more = omitted_rows_note(len(changes.finding_list), MAX_FINDINGS, ". changes.findings lists all of them.")

@@ -19,8 +19,9 @@ import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.dates import format_time
-from snapkit._internal.display.html import brief, escaped, plain_line, render, time_element
+from snapkit._internal.display.html import escaped, plain_line, render, time_element
 from snapkit._internal.display.theme import LIGHT
+from snapkit._internal.shortening import shorten
 from snapkit.analysis.actions.clock import NAT, nanoseconds
 from snapkit.diff.history import ActionTable, actions_between
 from snapkit.errors import SnapshotError
@@ -226,12 +227,12 @@ class TimelineBrowser(Browser):
         self._send_view()
         event = self._events.iloc[position]
         facts = _facts(event, ("Kind", "Table", "Key", "Namespace", "Job", "Node", "Index"))
-        shown = render("facts.html", pairs=[(name, brief(text, MAX_LENGTH)) for name, text in facts.items()])
+        shown = render("facts.html", pairs=[(name, shorten(text, MAX_LENGTH)) for name, text in facts.items()])
         first, last = (pd.Timestamp(end, unit="us") for end in self._times.span(position))
         when = time_element(first.floor("s"))
         if not self._times.known[position]:
             when = f"sometime between {when} and {time_element(last.ceil('s'))}"
-        message = escaped(brief(str(event["Message"]), MAX_LENGTH))
+        message = escaped(shorten(str(event["Message"]), MAX_LENGTH))
         self.tell(f"<p><b>{message}</b><br><small>{when}</small></p>{shown}", leads_on=bool(self._snapshots))
 
     def show_object(self, table: str, key: tuple[str, ...]) -> None:
@@ -357,7 +358,7 @@ class TimelineBrowser(Browser):
             source = f"data:image/svg+xml;base64,{picture}"
             parts.append(f'<img alt="The events over time" src="{source}" style="background:{LIGHT["paper"]}">')
         if self.grid.selected is not None:
-            parts.append(f"<p>Selected: {escaped(brief(str(self._events['Message'].iloc[self.grid.selected])))}</p>")
+            parts.append(f"<p>Selected: {escaped(shorten(str(self._events['Message'].iloc[self.grid.selected])))}</p>")
         return "".join([*parts, first_rows(self.grid.frame.iloc[self.grid.positions])])
 
 

@@ -18,9 +18,10 @@ from typing import Any
 
 import pandas as pd
 
-from snapkit._internal.display.html import AMBER, RED, brief, escaped, plain_line, time_element
+from snapkit._internal.display.html import AMBER, RED, escaped, plain_line, time_element
 from snapkit._internal.display.text import counted, listed, size_text
 from snapkit._internal.schema.types import TYPES, format_version_range, table_type
+from snapkit._internal.shortening import shorten
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.archive.backup_search import backups_in
 from snapkit.checks import verify
@@ -489,7 +490,7 @@ class SnapshotBrowser(Browser):
         if len(frame):
             parts += [f"<p>{self._title()}{self.grid.filter_html()}</p>", first_rows(frame)]
         if record is not None:
-            parts.append(f"<p>Open: {escaped(record.table)} <b>{escaped(brief(str(record)))}</b></p>")
+            parts.append(f"<p>Open: {escaped(record.table)} <b>{escaped(shorten(str(record)))}</b></p>")
         return "".join(parts)
 
 

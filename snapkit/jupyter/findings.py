@@ -10,8 +10,9 @@ from typing import Any
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
-from snapkit._internal.display.html import COLOURS, brief, escaped, label, plain_line, render
+from snapkit._internal.display.html import COLOURS, escaped, label, plain_line, render
 from snapkit._internal.display.text import counted
+from snapkit._internal.shortening import shorten
 from snapkit.findings import SEVERITIES, Finding, Report, Severity, by_kind
 from snapkit.investigate.case import Examined, Mark
 from snapkit.jupyter.browser import Browser, snapshot_stem, write_new
@@ -124,8 +125,8 @@ def _finding(finding: Finding, others: Sequence[Finding] = ()) -> str:
     if len(others) >= MAX_STATIC:
         places += f" and {len(others) + 1 - MAX_STATIC:,} more"
     facts = {"where": places, "what to do": finding.advice, "check": finding.check}
-    shown = render("facts.html", pairs=[(name, brief(text, MAX_LENGTH)) for name, text in facts.items() if text])
+    shown = render("facts.html", pairs=[(name, shorten(text, MAX_LENGTH)) for name, text in facts.items() if text])
     return (
-        f'<details open style="overflow-wrap:anywhere"><summary>{escaped(brief(finding.message))}</summary>'
+        f'<details open style="overflow-wrap:anywhere"><summary>{escaped(shorten(finding.message))}</summary>'
         f'<div style="margin-left:1em">{shown}</div></details>'
     )

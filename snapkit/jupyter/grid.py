@@ -14,8 +14,9 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from snapkit._internal.display.html import brief, escaped, plain_line, table
+from snapkit._internal.display.html import escaped, plain_line, table
 from snapkit._internal.display.spreadsheets import sanitize_cell
+from snapkit._internal.shortening import shorten
 from snapkit.errors import SnapshotError
 from snapkit.jupyter.grid_columns import (
     HEALTH,
@@ -124,7 +125,7 @@ class Grid:
     def filter_html(self) -> str:
         """Return the filter as the end of a sentence. Empty if there is none."""
         if self._filter:
-            return f", filtered by <code>{escaped(brief(self._filter))}</code>"
+            return f", filtered by <code>{escaped(shorten(self._filter))}</code>"
         return ""
 
     def select(self, position: int | None) -> None:
@@ -161,7 +162,7 @@ class Grid:
         try:
             self.matches = matching(self._columns, len(self.frame), self._filter)
         except SnapshotError as error:
-            self.error = plain_line(brief(str(error)))
+            self.error = plain_line(shorten(str(error)))
         order = np.arange(len(self.frame))
         if self._sort is not None:
             column, descending = self._sort

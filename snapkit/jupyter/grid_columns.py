@@ -23,6 +23,7 @@ from snapkit._internal.display.dates import format_iso, format_iso_exact
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import size_text
 from snapkit._internal.schema.codec import go_duration
+from snapkit._internal.shortening import shorten_with_length
 from snapkit._internal.time_units import DAY, MICROSECOND, SECOND
 from snapkit.errors import SnapshotError, suggest
 from snapkit.investigate.overview.health_tables import TONES, Tone
@@ -237,8 +238,7 @@ def _cell_of_text(value: Any) -> Cell:
         count = len(text)
     if count <= MAX_CELL:
         return text
-    ending = f"… ({count:,} characters)"
-    return text[:MAX_CELL] + ending, None, text[:MAX_TOOLTIP] + (ending if count > MAX_TOOLTIP else "")
+    return shorten_with_length(text, MAX_CELL, count), None, shorten_with_length(text, MAX_TOOLTIP, count)
 
 
 def text_of(value: Any) -> str:
@@ -285,13 +285,6 @@ def _bytes(value: bytes) -> str:
     if text.isprintable() and "\N{REPLACEMENT CHARACTER}" not in text:
         return text
     return f"{value[:16].hex()}{'…' if len(value) > 16 else ''} ({len(value):,} bytes)"
-
-
-def truncate(text: str, limit: int) -> str:
-    """Truncate a string to `limit` characters, and append its full length."""
-    if len(text) <= limit:
-        return text
-    return f"{text[:limit]}… ({len(text):,} characters)"
 
 
 # -- states

@@ -10,7 +10,8 @@ from typing import Any, TypeAlias
 import pandas as pd
 
 from snapkit._internal.display.dates import TIME_WITHOUT_YEAR
-from snapkit._internal.display.html import brief, plain_line
+from snapkit._internal.display.html import plain_line
+from snapkit._internal.shortening import shorten
 from snapkit.errors import NotInSnapshotError
 from snapkit.investigate.overview.health_tables import TONES
 from snapkit.snapshot import Snapshot
@@ -244,12 +245,12 @@ def _section(title: str, frame: pd.DataFrame, limit: int = MAX_ROWS, count: int 
 
 def _cell(column: object, value: Any) -> dict[str, Any]:
     if isinstance(value, Link):
-        return {"text": plain_line(brief(value.text, MAX_LENGTH)), "link": value.target}
+        return {"text": plain_line(shorten(value.text, MAX_LENGTH)), "link": value.target}
     if not pd.api.types.is_scalar(value) or pd.isna(value):
         return {"text": "-"}
     if not isinstance(value, str):
         return {"text": f"{value:,.0f}", "is_number": True}
-    cell = {"text": plain_line(brief(value, MAX_LENGTH))}
+    cell = {"text": plain_line(shorten(value, MAX_LENGTH))}
     if column in ("Status", "State") and value in TONES:
         cell["tone"] = TONES[value]
     return cell

@@ -18,16 +18,17 @@ import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.dates import format_iso, format_iso_exact
-from snapkit._internal.display.html import brief, plain_line
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import size_text
 from snapkit._internal.display.theme import tone_of
 from snapkit._internal.schema.codec import go_duration
 from snapkit._internal.schema.types import ANY, BY_TABLE, TYPES, Type, fields, table_type
+from snapkit._internal.shortening import shorten, shorten_with_length
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.errors import SnapshotError
 from snapkit.investigate.overview.health_tables import TONES, Tone, failure_reason
 from snapkit.jupyter.browser import is_recoverable
-from snapkit.jupyter.grid_columns import Column, columns, truncate
+from snapkit.jupyter.grid_columns import Column, columns
 from snapkit.jupyter.summary import Section, Summaries
 from snapkit.snapshot import Snapshot
 
@@ -105,14 +106,15 @@ class RecordReader:
         tree = TreeBuilder(partial(self._find_link, record), self._reveal)
         state, tone, reason = self._health(record, value)
         return {
-            "title": plain_line(brief(str(self._with_name(record)))),
+            "title": plain_line(shorten(str(self._with_name(record)))),
             "table": plain_line(record.table),
             "trail": [
-                [plain_line(brief(f"{each.table} {self._with_name(each)}")), [each.table, *each.key]] for each in trail
+                [plain_line(shorten(f"{each.table} {self._with_name(each)}")), [each.table, *each.key]]
+                for each in trail
             ],
             "state": plain_line(state),
             "tone": tone,
-            "note": plain_line(brief(reason)),
+            "note": plain_line(shorten(reason)),
             "related": related_tables,
             "summary": self._summary(record),
             "nodes": tree.build(value, record_kind(record.table)),
@@ -166,7 +168,7 @@ class RecordReader:
                 frame = self._snapshot.table(record.table, kind.description)[list(kind.description)]
                 texts = frame.astype(STR).fillna("").agg(" ".join, axis=1)
                 self._names[record.table] = dict(zip(map(key_parts, frame.index), texts, strict=True))
-        return record._replace(name=brief(self._names.get(record.table, {}).get(record.key, "").strip(), 60))
+        return record._replace(name=shorten(self._names.get(record.table, {}).get(record.key, "").strip(), 60))
 
 
 def key_parts(key: Any) -> tuple[Any, ...]:
@@ -273,7 +275,7 @@ class TreeBuilder:
 
     def _node(self, name: str, value: Any, spec: Spec, namespace: str, depth: int) -> Node:
         """Return the node of an entry, with those inside it."""
-        node: Node = {"name": plain_line(brief(name))}
+        node: Node = {"name": plain_line(shorten(name))}
         if isinstance(value, dict | list):
             return node | {"text": _summary(value), "nodes": self._nodes(value, spec, namespace, depth - 1)}
         node |= _scalar(value, spec, self._reveal)
@@ -281,8 +283,8 @@ class TreeBuilder:
         if target is not None:
             node["link"] = [target.table, *target.key]
             if target.name:
-                node["text"] = plain_line(brief(str(target)))
-            node["hint"] = plain_line(f"open {brief('/'.join(target.key))} of {target.table}")
+                node["text"] = plain_line(shorten(str(target)))
+            node["hint"] = plain_line(f"open {shorten('/'.join(target.key))} of {target.table}")
         return node
 
 
@@ -315,7 +317,7 @@ def _summary(value: Any) -> str:
 
 def _few(values: Sequence[Any]) -> str:
     """Return the first of some values or names."""
-    few = ", ".join(plain_line(brief(str(each))) for each in values[:4])
+    few = ", ".join(plain_line(shorten(str(each))) for each in values[:4])
     if len(values) > 4 or len(few) > 80:
         return f"{few[:80]}, …"
     return few
@@ -362,7 +364,7 @@ def _text(value: str, reveal: bool) -> Node:
         return {"text": '""'}
     if not reveal and value.startswith("masked:"):
         return {"text": plain_line(value[:MAX_LENGTH]), "hint": "a secret: browse(snapshot, reveal=True) shows it"}
-    shown = truncate(value, MAX_LENGTH)
+    shown = shorten_with_length(value, MAX_LENGTH)
     if "\n" in value.strip():
         block = "\n".join(plain_line(line.replace("\t", "    ")) for line in shown.split("\n"))
         count = value.count("\n") + 1

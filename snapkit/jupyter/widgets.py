@@ -14,8 +14,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from snapkit._internal.display.html import RED, brief, escaped, without_math
+from snapkit._internal.display.html import RED, escaped, without_math
 from snapkit._internal.display.theme import notebook_css
+from snapkit._internal.shortening import shorten
 from snapkit.errors import SnapshotError, requires
 
 _ROOTS = ".snapkit-browser,.snapkit-grid,.snapkit-tree,.snapkit-events,.snapkit-clock"  # have the theme's variables
@@ -86,12 +87,12 @@ def set_visible(control: Any, visible: bool) -> None:
 
 def sentences(text: str, limit: int = 500) -> str:
     """Return sentences as HTML, with the names in backticks as code."""
-    return re.sub("`([^`]+)`", r"<code>\1</code>", escaped(brief(text, limit)))
+    return re.sub("`([^`]+)`", r"<code>\1</code>", escaped(shorten(text, limit)))
 
 
 def status(text: str, colour: str = "inherit", role: str = "status") -> str:
     """Return a message as an ARIA live region: a `status` is announced when idle, an `alert` at once."""
-    return f'<span role="{role}" style="color:{colour}" title="{escaped(brief(text))}">{sentences(text)}</span>'
+    return f'<span role="{role}" style="color:{colour}" title="{escaped(shorten(text))}">{sentences(text)}</span>'
 
 
 @contextmanager

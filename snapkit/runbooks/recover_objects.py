@@ -10,9 +10,9 @@ from typing import Any, NoReturn
 import pandas as pd
 
 from snapkit._internal.display.dates import format_time
-from snapkit._internal.display.html import brief
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.parameters import as_flag, as_list
+from snapkit._internal.shortening import shorten
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.findings import Finding
 from snapkit.restore.clients.job_goals import Goals, JobKey
@@ -322,7 +322,7 @@ def _fields_table(recovery: Recovery) -> Table:
     steps = recovery.steps
     existing = set(zip(steps["Table"], steps["Target"], steps["Action"].isin(("update", "skip", "keep")), strict=True))
     rows = [
-        (key_text((table, *key)), path, brief(str(live), 100), brief(str(written), 100))
+        (key_text((table, *key)), path, shorten(str(live), 100), shorten(str(written), 100))
         for table, key, path, live, written in recovery.fields.itertuples(index=False)
         if (table, key, True) in existing
     ]

@@ -31,6 +31,7 @@ from snapkit._internal.schema.codec import (
 from snapkit._internal.schema.masking import shown_text
 from snapkit._internal.schema.task_events import with_masked_events
 from snapkit._internal.schema.types import ANY, BY_TABLE, record_type, type_name
+from snapkit._internal.shortening import shorten_to_range
 from snapkit.archive.records import RecordOffsets
 from snapkit.archive.spool import Spool
 from snapkit.errors import RecordError
@@ -226,8 +227,6 @@ def _context(leaf: Leaf, query: Query, mask: Mask, event_text: bytes | None = No
         if shown != text(leaf.value) and (hit := query.find(shown.encode())) is None:
             return mask(leaf.value)  # the hit is in a masked part
     before, match, after = hit
-    if len(before) > CONTEXT:
-        before = f"…{before[-CONTEXT:]}"
-    if len(after) > CONTEXT:
-        after = f"{after[:CONTEXT]}…"
+    before = shorten_to_range(before, start=max(len(before) - CONTEXT, 0))
+    after = shorten_to_range(after, end=CONTEXT)
     return f"{before}{match}{after}"

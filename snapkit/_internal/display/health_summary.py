@@ -6,8 +6,9 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Protocol
 
-from snapkit._internal.display.text import counted, shortened
+from snapkit._internal.display.text import counted
 from snapkit._internal.display.theme import tone_of
+from snapkit._internal.shortening import shorten_middle
 
 
 class Job(Protocol):
@@ -79,4 +80,4 @@ def _lost_nodes(nodes: Iterable[Node]) -> str:
     states = " or ".join(sorted({node.state for node in lost}, reverse=True))
     if len(lost) > 1:
         return f"{len(lost):,} nodes are {states}"
-    return f"node {shortened(lost[0].name, 40)} is {states}" if lost[0].name else f"1 node is {states}"
+    return f"node {shorten_middle(lost[0].name, 40)} is {states}" if lost[0].name else f"1 node is {states}"

@@ -17,6 +17,7 @@ from snapkit._internal.display.dates import format_iso, format_time
 from snapkit._internal.display.incident_picture import capitalized
 from snapkit._internal.display.text import counted
 from snapkit._internal.display.theme import notebook_css, page_css, text_colour
+from snapkit._internal.shortening import shorten
 
 if TYPE_CHECKING:
     from jinja2 import Environment
@@ -59,13 +60,6 @@ def _plain_character(character: str) -> str:
     return "\N{REPLACEMENT CHARACTER}"
 
 
-def brief(text: str, limit: int = 500) -> str:
-    """Truncate a string to `limit` characters, with an ellipsis."""
-    if len(text) <= limit:
-        return text
-    return f"{text[: limit - 1]}…"
-
-
 @cache
 def _environment() -> Environment:
     import jinja2
@@ -77,7 +71,7 @@ def _environment() -> Environment:
         finalize=lambda value: value if hasattr(value, "__html__") else plain_line(str(value)),
     )
     environment.globals["COLOURS"] = COLOURS
-    environment.filters["brief"] = brief
+    environment.filters["shorten"] = shorten
     environment.filters["capitalized"] = capitalized
     environment.filters["counted"] = counted
     environment.filters["format_time"] = format_time

@@ -70,14 +70,6 @@ def duration_text(length: timedelta) -> str:
     return f"{minutes // 1440} days"
 
 
-def shortened(text: str, width: int, start: int | None = None) -> str:
-    """Truncate a long string in the middle. Keep the first `start` characters, by default half."""
-    start = width // 2 - 1 if start is None else start
-    if len(text) <= width:
-        return text
-    return f"{text[:start]}…{text[start + 1 - width :]}"
-
-
 def aligned(
     rows: Sequence[Sequence[str]], right: Collection[int] = (), gap: int = 2, width_of: Callable[[str], int] = len
 ) -> Iterator[str]:

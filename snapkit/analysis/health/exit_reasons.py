@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import re
 
+from snapkit._internal.shortening import shorten_words
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.job_health import first_words
 from snapkit.analysis.health.records import TaskEvent, TaskRun
 
 MAX_EVENTS = 10  # that Nomad keeps of a task
@@ -115,7 +115,7 @@ def _step(event: TaskEvent, message: str) -> tuple[Kind, str]:
         return Kind.DRIVER, ""
     step = ""
     if separator and event.Type in ("Killing", "Task hook failed"):
-        step = first_words(heading.lower(), MAX_WORDS)
+        step = shorten_words(heading.lower(), MAX_WORDS)
     if _VAULT.search(message):
         return Kind.VAULT, step
     return Kind.TEMPLATE if message.lower().startswith("template") else Kind.SETUP, step
@@ -124,7 +124,7 @@ def _step(event: TaskEvent, message: str) -> tuple[Kind, str]:
 def _failed_check(event: TaskEvent) -> Fault:
     name, check = "", "its health check"
     if match := _CHECK.fullmatch(event.RestartReason):
-        name = first_words(match["service"] or match["name"] or "", 2)
+        name = shorten_words(match["service"] or match["name"] or "", 2)
         check = f"the health check of its service {name}" if match["service"] else f"its health check {name}"
     summary = " ".join(filter(None, ("killed by Nomad: health check", name, "failed")))
     detail = f"Nomad restarts the task because {check} fails (check_restart)."
@@ -158,9 +158,9 @@ def root_cause(message: str) -> str:
     is_pull = bool(_PULL.search(message))
     while parts and len(cause.split()) < 2 and not (is_pull and cause):  # a single word is too little context
         cause = f"{parts.pop()}: {cause}"
-    return first_words(cause, MAX_WORDS)
+    return shorten_words(cause, MAX_WORDS)
 
 
 def quoted(message: str) -> str:
     """Return a message of Nomad on one line, and shortened if it is very long."""
-    return first_words(_RPC.sub("", message), MAX_QUOTED_WORDS)
+    return shorten_words(_RPC.sub("", message), MAX_QUOTED_WORDS)

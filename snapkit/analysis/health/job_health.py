@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from snapkit._internal.display.dates import format_clock, format_time
 from snapkit._internal.display.text import counted, duration_text
+from snapkit._internal.shortening import shorten_words
 from snapkit._internal.time_units import HOUR, SECOND
 from snapkit.analysis.health.faults import Fault
 
@@ -54,7 +55,7 @@ def reason(*parts: str, lead: str = "") -> str:
     `lead` is an optional prefix, added only if it fits.
     """
     first, *others = list(filter(None, "; ".join(parts).split("; "))) or [""]  # a part can be a whole reason itself
-    text = first_words(first, MAX_WORDS)
+    text = shorten_words(first, MAX_WORDS)
     if lead and len(f"{lead} {text}".split()) > MAX_WORDS:
         return text
     text = "; ".join(filter(None, (lead, text)))
@@ -68,14 +69,6 @@ def reason(*parts: str, lead: str = "") -> str:
 def decisive(why: str) -> str:
     """Return the first part of a string from `reason()`."""
     return why.partition("; ")[0]
-
-
-def first_words(text: str, limit: int) -> str:
-    """Return the first words of a string."""
-    words = text.split()
-    if len(words) > limit:
-        return " ".join(words[:limit]) + "…"
-    return " ".join(words)
 
 
 def clock_time(time: int, now: int) -> str:

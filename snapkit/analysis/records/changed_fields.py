@@ -12,7 +12,7 @@ from functools import lru_cache
 from os.path import commonprefix
 from typing import Any
 
-from snapkit._internal.display.text import listed, shortened
+from snapkit._internal.display.text import listed
 from snapkit._internal.schema.codec import (
     Mask,
     decompress_payload,
@@ -25,6 +25,7 @@ from snapkit._internal.schema.codec import (
 )
 from snapkit._internal.schema.masking import entry_type, is_shown, shown_text
 from snapkit._internal.schema.types import ANY, BY_TABLE, Type, fields, names_set_by_server
+from snapkit._internal.shortening import shorten_middle, shorten_to_range
 from snapkit.analysis.records.field_diff import FieldChange, differences
 from snapkit.analysis.records.node_fields import affects_scheduling, is_configured
 from snapkit.analysis.records.packed import json_of
@@ -172,7 +173,7 @@ def describe_changes(table: str, before: bytes, after: bytes, mask: Mask, first:
 def describe_programs(job: bytes) -> str:
     """Return the programs of a job's tasks as one line, with secrets revealed: `image redis:7, args --port 6379`."""
     parts = [
-        f"{_label(path)} {shortened(' '.join(value.split()), MAX_PART_LENGTH)}"
+        f"{_label(path)} {shorten_middle(' '.join(value.split()), MAX_PART_LENGTH)}"
         for path, value in task_settings(job, None)
     ]
     return listed(parts, MAX_PARTS)
@@ -205,7 +206,7 @@ def _around_first_difference(was: str, now: str) -> Iterator[str]:
     common = len(commonprefix([was, now]))  # noqa: RUF071
     start = common - MAX_LENGTH // 4 if common > MAX_LENGTH * 3 // 4 and max(len(was), len(now)) > MAX_LENGTH else 0
     for text in (was, now):
-        yield f"{'…' if start else ''}{text[start : start + MAX_LENGTH]}{'…' if len(text) > start + MAX_LENGTH else ''}"
+        yield shorten_to_range(text, start, start + MAX_LENGTH)
 
 
 @lru_cache(maxsize=10_000)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from snapkit._internal.display.html import brief
 from snapkit._internal.schema.credentials import Mask, mask_credentials
+from snapkit._internal.shortening import shorten
 from snapkit.snapshot.secrets import masker
 
 _MASK = masker()
@@ -39,7 +39,7 @@ class Excerpt:
             value = mask_credentials(value, mask, free_text=self.free_text)
         elif value and mask is not None:
             value = mask(value.encode(errors="replace"))
-        return self.words.replace("{}", value if limit is None else brief(value, limit))
+        return self.words.replace("{}", value if limit is None else shorten(value, limit))
 
     def __repr__(self) -> str:
         return self.shown(_MASK)

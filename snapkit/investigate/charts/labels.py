@@ -12,6 +12,7 @@ from pathlib import PurePath
 from typing import NamedTuple
 
 from snapkit._internal.display.html import plain_line
+from snapkit._internal.shortening import shorten_middle
 
 FAMILY = "DejaVu Sans"
 MAX_LENGTH = 400  # characters. No label has room for more
@@ -70,10 +71,7 @@ def _advance(character: str, is_bold: bool) -> float:
 
 def short(text: str, limit: int = 36) -> str:
     """Return a string from a snapshot as a label: one line, truncated in the middle, where names differ least."""
-    text = plain_line(text)
-    if len(text) <= limit:
-        return text
-    return f"{text[: limit // 2]}…{text[-(limit - limit // 2 - 1) :]}"
+    return shorten_middle(plain_line(text), limit, start=limit // 2)
 
 
 def number_text(value: float) -> str:

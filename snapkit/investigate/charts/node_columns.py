@@ -8,6 +8,7 @@ from os.path import commonprefix
 from typing import NamedTuple
 
 from snapkit._internal.display.text import counted
+from snapkit._internal.shortening import shorten_to_range
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.investigate.charts.node_groups import MAX_NODES, group_nodes
 
@@ -51,7 +52,7 @@ def distinguishing_parts(names: Sequence[str], limit: int) -> list[str]:
     shared, _, _ = commonprefix(hosts).rpartition("-")  # noqa: RUF071 (these are no paths)
     if not shared:
         return hosts
-    return [f"…{host[len(shared) + 1 :]}" for host in hosts]
+    return [shorten_to_range(host, start=len(shared) + 1) for host in hosts]
 
 
 def node_colour(state: str) -> str:

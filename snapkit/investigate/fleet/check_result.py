@@ -17,10 +17,11 @@ from snapkit._internal import formats
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.display.text import aligned, counted, duration_text, listed, shortened, size_text, wrapped
+from snapkit._internal.display.text import aligned, counted, duration_text, listed, size_text, wrapped
 from snapkit._internal.files import atomic
 from snapkit._internal.formats import FLEET_CHECK_SCHEMA
 from snapkit._internal.remedies import remedy
+from snapkit._internal.shortening import shorten_middle
 from snapkit.errors import as_sentence, requires
 from snapkit.findings import Finding, Report, junit
 from snapkit.investigate.fleet.backup import VERDICTS, Backup, created_at
@@ -278,14 +279,14 @@ def _table(clusters: Iterable[Cluster]) -> list[str]:
             label = ""
             if good.gone:
                 label = "gone: "
-            file = label + shortened(plain_line(good.name), 30 - len(label), 0)  # names end with the date
+            file = label + shorten_middle(plain_line(good.name), 30 - len(label), 0)  # names end with the date
             age, state = duration_text(cluster.age), size_text(good.state_bytes or 0)
         if (growth := cluster.weekly_growth) is not None:
             change = size_text(growth)
             if growth > 0:
                 change = f"+{change}"
         numbers = [f"{number:,}" if number else "-" for number in (cluster.missing, damaged)]
-        rows.append((shortened(plain_line(cluster.name), 20), file, age, numbers[0], numbers[1], state, change))
+        rows.append((shorten_middle(plain_line(cluster.name), 20), file, age, numbers[0], numbers[1], state, change))
     return [line.rstrip() for line in aligned(rows, right=range(2, 7))]
 
 

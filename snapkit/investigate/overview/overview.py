@@ -18,11 +18,12 @@ import pandas as pd
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.health_summary import cluster_headline
-from snapkit._internal.display.html import AMBER, RED, brief, plain_line, render
+from snapkit._internal.display.html import AMBER, RED, plain_line, render
 from snapkit._internal.display.text import aligned, counted, duration_text, listed
 from snapkit._internal.display.theme import SIZES, text_colour, tone_of
 from snapkit._internal.formats import OVERVIEW_SCHEMA
 from snapkit._internal.schema.types import format_version_range
+from snapkit._internal.shortening import shorten
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.access.possible_actors import PossibleActor, possible_actors, possible_anonymous
@@ -145,7 +146,7 @@ class Overview:
             lines += ["", f"{part.heading}: {part.caption or part.headline}"]
             if part.rows:
                 rows = [part.columns, *((row.shown_word, *row.cells) for row in part.rows)]
-                cells = [[*(brief(cell, MAX_WIDTH) for cell in row[:-1]), row[-1]] for row in rows]
+                cells = [[*(shorten(cell, MAX_WIDTH) for cell in row[:-1]), row[-1]] for row in rows]
                 lines += [f"  {line}" for line in aligned(cells)]
             if part.count > len(part.rows):
                 lines.append(f"  and {part.count - len(part.rows):,} more")
@@ -252,7 +253,7 @@ def _open_access(snapshot: Snapshot, managers: OverviewPart) -> Iterator[str]:
 def _alert(names: Sequence[str], noun: str, state: str) -> Iterator[str]:
     """Yield a sentence such as `2 nodes down: a, b.` if there are names."""
     if names:
-        yield f"{counted(len(names), noun)} {state}: {listed([brief(name, MAX_WIDTH) for name in names], 4)}."
+        yield f"{counted(len(names), noun)} {state}: {listed([shorten(name, MAX_WIDTH) for name in names], 4)}."
 
 
 def _part(title: str, build: Callable[[], OverviewPart]) -> OverviewPart:

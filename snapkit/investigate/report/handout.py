@@ -14,10 +14,11 @@ from datetime import datetime
 from typing import Any
 
 from snapkit._compat import with_old_arguments
-from snapkit._internal.display.html import brief, plain_line
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.files import atomic
 from snapkit._internal.memory import gc_relaxed
 from snapkit._internal.parameters import check_arguments, normalize_arguments
+from snapkit._internal.shortening import shorten
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.archive import DEFAULT_LIMITS, Limits, Progress, RereadableSource, Source, created_milliseconds
 from snapkit.archive.age import Identity
@@ -198,7 +199,7 @@ def write_handout(writer: SectionWriter, skipped: Sequence[CheckedSource] = ()) 
     """Return the page about sources that are open. `skipped`: damaged files that the page only names."""
     checked = writer.checked
     names = [source.report.source for source in checked]
-    title = f"Nomad snapshot{'s' * (len(names) > 1)} {' and '.join(map(brief, names))}"
+    title = f"Nomad snapshot{'s' * (len(names) > 1)} {' and '.join(map(shorten, names))}"
     snapshots = usable_snapshots(checked)
     uses_all = len(snapshots) == sum(source.snapshot is not None for source in checked)
     with gc_relaxed():

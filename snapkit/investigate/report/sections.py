@@ -15,9 +15,10 @@ from typing import Any, NamedTuple, TypeAlias
 
 import pandas as pd
 
-from snapkit._internal.display.html import AMBER, BLUE, COLOURS, GREEN, RED, brief, escaped, label, plain_line, render
+from snapkit._internal.display.html import AMBER, BLUE, COLOURS, GREEN, RED, escaped, label, plain_line, render
 from snapkit._internal.progress import phase
 from snapkit._internal.schema.types import format_version_range
+from snapkit._internal.shortening import shorten
 from snapkit.analysis.access import who
 from snapkit.analysis.actions import ActionTimes, describe_actions, find_actions_between, names_of_tokens
 from snapkit.analysis.health.cluster_health import ClusterHealth
@@ -224,7 +225,7 @@ class SectionWriter:
                 continue
             state, object_, *others = part.columns
             rows = (
-                (_Html(label(row.shown_word, row.colour)), *(brief(c, MAX_CELL_LENGTH) for c in row.cells))
+                (_Html(label(row.shown_word, row.colour)), *(shorten(c, MAX_CELL_LENGTH) for c in row.cells))
                 for row in part.rows
             )
             command = self._command("show", part.link)
@@ -448,7 +449,7 @@ def _cell(value: Any) -> str:
 
 def _text(text: str) -> str:
     """Return one line of text as HTML. Very long text is truncated."""
-    return escaped(brief(text))
+    return escaped(shorten(text))
 
 
 def _label(word: str) -> _Html:

@@ -13,9 +13,10 @@ import numpy as np
 import pandas as pd
 
 from snapkit._internal.display.dates import format_time
-from snapkit._internal.display.html import brief, render
+from snapkit._internal.display.html import render
 from snapkit._internal.display.text import key_text
 from snapkit._internal.display.time_ticks import report_ticks
+from snapkit._internal.shortening import shorten
 from snapkit.analysis.actions.clock import NAT, nanoseconds
 
 if TYPE_CHECKING:
@@ -70,7 +71,7 @@ def _taken(events: pd.DataFrame, axis: _Axis) -> Iterator[tuple[int, float, str]
     for time, key in zip(nanoseconds(taken["Time"]).tolist(), keys, strict=True):
         if axis.begin <= time <= axis.end:
             x = axis.position(time)
-            name = brief(key_text(key), MAX_NAME_LENGTH)
+            name = shorten(key_text(key), MAX_NAME_LENGTH)
             width = len(name) * CHARACTER_WIDTH
             before, after = x - 3 - width, x + 3  # 3 pixels from the line of the snapshot
             left = next((start for start in (before, after) if start > free), None)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Container, Sequence
 
-from snapkit._internal.display.html import brief
 from snapkit._internal.display.text import counted, listed
+from snapkit._internal.shortening import shorten
 from snapkit.investigate.report.evidence_files import EvidenceFile
 from snapkit.investigate.report.facts import Incident, JobFacts
 from snapkit.investigate.report.flagged_jobs import flagged_jobs
@@ -84,7 +84,7 @@ def _causes(jobs: Sequence[JobFacts]) -> str:
     causes: Counter[str] = Counter()
     for job in jobs:
         if cause := job.explanation and job.explanation.cause:
-            name = brief(cause.object.replace("job default/", "job "), MAX_CLAUSE)
+            name = shorten(cause.object.replace("job default/", "job "), MAX_CLAUSE)
             change = cause.difference or cause.verb.removesuffix(" with")
             causes[f"{name} ({change})"] += 1
     return listed([cause for cause, _ in causes.most_common()], MAX_CAUSES)
@@ -130,7 +130,7 @@ def _for_flagged_jobs(incident: Incident, covered: Container[int]) -> list[str]:
         finding = incident.findings[job.number - 1]
         is_wanted = job.number in covered or finding.severity == "error" or finding.links
         if is_wanted and not finding.is_exposure:  # A stopped job still shows its secret.
-            names["stop" if job.is_new else "revert"].append(brief(job.name, MAX_CLAUSE))
+            names["stop" if job.is_new else "revert"].append(shorten(job.name, MAX_CLAUSE))
     remedies = []
     for verb, jobs in names.items():
         if jobs:

@@ -11,11 +11,12 @@ from datetime import UTC, datetime
 from functools import cached_property
 from itertools import takewhile
 
-from snapkit._internal.display.html import brief, plain_line
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import listed
 from snapkit._internal.raftlog.verbs import Verb, with_object
 from snapkit._internal.schema.codec import EMPTY_MAP, Buffer, GoTime, entries, pick, text_field
 from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.shortening import shorten, shorten_to_range
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import Action, ActionTimes, author_of, name_of, summary, time_text
 from snapkit.analysis.actions.summaries import is_by_nomad
@@ -114,7 +115,7 @@ class ActionTexts:
             author = "this token"
             if step.accessor != accessor:
                 author = self._author(step) if step.accessor or step.sender else "unknown user"
-            lines.append(f"  {self._time(step)}: {author} {brief(self._summary(step), MAX_LENGTH)}")
+            lines.append(f"  {self._time(step)}: {author} {shorten(self._summary(step), MAX_LENGTH)}")
         return list(map(plain_line, lines))
 
     def sentence(self, action: Action) -> str:
@@ -328,7 +329,9 @@ class ActionTexts:
         """Return the images and commands of a new job."""
         if job is None:
             return []
-        return [f"{_short(path)}: {brief(value, MAX_LENGTH)}" for path, value in task_settings(job, self._cluster.mask)]
+        return [
+            f"{_short(path)}: {shorten(value, MAX_LENGTH)}" for path, value in task_settings(job, self._cluster.mask)
+        ]
 
     def _initial_values(self, table: str, record: bytes) -> Iterator[str]:
         """Yield the fields of a new object as `Description: for tests`."""
@@ -390,5 +393,5 @@ def _trim_to_difference(*texts: str) -> list[str]:
     common_prefix = takewhile(lambda pair: pair[0] == pair[1], zip(*texts, strict=False))
     start = len(list(common_prefix)) - CONTEXT
     if start > 0 and max(map(len, texts)) > MAX_LENGTH:
-        texts = tuple(f"…{text[start:]}" for text in texts)
-    return [brief(text, MAX_LENGTH) for text in texts]
+        texts = tuple(shorten_to_range(text, start) for text in texts)
+    return [shorten(text, MAX_LENGTH) for text in texts]

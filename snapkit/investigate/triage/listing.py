@@ -9,9 +9,10 @@ from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from typing import NamedTuple
 
-from snapkit._internal.display.html import brief, plain_line
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted, key_text, listed, numbered
 from snapkit._internal.raftlog.verbs import Verb, with_object
+from snapkit._internal.shortening import shorten
 from snapkit.analysis.actions import Action, name_of
 from snapkit.analysis.records.changed_fields import noun, split_path
 from snapkit.analysis.records.packed import Key
@@ -158,7 +159,7 @@ class ListWriter:
     def _details(self, action: Action, limit: int | None) -> str:
         details = self._texts.values.detail(action).strip()
         if limit is not None:
-            details = brief(details, limit)
+            details = shorten(details, limit)
         remarks = self._texts.brief_evidence(action)
         if action.doubt:
             remarks = [*remarks, action.doubt]

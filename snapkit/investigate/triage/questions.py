@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from snapkit._internal.display.html import brief
 from snapkit._internal.display.text import listed, numbered
+from snapkit._internal.shortening import shorten
 
 if TYPE_CHECKING:
     from snapkit.investigate.triage.findings import TriageFinding
@@ -31,7 +31,7 @@ def questions(findings: Mapping[int, TriageFinding]) -> dict[tuple[int, ...], st
         first = findings[numbers[0]]
         changes = numbered("change", numbers)
         if len(numbers) == 1 and first.subject:
-            changes += f" ({brief(first.subject, MAX_NAME)})"
+            changes += f" ({shorten(first.subject, MAX_NAME)})"
         if first.is_exposure:
             sentences[*numbers, *first.token_made] = _about_exposure(first)
         elif author:
@@ -47,22 +47,22 @@ def _author(finding: TriageFinding) -> str:
     if start is None:
         return ""
     if start.token is not None:
-        return f"token {brief(start.token.name, MAX_NAME)}"
-    return f"the {brief(start.author, MAX_NAME)}" if start.author else ""
+        return f"token {shorten(start.token.name, MAX_NAME)}"
+    return f"the {shorten(start.author, MAX_NAME)}" if start.author else ""
 
 
 def _about_exposure(finding: TriageFinding) -> str:
     exposure = finding.exposure
-    subject = brief(finding.subject, MAX_NAME)
+    subject = shorten(finding.subject, MAX_NAME)
     if finding.is_history:
         return f"The token in {subject} was revoked, and not seen in use."
     sentence = f"Find out who read {subject}"
     if exposure is None:
         return f"{sentence}."
     if exposure.readers:
-        sentence += f" ({listed([brief(name, MAX_NAME) for name in exposure.readers], MAX_READERS)} could)"
+        sentence += f" ({listed([shorten(name, MAX_NAME) for name in exposure.readers], MAX_READERS)} could)"
     worst = max(exposure.tokens, key=lambda token: (bool(token.uses), not token.is_revoked))
-    token = f"its token {brief(worst.name, MAX_NAME)}"
+    token = f"its token {shorten(worst.name, MAX_NAME)}"
     if finding.token_made:
         author = token if len(exposure.tokens) == 1 else "its tokens"
         return f"{sentence}: {author} then made {numbered('change', finding.token_made)}."

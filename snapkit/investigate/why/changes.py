@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
-from snapkit._internal.display.html import brief
 from snapkit._internal.display.text import key_text, told_apart
 from snapkit._internal.raftlog.verbs import BY_NOMAD, Verb
 from snapkit._internal.schema.codec import Mask
 from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.shortening import shorten
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.access.scopes import summarize_acl
 from snapkit.analysis.actions import Action, describe_actions, name_of
@@ -93,7 +93,7 @@ def _difference(suspect: SuspectChange, action: Action, mask: Mask) -> str:
     if len(text) <= MAX_DIFFERENCE:
         return text
     # The text begins with the field, and `changed` says nothing without it.
-    return brief(text, 2 * MAX_DIFFERENCE) if action.action == Verb.CHANGED else ""
+    return shorten(text, 2 * MAX_DIFFERENCE) if action.action == Verb.CHANGED else ""
 
 
 def _changed_rule(action: Action) -> str:
