@@ -59,7 +59,7 @@ MOVED = {
     "snapkit.client.result": "snapkit.client.upload_result",
     "snapkit.files": "snapkit._internal.files",
     "snapkit.fleet.keys": "snapkit.investigate.fleet.root_keys",
-    "snapkit.fleet.protection": "snapkit.investigate.fleet.cluster_backups",
+    "snapkit.fleet.protection": "snapkit.investigate.fleet.retention_decisions",
     "snapkit.fleet.upgrade": "snapkit.investigate.fleet.store_migration",
     "snapkit.formats": "snapkit._internal.formats",
     "snapkit.memory": "snapkit._internal.memory",

@@ -10,7 +10,6 @@ import hashlib
 import json
 import os
 import re
-import string
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
@@ -18,13 +17,13 @@ from pathlib import Path
 from typing import IO, Any
 
 from snapkit.archive.age import Identity
+from snapkit.archive.checksums import checksum_errors
 from snapkit.archive.model import (
     BLOCK,
     DEFAULT_LIMITS,
     GO_GZIP,
     GZIP_HEADER,
     GZIP_MAGIC,
-    INTEGRITY,
     META,
     READING,
     STATE,
@@ -140,7 +139,7 @@ class _ArchiveReader:
         self._sizes: dict[str, int] = {}
         self._warnings: list[ArchiveWarning] = []
         self._unreadable: RecordError | None = None  # the first error of the sink
-        self._is_joined = False  # whether another backup follows. Only in pipes: `wrapping` handles files
+        self._is_joined = False  # whether another backup follows. Only in pipes: `unwrapping` handles files
 
     def read(self, stream: PeekedStream) -> Archive:
         if stream.head[:2] != GZIP_MAGIC:
@@ -163,7 +162,9 @@ class _ArchiveReader:
                     ". Another backup follows, and was not read. To read the newest one, save the stream to a file"
                 )
             self._warn("archive.gzip-members", "gzip", message)
-        for mismatch in self._checksum_errors():
+        sums = self._documents[SUMS].decode("utf-8", "replace")
+        hashes = {name: digest.hexdigest() for name, digest in self._hashes.items()}
+        for mismatch in checksum_errors(sums, hashes, self._options.limits.members):
             self._reject(mismatch)
         meta: dict[str, Any] = {}
         try:
@@ -174,7 +175,7 @@ class _ArchiveReader:
             self._reject(error)
         if self._unreadable is not None:
             raise self._unreadable
-        members = tuple(Member(name, size, self._hashes[name].hexdigest()) for name, size in self._sizes.items())
+        members = tuple(Member(name, size, hashes[name]) for name, size in self._sizes.items())
         return Archive(self._name, "archive", meta, members, tuple(self._warnings))
 
     def _read_tar(self, chunks: Iterator[bytes]) -> None:
@@ -242,55 +243,3 @@ class _ArchiveReader:
             if error.check == "state.foreign":  # a Consul or Vault snapshot, so nothing else matters
                 raise
             self._unreadable = error  # raised at the end, because damage of the container would explain it better
-
-    def _checksum_errors(self) -> Iterator[ArchiveError]:
-        """Yield the errors in the members and their hashes, in the order in which a server reports them."""
-        sums = self._documents[SUMS].decode("utf-8", "replace")
-        yield from (_missing_member(name, sums) for name in (META, STATE, SUMS) if name not in self._sizes)
-        lines = sums.splitlines()
-        if len(lines) > self._options.limits.members:
-            message = f"The file has more than {self._options.limits.members} lines."
-            raise LimitError(message, SUMS, "Nomad writes two lines. Use another copy.")
-        listed = set()
-        for number, line in enumerate(lines, 1):
-            error = self._line_error(number, line)
-            if error is not None:
-                yield error
-            if error is None or error.check == "archive.hash":  # the line has a hash, even if it does not match
-                listed.add(line.split()[1])
-        for name in (META, STATE):
-            if name not in listed and name in self._sizes and SUMS in self._sizes:
-                advice = "Its integrity can't be verified. Use another copy."
-                nomad = f'{INTEGRITY}file missing for "{name}"'
-                yield ArchiveError(f"The file has no hash for {name}.", SUMS, advice, nomad, "archive.sums")
-
-    def _line_error(self, number: int, line: str) -> ArchiveError | None:
-        """Return the error in a line of SHA256SUMS, if any: in its format, file name or hash."""
-        digest, name, *_ = [*line.split(), "", ""]
-        digest = digest.lower()
-        if not name or set(digest) - set(string.hexdigits):
-            message = f"Line {number} is not a hash and a name."
-            return ArchiveError(message, SUMS, "Fetch the file again.", check="archive.sums")
-        if name not in self._hashes or name == SUMS:
-            message = f"The file lists {name!r:.200}, which the archive lacks."
-            advice = "Use the original archive if this one was repacked."
-            nomad = f"{INTEGRITY}list missing hash for {json.dumps(name)}"
-            return ArchiveError(message, SUMS, advice, nomad, "archive.sums")
-        actual = self._hashes[name].hexdigest()
-        if digest != actual:
-            message = f"The hash check failed. SHA-256: {actual}, in SHA256SUMS: {digest:.80}."
-            advice = "The content was altered or damaged. Fetch the file again, or use another copy."
-            nomad = f"{INTEGRITY}hash check failed for {json.dumps(name)}"
-            return ArchiveError(message, name, advice, nomad, "archive.hash")
-        return None
-
-
-def _missing_member(name: str, sums: str) -> ArchiveError:
-    """Return the error for a missing member. A server treats it as empty, so its hash is wrong."""
-    server_error = f'file missing for "{name}"'
-    if name == SUMS:
-        server_error = f'file missing for "{META}"'  # or for state.bin: a server names one of them at random
-    elif name in sums:
-        server_error = f'hash check failed for "{name}"'
-    advice = "The archive is incomplete. Fetch it again."
-    return ArchiveError(f"{name} is missing.", "tar", advice, f"{INTEGRITY}{server_error}", "archive.member-missing")

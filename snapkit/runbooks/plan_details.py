@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from snapkit.restore.planning.screen import Line, Screen
+from snapkit.restore.planning.screen import PlanScreen
+from snapkit.restore.screen_lines import Line
 from snapkit.runbooks.verdict import Code, Detail, Table
 
 
-def screen_details(screen: Screen, commands_file: Path | None) -> Iterator[Detail]:
+def screen_details(screen: PlanScreen, commands_file: Path | None) -> Iterator[Detail]:
     """Yield all but the title and the decision. Without a file, the commands are shown."""
     yield from _details([*screen.errors, *screen.preface])
     yield Table("Jobs", screen.table.columns, screen.table.rows, always_open=True)

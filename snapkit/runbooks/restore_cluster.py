@@ -30,7 +30,7 @@ from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import ConfirmationError, plan_from
 from snapkit.restore.planning.plan_screen import expected_checks, plan_screen
 from snapkit.restore.planning.preflight_inputs import collect_inputs
-from snapkit.restore.planning.screen import Screen
+from snapkit.restore.planning.screen import PlanScreen
 from snapkit.restore.planning.screen_warnings import WATCHERS
 from snapkit.restore.restore import Plan
 from snapkit.restore.state.replacement import Replacement
@@ -231,7 +231,7 @@ class RestoreCluster(RestoreSteps):
         not_shown = {*expected_checks(self.planned), WATCHERS}
         return any(each.severity != "note" and each.check not in not_shown for each in self._plan_findings())
 
-    def _plan_screen(self) -> Screen:
+    def _plan_screen(self) -> PlanScreen:
         report = replace(self.planned.report, finding_list=self._plan_findings())
         return plan_screen(replace(self.planned, report=report), accept=self._accept)
 

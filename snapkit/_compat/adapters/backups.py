@@ -17,9 +17,9 @@ from snapkit._internal.time_units import MILLISECOND
 from snapkit.investigate.fleet.backup import Backup, created_at
 from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.investigate.fleet.check import check
-from snapkit.investigate.fleet.cluster_backups import Decision, decide
 from snapkit.investigate.fleet.gaps import MAX_TIMES, parse_interval
 from snapkit.investigate.fleet.retention import Keep, parse_rule, reasons
+from snapkit.investigate.fleet.retention_decisions import Decision, decide
 from snapkit.investigate.fleet.schedule import MIN_GAP, RECENT_INTERVALS, usual_interval
 from snapkit.version import __version__
 

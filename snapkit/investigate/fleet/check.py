@@ -15,12 +15,13 @@ from snapkit.findings import Severity
 from snapkit.investigate.fleet.backup import Backup
 from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.investigate.fleet.check_result import REPORTED, FleetCheck, reported_problems
-from snapkit.investigate.fleet.cluster_backups import Cluster, Decision
+from snapkit.investigate.fleet.cluster_backups import Cluster
 from snapkit.investigate.fleet.links import kept_by_links
 from snapkit.investigate.fleet.notes import archive_notes, cluster_notes, key_notes, listing_notes, safeguard_notes
 from snapkit.investigate.fleet.problems import find_problems, lacks_keys, unscheduled
 from snapkit.investigate.fleet.pruning import Pruning, decide_all, prune_all
 from snapkit.investigate.fleet.retention import Keep
+from snapkit.investigate.fleet.retention_decisions import Decision
 from snapkit.investigate.fleet.root_keys import keys_in
 from snapkit.investigate.fleet.unread import read_errors
 from snapkit.snapshot.series_sources import SnapshotFiles

@@ -25,7 +25,8 @@ from snapkit._internal.shortening import shorten_middle
 from snapkit.errors import as_sentence, requires
 from snapkit.findings import Finding, Report, junit
 from snapkit.investigate.fleet.backup import VERDICTS, Backup, created_at
-from snapkit.investigate.fleet.cluster_backups import Cluster, Decision
+from snapkit.investigate.fleet.cluster_backups import Cluster
+from snapkit.investigate.fleet.retention_decisions import Decision
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -1,14 +1,13 @@
-"""Evaluates the backups of one cluster: the newest good one, gaps, growth and retention."""
+"""Evaluates the backups of one cluster: the newest good one, the schedule, gaps and growth."""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import cached_property
 from itertools import combinations, dropwhile
-from typing import NamedTuple
 
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
@@ -17,15 +16,10 @@ from snapkit.investigate.fleet.gaps import Gap, find_gaps
 from snapkit.investigate.fleet.retention import Keep, reasons
 from snapkit.investigate.fleet.safeguards import Safeguards
 from snapkit.investigate.fleet.schedule import MIN_GAP, Schedule, find_schedule, usual_interval
-from snapkit.investigate.fleet.set_aside import NAMED_BY_HAND
 from snapkit.snapshot.lineages import words_of
 
 WEEK = timedelta(days=7)
 MIN_SERIES = 3  # backups that show a schedule
-UNCERTAIN = "its timestamp or its cluster is uncertain"
-TWIN = "another file has its snapshot ID, but other content"
-LAST_OF_DIRECTORY = "newest good of its directory"
-MISDATED = "its timestamp and its Raft index disagree"
 
 
 @dataclass(frozen=True)
@@ -62,10 +56,10 @@ class Cluster:
         """The dated backups without those that have outlived the retention rule, and stay only as a safeguard."""
         if self.keep is None or not self.dated:
             return self.dated
-        kept_by = _kept_by(self.dated[::-1], self.keep)
+        kept_by = rule_matches(self.dated[::-1], self.keep)
         # An archive of last year does not show that the schedule ran then.
         scheduled = [backup for backup in self.dated if backup.path not in self.safeguards.set_aside] or self.dated
-        kept_of_schedule = _kept_by(scheduled[::-1], self.keep)
+        kept_of_schedule = rule_matches(scheduled[::-1], self.keep)
         oldest = next((backup for backup in scheduled if kept_of_schedule[backup.path]), scheduled[-1])
         regular = []
         for backup in self.dated[self.dated.index(oldest) :]:
@@ -97,7 +91,7 @@ class Cluster:
     def mixed_folders(self) -> list[str]:
         """The directories, if two from the same period are not just two writers: `hourly` and `daily`, or a mirror."""
         pairs = combinations(self.directories, 2)
-        if any(_overlap(one, other) and not _are_writers(one, other) for one, other in pairs):
+        if any(overlap(one, other) and not _are_writers(one, other) for one, other in pairs):
             return sorted({backup.folder for backup in self.dated})
         return []
 
@@ -117,7 +111,7 @@ class Cluster:
         losses = Counter(backup.folder for backup in to_remove if created_at(backup) < created_at(oldest))
         for long in folders:
             name = long.backups[0].folder
-            if losses[name] >= MIN_SERIES and _overlap(short, long) and not _are_writers(short, long):
+            if losses[name] >= MIN_SERIES and overlap(short, long) and not _are_writers(short, long):
                 return sorted([oldest.folder, name])
         return []
 
@@ -206,7 +200,7 @@ class Cluster:
         return find_gaps(sorted([*self.regular, *within], key=by_time), undated, self.schedule, self.now, self.keep)
 
 
-def _overlap(one: Cluster, other: Cluster) -> bool:
+def overlap(one: Cluster, other: Cluster) -> bool:
     """Whether two directories have backups from the same period."""
     first = max(created_at(each.backups[0]) for each in (one, other))
     return first <= min(created_at(each.backups[-1]) for each in (one, other))
@@ -224,138 +218,7 @@ def _are_writers(one: Cluster, other: Cluster) -> bool:
     return len(shared) < 2 and (not intervals or max(intervals) < MIN_GAP * min(intervals))
 
 
-class Decision(NamedTuple):
-    """The retention decision for one backup."""
-
-    backup: Backup  # the backup
-    keep: bool  # whether it is retained
-    reason: str  # the reason for the decision
-
-
-def decide(cluster: Cluster, keep: Keep, links: Collection[str] = ()) -> list[Decision]:
-    """Return the retention decision for each backup of a cluster.
-
-    The rule applies to each ClusterID separately, and to the good backups as if there were no others. A damaged backup
-    is removed if the rule would not keep it if it were good, unless the cluster has no good one. Backups that can't be
-    evaluated are retained.
-
-    A backup that was set aside stays, and takes no other one's place: a backup is removed only if the rule removes it
-    both with and without those.
-    """
-    decisions: dict[str, Decision] = {}
-    for series in cluster.series:
-        for decision in _decide_series(series, keep, links):
-            decisions[decision.backup.path] = decision
-        scheduled = _without(series, series.safeguards.set_aside)
-        if len(scheduled.backups) == len(series.backups):
-            continue
-        for part in (managed_part(series), scheduled):
-            for decision in _decide_series(part, keep, links):
-                if decision.keep:
-                    decisions[decision.backup.path] = decision
-        for backup in series.listed:
-            reason = cluster.safeguards.set_aside.get(backup.path)
-            is_kept_duplicate = decisions[backup.path].keep and _is_duplicate(backup, scheduled.newest_good)
-            if reason and not is_kept_duplicate:  # `latest.snap` needs no note
-                decisions[backup.path] = Decision(backup, True, reason)
-    return [decisions[backup.path] for backup in cluster.listed]
-
-
-def managed_part(series: Cluster) -> Cluster:
-    """Return the backups whose directories can stop the pruning of a cluster: those that were not set aside.
-
-    A file that only has an unusual name still counts. That guess must not cause the removal of any other file.
-    """
-    set_aside = series.safeguards.set_aside
-    return _without(series, {path for path, reason in set_aside.items() if reason != NAMED_BY_HAND})
-
-
-def _without(series: Cluster, paths: Collection[str]) -> Cluster:
-    backups = tuple(backup for backup in series.backups if backup.path not in paths)
-    return replace(series, backups=backups)
-
-
-def _is_duplicate(backup: Backup, original: Backup | None) -> bool:
-    return original is not None and backup.sha256 == original.sha256
-
-
-def _decide_series(series: Cluster, keep: Keep, links: Collection[str]) -> Iterator[Decision]:
-    """Yield the decisions about the backups of one ClusterID: those of the rule, overruled by the safeguards."""
-    decisions, newest = _decide(series, keep, links), series.newest_good
-    needed = dict(_needed_by_directories(series, keep, links)) | dict(series.safeguards.needed)
-    folders_of = defaultdict(set)  # the hash of a retained file -> its directories
-    for backup, is_kept, _ in decisions:
-        if backup.sha256 and (is_kept or backup.path in needed):
-            folders_of[backup.sha256].add(backup.folder)
-    for backup, is_kept, reason in decisions:
-        folders = folders_of.get(backup.sha256)
-        if is_kept:
-            yield Decision(backup, True, reason)
-        elif backup.path in needed:
-            yield Decision(backup, True, needed[backup.path])
-        elif folders and backup.folder not in folders:
-            yield Decision(backup, True, "it mirrors a retained backup in another directory")
-        elif folders and _is_duplicate(backup, newest):  # such as `latest.snap`
-            yield Decision(backup, True, "it is identical to the newest good backup")
-        else:
-            yield Decision(backup, False, reason)
-
-
-def _needed_by_directories(series: Cluster, keep: Keep, links: Collection[str]) -> Iterator[tuple[str, str]]:
-    """Yield the paths that stay so that no directory displaces the backups of another, each with the reason."""
-    for directory in series.directories:
-        if directory.newest_good is not None:
-            yield directory.newest_good.path, LAST_OF_DIRECTORY
-        if any(other is not directory and _overlap(directory, other) for other in series.directories):
-            for backup, is_kept, reason in _decide(directory, keep, links):
-                if is_kept:
-                    yield backup.path, f"{reason} of its directory"
-
-
-def _decide(cluster: Cluster, keep: Keep, links: Collection[str]) -> list[Decision]:
-    """Return the decisions of the rule."""
-    has_servers = any(backup.servers for backup in cluster.listed)
-    exemptions = {backup.path: _exemption(backup, cluster, links, has_servers) for backup in cluster.listed}
-    candidates = [backup for backup in reversed(cluster.listed) if not exemptions[backup.path]]  # the newest first
-    good = [backup for backup in candidates if backup.verdict == "ok"]
-    kept_by = _kept_by(candidates, keep) | _kept_by(good, keep)
-    decisions = []
-    for backup in cluster.listed:
-        if exemptions[backup.path]:
-            decisions.append(Decision(backup, True, exemptions[backup.path]))
-            continue
-        parts = kept_by[backup.path]
-        if not good:
-            parts = ["the cluster has no good backup"]
-        elif backup is good[0]:
-            parts = ["newest good", *parts]
-        reason = ", ".join(parts) or "not in the rule"
-        if backup.verdict != "ok":
-            reason = f"damaged; {reason}"
-        decisions.append(Decision(backup, bool(parts), reason))
-    return decisions
-
-
-def _exemption(backup: Backup, cluster: Cluster, links: Collection[str], others_have_servers: bool) -> str:
-    """Return why a backup is exempt from the rule, or ""."""
-    if backup.path in links:
-        return "it is a link to another backup"
-    if cluster.misplaced:
-        return "it is in the directory of another cluster"
-    if backup.verdict == "unread":
-        return "it could not be read"
-    if backup.path in cluster.safeguards.twins:
-        return TWIN
-    if backup.path in cluster.safeguards.misdated:
-        return MISDATED
-    if not cluster.is_dated(backup) or not backup.cluster_id or (others_have_servers and not backup.servers):
-        return UNCERTAIN
-    if backup.is_only_wrong_for_target:
-        return "only the target release can't restore it"
-    return ""
-
-
-def _kept_by(backups: Sequence[Backup], keep: Keep) -> dict[str, list[str]]:
+def rule_matches(backups: Sequence[Backup], keep: Keep) -> dict[str, list[str]]:
     """Return the parts of the rule that keep each backup, by path. The newest backup comes first."""
     parts = reasons([created_at(backup) for backup in backups], keep)
     return {backup.path: matched for backup, matched in zip(backups, parts, strict=True)}

@@ -12,10 +12,11 @@ from snapkit._internal.remedies import remedy
 from snapkit.investigate.fleet.backup import Backup
 from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.investigate.fleet.check_result import LISTED
-from snapkit.investigate.fleet.cluster_backups import LAST_OF_DIRECTORY, MISDATED, TWIN, Cluster, Decision, managed_part
+from snapkit.investigate.fleet.cluster_backups import Cluster
 from snapkit.investigate.fleet.clusters import SHORT_ID
 from snapkit.investigate.fleet.links import LINK_TARGET
 from snapkit.investigate.fleet.problems import lacks_keys, names_of_clones, unscheduled
+from snapkit.investigate.fleet.retention_decisions import LAST_OF_DIRECTORY, MISDATED, TWIN, Decision, managed_part
 from snapkit.investigate.fleet.root_keys import has_unlisted_keys, needs_kms
 from snapkit.investigate.fleet.safeguards import LAST_OF_SERVERS, PROOF
 from snapkit.investigate.fleet.set_aside import IN_KEEP, LOOKS_SET_ASIDE, NAMED_BY_HAND

@@ -1,4 +1,4 @@
-"""Decides which backups a retention rule removes, and deletes them."""
+"""Deletes the backups that `retention_decisions.py` does not keep, unless that is unsafe."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from snapkit.errors import SnapshotError
 from snapkit.investigate.fleet.backup import Backup
 from snapkit.investigate.fleet.backup_reader import Task, read_backup
 from snapkit.investigate.fleet.catalog import Catalog
-from snapkit.investigate.fleet.cluster_backups import Cluster, Decision, decide, managed_part
+from snapkit.investigate.fleet.cluster_backups import Cluster
 from snapkit.investigate.fleet.clusters import clusters_of
 from snapkit.investigate.fleet.retention import Keep
+from snapkit.investigate.fleet.retention_decisions import Decision, decide, managed_part
 from snapkit.investigate.fleet.root_keys import missing_keys
 
 

@@ -11,7 +11,7 @@ from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.outcome.screen import short_names
 from snapkit.restore.outcome.step_list import StepList
-from snapkit.restore.planning.screen import Line
+from snapkit.restore.screen_lines import Line
 from snapkit.restore.state.after_restore import Checked
 
 MAX_LISTED = 5  # names in a cell

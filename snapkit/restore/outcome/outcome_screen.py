@@ -17,8 +17,8 @@ from snapkit.restore.messages import FOLLOW_STEPS, SWAP_TOKENS
 from snapkit.restore.outcome.job_rows import job_rows
 from snapkit.restore.outcome.screen import OutcomeScreen, with_commands_apart
 from snapkit.restore.outcome.step_list import StepList
-from snapkit.restore.planning.screen import Line
 from snapkit.restore.run import Outcome, findings_to_read
+from snapkit.restore.screen_lines import Line
 from snapkit.restore.state.after_restore import BLOCKED, Checked
 from snapkit.restore.state.replacement import Replacement
 

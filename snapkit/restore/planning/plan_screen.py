@@ -20,7 +20,7 @@ from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.job_table import JobTable, job_names, job_table
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.node_findings import NEW_SERVERS
-from snapkit.restore.planning.screen import Line, Screen
+from snapkit.restore.planning.screen import PlanScreen
 from snapkit.restore.planning.screen_warnings import (
     deployment_lines,
     error_lines,
@@ -28,6 +28,7 @@ from snapkit.restore.planning.screen_warnings import (
     object_lines,
     warning_lines,
 )
+from snapkit.restore.screen_lines import Line
 
 if TYPE_CHECKING:
     from snapkit.restore.planning.plan import Plan
@@ -47,7 +48,7 @@ _ONLY_OF_RESTORE = (DATA_LOST, "preflight.token-lost", "preflight.disk")
 
 def plan_screen(
     plan: Plan, *, backup: Sequence[str] = (), accept: Collection[str] = (), every_job: bool = False
-) -> Screen:
+) -> PlanScreen:
     """Return the screen of a plan.
 
     Args:
@@ -73,7 +74,7 @@ def plan_screen(
         steps += _steps_on_new_servers(plan)
     if any(job.possible_disks for job in plan.jobs):
         commands += sticky_recipe(location, plan.archive.get("clients", ()))
-    return Screen(
+    return PlanScreen(
         title=_title(plan, name),
         preface=list(_preface(plan)),
         errors=list(error_lines(blocking)),
@@ -90,7 +91,7 @@ def plan_screen(
 
 def rollback_screen(
     plan: Plan, address: str, saved: datetime | None, effects: Sequence[Effect], jobs: Sequence[JobEffect]
-) -> Screen:
+) -> PlanScreen:
     """Return the screen for the rollback of a plan's restore. The effects are those of the rollback."""
     table = job_table(jobs)
     objects = object_lines(effects, jobs)
@@ -98,7 +99,7 @@ def rollback_screen(
     if any(finding.check == DATA_LOST for finding in plan.report.finding_list):
         preface.append(Line("Disks that the restore deleted do NOT come back."))
     when = f"{format_time(saved, seconds=False)} UTC, " if saved else ""
-    return Screen(
+    return PlanScreen(
         title=f"Roll back {address} to {when}just before the restore",
         preface=preface,
         errors=(),

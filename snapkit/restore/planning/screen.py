@@ -3,30 +3,24 @@
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
 from pathlib import Path
-from typing import Literal, NamedTuple
 
 from snapkit._internal.display.html import plain_line, render
 from snapkit._internal.display.text import aligned
 from snapkit._internal.remedies import remedy
 from snapkit.restore.planning.job_table import JobTable
+from snapkit.restore.screen_lines import Line, laid_out
 
 MAX_COMMAND_LINES = 30  # More would push the table off a terminal.
 MIN_CELL_WIDTH = 16
 GAP = 2  # between columns
-_PREFIXES = {"text": "", "item": "  ", "warning": "! ", "command": "    "}
-
-
-class Line(NamedTuple):
-    text: str
-    kind: Literal["text", "item", "warning", "command"] = "text"
 
 
 @dataclass(frozen=True, slots=True)
-class Screen:
+class PlanScreen:
     """The parts, in their order."""
 
     title: str
@@ -107,14 +101,3 @@ def _fitted(rows: Sequence[Sequence[str]], width: int) -> list[Sequence[str]]:
             cells.append(textwrap.wrap(text, cell_width, break_long_words=False, break_on_hyphens=False))
         lines += zip_longest(*cells, fillvalue="")
     return lines
-
-
-def laid_out(lines: Iterable[Line], width: int) -> Iterator[str]:
-    for text, kind in lines:
-        line = _PREFIXES[kind] + plain_line(text)
-        if not width or kind == "command":
-            yield line
-        else:
-            yield from textwrap.wrap(
-                line, width, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False
-            )

@@ -15,7 +15,7 @@ from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.job_table import job_names
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.node_findings import NEW_SERVERS, node_findings
-from snapkit.restore.planning.screen import Line
+from snapkit.restore.screen_lines import Line
 
 MAX_LISTED = 5  # objects or findings in one warning
 #: Nothing can be done about it before the restore. The outcome reports it as `check.index`.

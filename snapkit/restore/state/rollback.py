@@ -24,7 +24,7 @@ from snapkit.restore.planning.plan import ConfirmationError, Plan, RestoreError,
 from snapkit.restore.planning.plan_screen import rollback_screen
 from snapkit.restore.planning.preflight import Predicted
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
-from snapkit.restore.planning.screen import Screen
+from snapkit.restore.planning.screen import PlanScreen
 from snapkit.restore.run import RestoreRun
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import NextStep, Replacement
@@ -141,7 +141,7 @@ def _begin(replacement: Replacement, confirm: str | None, saved: Path) -> None:
     run.journal.write("rollback", "begun", confirmed=run.plan.confirmation)
 
 
-def preview(client: Client, plan: Plan, before: Snapshot) -> tuple[Screen, Predicted]:
+def preview(client: Client, plan: Plan, before: Snapshot) -> tuple[PlanScreen, Predicted]:
     """Return what a rollback to the state from before a plan's restore would do now."""
     with client.snapshot() as live:
         changes = tuple(effects(live, before))
@@ -149,7 +149,7 @@ def preview(client: Client, plan: Plan, before: Snapshot) -> tuple[Screen, Predi
     return rollback_screen(plan, client.address, before.meta.created, changes, jobs), Predicted(changes, jobs)
 
 
-def write_commands(journal: Path, screen: Screen) -> Path | None:
+def write_commands(journal: Path, screen: PlanScreen) -> Path | None:
     """Write the commands that save the disks. The file of the restore's own commands stays."""
     if not screen.commands:
         return None

@@ -9,8 +9,8 @@ import pytest
 from snapkit import Catalog, SnapshotError
 from snapkit.investigate.fleet.backup import Backup
 from snapkit.investigate.fleet.check import check
-from snapkit.investigate.fleet.cluster_backups import decide
 from snapkit.investigate.fleet.clusters import clusters_of
+from snapkit.investigate.fleet.retention_decisions import decide
 from snapkit.runbooks.backups import filter_by_cluster, newest_first
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids
 

@@ -16,9 +16,9 @@ import snapkit
 from snapkit.investigate.fleet import check as checking
 from snapkit.investigate.fleet import inventory
 from snapkit.investigate.fleet.backup import Backup
-from snapkit.investigate.fleet.cluster_backups import decide
 from snapkit.investigate.fleet.clusters import clusters_of
 from snapkit.investigate.fleet.problems import _problems
+from snapkit.investigate.fleet.retention_decisions import decide
 from snapkit.investigate.redact.redactor import redact
 from tests.support import forge
 

@@ -14,9 +14,9 @@ import pytest
 from snapkit import Catalog
 from snapkit.investigate.fleet.backup import Backup, day_in_name
 from snapkit.investigate.fleet.check import check
-from snapkit.investigate.fleet.cluster_backups import decide
 from snapkit.investigate.fleet.clusters import clusters_of
 from snapkit.investigate.fleet.gaps import find_gaps
+from snapkit.investigate.fleet.retention_decisions import decide
 from snapkit.investigate.fleet.schedule import Schedule
 from tests.cli import run
 from tests.conftest import DATA

@@ -17,8 +17,9 @@ from snapkit import Catalog, SnapshotError
 from snapkit.archive.locations import Location
 from snapkit.investigate.fleet.backup import Backup, Verdict
 from snapkit.investigate.fleet.check import check
-from snapkit.investigate.fleet.cluster_backups import Cluster, decide
+from snapkit.investigate.fleet.cluster_backups import Cluster
 from snapkit.investigate.fleet.retention import parse_rule, reasons
+from snapkit.investigate.fleet.retention_decisions import decide
 from tests.conftest import path_of
 
 from .series import HERE, START, damaged, hourly, made, written

@@ -1,0 +1,71 @@
+"""Checks the members of an archive against its SHA256SUMS, as a server does."""
+
+from __future__ import annotations
+
+import json
+import string
+from collections.abc import Iterator, Mapping
+
+from snapkit.archive.model import (
+    INTEGRITY,
+    META,
+    STATE,
+    SUMS,
+)
+from snapkit.errors import ArchiveError, LimitError
+
+
+def checksum_errors(sums: str, hashes: Mapping[str, str], max_lines: int) -> Iterator[ArchiveError]:
+    """Yield the errors in the members and their hashes, in the order in which a server reports them.
+
+    `sums` is the text of SHA256SUMS. `hashes` has the actual SHA-256 of each member, by name.
+    """
+    yield from (_missing_member(name, sums) for name in (META, STATE, SUMS) if name not in hashes)
+    lines = sums.splitlines()
+    if len(lines) > max_lines:
+        message = f"The file has more than {max_lines} lines."
+        raise LimitError(message, SUMS, "Nomad writes two lines. Use another copy.")
+    listed = set()
+    for number, line in enumerate(lines, 1):
+        error = _line_error(number, line, hashes)
+        if error is not None:
+            yield error
+        if error is None or error.check == "archive.hash":  # the line has a hash, even if it does not match
+            listed.add(line.split()[1])
+    for name in (META, STATE):
+        if name not in listed and name in hashes and SUMS in hashes:
+            advice = "Its integrity can't be verified. Use another copy."
+            nomad = f'{INTEGRITY}file missing for "{name}"'
+            yield ArchiveError(f"The file has no hash for {name}.", SUMS, advice, nomad, "archive.sums")
+
+
+def _line_error(number: int, line: str, hashes: Mapping[str, str]) -> ArchiveError | None:
+    """Return the error in a line of SHA256SUMS, if any: in its format, file name or hash."""
+    digest, name, *_ = [*line.split(), "", ""]
+    digest = digest.lower()
+    if not name or set(digest) - set(string.hexdigits):
+        message = f"Line {number} is not a hash and a name."
+        return ArchiveError(message, SUMS, "Fetch the file again.", check="archive.sums")
+    if name not in hashes or name == SUMS:
+        message = f"The file lists {name!r:.200}, which the archive lacks."
+        advice = "Use the original archive if this one was repacked."
+        nomad = f"{INTEGRITY}list missing hash for {json.dumps(name)}"
+        return ArchiveError(message, SUMS, advice, nomad, "archive.sums")
+    actual = hashes[name]
+    if digest != actual:
+        message = f"The hash check failed. SHA-256: {actual}, in SHA256SUMS: {digest:.80}."
+        advice = "The content was altered or damaged. Fetch the file again, or use another copy."
+        nomad = f"{INTEGRITY}hash check failed for {json.dumps(name)}"
+        return ArchiveError(message, name, advice, nomad, "archive.hash")
+    return None
+
+
+def _missing_member(name: str, sums: str) -> ArchiveError:
+    """Return the error for a missing member. A server treats it as empty, so its hash is wrong."""
+    server_error = f'file missing for "{name}"'
+    if name == SUMS:
+        server_error = f'file missing for "{META}"'  # or for state.bin: a server names one of them at random
+    elif name in sums:
+        server_error = f'hash check failed for "{name}"'
+    advice = "The archive is incomplete. Fetch it again."
+    return ArchiveError(f"{name} is missing.", "tar", advice, f"{INTEGRITY}{server_error}", "archive.member-missing")
