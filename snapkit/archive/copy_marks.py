@@ -1,4 +1,4 @@
-"""Tells the copies that snapkit writes from backups.
+"""Distinguishes the copies that snapkit writes from real backups.
 
 A redacted, salvaged or rebuilt copy has a mark in its meta.json. Nomad ignores fields that it does not know, and does
 not save them again. A safety snapshot is the file that the server sent, so only its journal identifies it.

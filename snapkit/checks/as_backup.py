@@ -1,4 +1,4 @@
-"""Judges a file as a backup. `verify()` judges it as a server would, and a server unpacks nothing."""
+"""Accepts a backup that a script has compressed or archived. `verify()` rejects it, as a server would."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The one numbered list with which an outcome ends, for the command, the library and the runbooks.
+"""Builds the operator's next steps after a restore, for the command, the library and the runbooks.
 
 On new servers, the order is: save the sticky data, restore, repair the system jobs, restart the agents, put the data
 back, and repair the rest. Until its agent is restarted, a client runs the allocations that were started since the

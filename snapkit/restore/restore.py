@@ -47,6 +47,7 @@ __all__ = [
 ]
 
 
+# Exported as `snapkit.apply_restore`.
 @check_arguments(RestoreOptions)
 def apply(
     client: Client,
@@ -97,6 +98,7 @@ def apply(
         return carry_out(replacement)
 
 
+# Exported as `snapkit.resume_restore`.
 @check_arguments(RestoreOptions)
 def resume(
     client: Client,
@@ -141,6 +143,7 @@ def resume(
             return carry_out(replacement, confirm)
 
 
+# Exported as `snapkit.rollback_restore`.
 @check_arguments(RestoreOptions)
 def rollback(
     client: Client, journal: str | os.PathLike[str], *, confirm: str | None = None, **options: Unpack[RestoreOptions]

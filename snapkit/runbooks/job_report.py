@@ -1,4 +1,4 @@
-"""Words the verdict on the jobs after a repair."""
+"""Reports which jobs run after a repair, as the verdict of a runbook step."""
 
 from __future__ import annotations
 

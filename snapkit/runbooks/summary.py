@@ -1,4 +1,4 @@
-"""Tells from the verdicts of a run whether the incident is over, and what is still to do."""
+"""Summarizes the steps of a runbook: whether the incident is over, and what is still to do."""
 
 from __future__ import annotations
 

@@ -24,6 +24,7 @@ from snapkit.snapshot.secrets import masker
 from snapkit.snapshot.snapshot import Snapshot
 
 
+# Exported as `snapkit.open`.
 @with_progress("Reading")
 @normalize_arguments
 def open_snapshot(

@@ -35,6 +35,7 @@ from snapkit.snapshot import Snapshot, enter_snapshot, opens_snapshots
 # -- permissions
 
 
+# Exported as `snapkit.permissions`.
 @opens_snapshots
 def subjects(snapshot: Snapshot, *, now: datetime | None = None) -> pd.DataFrame:
     """Return all holders of permissions, with a summary of their permissions.

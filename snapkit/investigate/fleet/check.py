@@ -27,6 +27,7 @@ from snapkit.investigate.fleet.unread import read_errors
 from snapkit.snapshot.series_sources import SnapshotFiles
 
 
+# Exported as `snapkit.check_backups`.
 @with_progress("Checking backups")
 @normalize_arguments
 def check(

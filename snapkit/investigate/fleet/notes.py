@@ -1,4 +1,4 @@
-"""Words the notes of the nightly check: facts that need no action tonight."""
+"""Writes the notes of the nightly check: facts that need no immediate action."""
 
 from __future__ import annotations
 

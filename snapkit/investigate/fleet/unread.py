@@ -1,4 +1,4 @@
-"""Tells which unread backups make a check incomplete, and which need not be read."""
+"""Decides which unread backups make a check incomplete, and which need not be read."""
 
 from __future__ import annotations
 

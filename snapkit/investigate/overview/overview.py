@@ -193,6 +193,7 @@ class Overview:
         yield from self.facts
 
 
+# Exported as `snapkit.cluster_overview`.
 @opens_snapshots
 def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: ClusterHealth | None = None) -> Overview:
     """Return the cluster overview: jobs by health, nodes, recent failures, and the holders of management access."""

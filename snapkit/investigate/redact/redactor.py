@@ -108,6 +108,7 @@ class Redaction:
         return self.replaced
 
 
+# Exported as `snapkit.redact_snapshot`.
 @with_progress("Redacting")
 @normalize_arguments
 def redact(

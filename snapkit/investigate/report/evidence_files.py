@@ -1,4 +1,4 @@
-"""Lists the files of a report, and chooses those on which its first screen rests."""
+"""Lists the files of a report, and chooses the snapshots that its first screen uses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Gathers what the first screen of the report tells: the jobs in each snapshot, their causes, and the findings.
+"""Gathers the facts for the report's first screen: job health in each snapshot, causes of outages, and findings.
 
 Only snapshots that were opened completely count. In a salvaged one, a lost record would look like an outage.
 """

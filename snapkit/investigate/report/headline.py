@@ -1,4 +1,4 @@
-"""Words the top of the report: a headline of at most two facts, and three answers that each state their limit."""
+"""Writes the report's headline, and the three answers below it: about jobs, changes and evidence."""
 
 from __future__ import annotations
 

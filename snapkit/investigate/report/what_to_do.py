@@ -1,4 +1,4 @@
-"""Words the line "What to do" of the first screen: what to repair, whom to ask, and which job to stop."""
+"""Writes the line "What to do" of the first screen: what to repair, whom to ask, and which job to stop."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Words whom to ask about some findings: the owner of a token, or the readers of an exposed secret."""
+"""Suggests whom to ask about findings: the owner of a token, or the readers of an exposed secret."""
 
 from __future__ import annotations
 

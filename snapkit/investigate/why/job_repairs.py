@@ -1,4 +1,4 @@
-"""Chooses the step that undoes the change of a job: a scaling, a revert, a recovery, or only a look at its history."""
+"""Chooses the step that undoes the change of a job: scale, revert or recover it, or only inspect its history."""
 
 from __future__ import annotations
 

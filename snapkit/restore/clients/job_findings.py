@@ -25,7 +25,7 @@ ONE_NODE = "check.job-on-one-node"
 STILL_RESERVED = "check.job-leftovers"
 CONSUL_NOT_READ = "check.consul-not-read"
 DATA_NOT_BACK = "check.job-data"
-#: The checks that each look at the jobs decides anew.
+#: The checks that are repeated whenever the status of the jobs is read.
 JOB_CHECKS = (
     *(JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE, JOB_UNKNOWN),
     *(ONE_NODE, STILL_RESERVED, NODE_BLOCKED, CONSUL_NOT_READ, ADDRESS_KEPT, DATA_NOT_BACK),

@@ -1,4 +1,4 @@
-"""Says how many allocations each job should have. `analysis/health` decides this for the jobs of a snapshot."""
+"""Computes how many allocations each job should have. `analysis/health` decides this for the jobs of a snapshot."""
 
 from __future__ import annotations
 

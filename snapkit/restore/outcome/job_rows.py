@@ -1,4 +1,4 @@
-"""Says in one row what each job waits for that the numbered steps bring back."""
+"""Builds the outcome's table of jobs that are not back yet, with what each waits for."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Numbers the operator's steps for a terminal, and sets their long commands aside for a file."""
+"""Numbers the operator's steps for a terminal. Long commands go into a file."""
 
 from __future__ import annotations
 

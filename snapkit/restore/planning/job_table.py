@@ -1,4 +1,4 @@
-"""Words the table of a plan: a row for each affected job, and first those that lose data."""
+"""Builds the table of a plan, with a row for each affected job. Jobs that lose data come first."""
 
 from __future__ import annotations
 

@@ -319,6 +319,7 @@ def _not_a_plan(place: str) -> RestoreError:
     return RestoreError("The file is not a restore plan", place, advice)
 
 
+# Exported as `snapkit.plan_restore`.
 @check_arguments(RestoreOptions)  # so that `plan()` and `apply()` can be given the same options
 def plan(client: Client, src: Source, **options: Unpack[PreflightOptions]) -> Plan:
     """Return what a restore will do, with the report of the preflight checks. Nothing is changed.

@@ -1,4 +1,4 @@
-"""Words what the table of jobs leaves out. A warning gets a line unless another part of the screen has it."""
+"""Formats the errors, warnings and changed objects of a plan that its table of jobs does not show."""
 
 from __future__ import annotations
 
