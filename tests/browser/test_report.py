@@ -118,7 +118,7 @@ def test_the_pdf_is_short_and_has_the_folds_that_are_open(report: Path, browser:
     target = report.with_suffix(".pdf")
     page.pdf(path=target, format="A4", prefer_css_page_size=True)
     first, second = (found.extract_text() for found in pypdf.PdfReader(target).pages)
-    assert "were down at 07:20" in first
+    assert "were down on 11 Dec at 23:00" in " ".join(first.split())
     assert "snapkit recover monday.snap" in second
     page.evaluate(OPEN_FOLDS)
     assert page.evaluate(
