@@ -137,7 +137,7 @@ def _browser(
             snapshots = _opened([x])
             return TimelineBrowser(timeline(*snapshots), snapshots)
         case Plan():
-            advice = "Use snapkit.jupyter.wizard.RestoreWizard(client, archive), which restores step by step."
+            advice = "Use snapkit.RestoreWizard(client, archive), which restores step by step."
             message = "browse() can't show a plan, because it needs the client and the archive."
             raise SnapshotError(message, "", advice)
     raise SnapshotError(f"browse() does not support the type {type(x).__name__}.", "", f"It takes {ACCEPTED}.")

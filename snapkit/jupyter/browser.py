@@ -24,7 +24,7 @@ from snapkit.archive.backup_search import backups_in
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError, TargetExistsError
 from snapkit.investigate.case import Case, Mark
-from snapkit.jupyter.grid import Grid, first_rows
+from snapkit.jupyter.grid import Grid, filter_rows, first_rows
 from snapkit.jupyter.widgets import (
     Displayed,
     button,
@@ -217,6 +217,15 @@ class TableBrowser(Browser):
 
     def __repr__(self) -> str:
         return f"<TableBrowser of {len(self.grid.frame):,} rows>"
+
+    def filter(self, text: str) -> None:
+        """Filter the rows, as the field above the table does."""
+        self.grid.filter = text
+
+    @property
+    def shown(self) -> pd.DataFrame:
+        """The rows that match the filter, in their original order."""
+        return filter_rows(self.grid.frame, self.grid.filter)
 
     def to_html(self) -> str:
         return first_rows(self.grid.frame)

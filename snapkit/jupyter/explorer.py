@@ -35,7 +35,7 @@ from snapkit.jupyter import widgets
 from snapkit.jupyter.browser import Browser, by_index, neighbours, open_neighbour, recovered_files
 from snapkit.jupyter.changes import browser_of_changes
 from snapkit.jupyter.explorer_rows import MAX_TRIAGED, PERMISSIONS, PLACEMENTS, Place, RowReader, ShownRows
-from snapkit.jupyter.grid import Grid, first_rows, position_of
+from snapkit.jupyter.grid import Grid, filter_rows, first_rows, position_of
 from snapkit.jupyter.grid_columns import filter_for, terms, text_of
 from snapkit.jupyter.links import with_links
 from snapkit.jupyter.tree import Record, RecordReader, key_parts
@@ -418,6 +418,11 @@ class SnapshotBrowser(Browser):
         if place.table in self._counts or place.table in FLAT_TABLES:
             return place.table
         return ""
+
+    @property
+    def shown(self) -> pd.DataFrame:
+        """The rows that match the filter, in their original order."""
+        return filter_rows(self.grid.frame, self.grid.filter)
 
     def _code(self) -> str:
         """Return the Python code that returns the visible rows."""

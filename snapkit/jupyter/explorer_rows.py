@@ -35,6 +35,19 @@ from snapkit.snapshot.keyring import note_on_unread
 PLACEMENTS, PERMISSIONS = "Jobs by node", "Permissions"  # the computed tables
 COMPUTED = {PLACEMENTS: "placements", PERMISSIONS: "permissions"}  # with the function that returns each
 WITH_HEALTH = ("jobs", "nodes")  # tables with the columns Health and Why
+#: The code that adds these columns to `rows`. Users keep copied code, so it may use only top-level names and pandas.
+HEALTH_CODE = {
+    "jobs": (
+        "health = snapkit.health(snap)",
+        "rows.insert(0, 'Health', health.State.mask(health.Down, 'down'))",
+        "rows.insert(1, 'Why', health.Why.mask(health.Why == ''))",
+    ),
+    "nodes": (
+        "health = snapkit.browse(snap, at='nodes').shown",
+        "rows.insert(0, 'Health', health.Health)",
+        "rows.insert(1, 'Why', health.Why)",
+    ),
+}
 FIRST = ("Name", "Status", "ClientStatus")  # the first columns, which are in view even beside an open record
 MAX_NODES = 50  # columns of `Jobs by node`
 MAX_TRIAGED = 30  # other snapshots in "What happened" and "Why?"
@@ -159,22 +172,29 @@ class RowReader:
 
     def code(self, place: Place, columns: Sequence[str]) -> str:
         """Return the Python code that returns these columns of the rows of a place that match its filter."""
-        imports, reveal = ["import snapkit"], ", reveal=True" if self._reveal else ""
-        if not place.table:
-            rows = f"snap.search({place.query!r}, ignore_case=True{reveal})"
-        elif place.table in COMPUTED:
-            rows = f"snapkit.{COMPUTED[place.table]}(snap)"
-        else:
-            names = [name for name in columns if place.table not in WITH_HEALTH or name not in ("Health", "Why")]
-            rows = f"snap.table({place.table!r}, {names!r}{reveal})"
-        if place.table in WITH_HEALTH:
-            imports.append("from snapkit.investigate.overview.health_tables import Workload, add_health")
-            down = ", down=True" if place.table == "jobs" else ""
-            rows = f"add_health({rows}, Workload(snap).{place.table}{down})"
-        lines = [rows]
+        call = self._call_code(place, columns)
+        steps = HEALTH_CODE.get(place.table, ()) if "Health" in columns else ()
+        lines = ["import snapkit", f"snap = snapkit.open({source_code(self._snapshot)})"]
         if place.filter.strip():
-            selection = selection_code(self.read(place.unfiltered).frame, place.filter)
-            if selection is None:
-                imports.append("from snapkit.jupyter.grid import filter_rows")
-            lines = [f"rows = {rows}", selection or f"filter_rows(rows, {place.filter!r})"]
-        return "\n".join([*imports, f"snap = snapkit.open({source_code(self._snapshot)})", *lines, ""])
+            lines += [f"rows = {call}", *steps, *self._filter_code(place)]
+        elif steps:
+            lines += [f"rows = {call}", *steps, "rows"]
+        else:
+            lines.append(call)
+        return "\n".join([*lines, ""])
+
+    def _call_code(self, place: Place, columns: Sequence[str]) -> str:
+        """Return the call that reads all rows of a place, without their health."""
+        reveal = ", reveal=True" if self._reveal else ""
+        if not place.table:
+            return f"snap.search({place.query!r}, ignore_case=True{reveal})"
+        if place.table in COMPUTED:
+            return f"snapkit.{COMPUTED[place.table]}(snap)"
+        names = [name for name in columns if place.table not in WITH_HEALTH or name not in ("Health", "Why")]
+        return f"snap.table({place.table!r}, {names!r}{reveal})"
+
+    def _filter_code(self, place: Place) -> list[str]:
+        """Return the lines that filter `rows`: with pandas if it has a short way, and otherwise with a browser."""
+        if selection := selection_code(self.read(place.unfiltered).frame, place.filter):
+            return [selection]
+        return ["view = snapkit.browse(rows)", f"view.filter({place.filter!r})", "view.shown"]

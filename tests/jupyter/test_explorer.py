@@ -356,6 +356,23 @@ def test_the_copied_code_returns_the_same_rows(open_: Open, table: str, filter: 
     names["snap"].close()
 
 
+@pytest.mark.parametrize(
+    ("table", "filter"),
+    [("jobs", ""), ("jobs", "Health=down"), ("nodes", ""), ("jobs", "SubmitTime>2020-01-01 Type=service")],
+)
+def test_the_copied_code_has_the_health_and_imports_only_snapkit(opened, table, filter):
+    browser = SnapshotBrowser(opened("larger/larger"), at=table)
+    browser.filter(filter)
+    *setup, last = browser.grid.text("code").splitlines()
+    assert [line for line in setup if "import " in line] == ["import snapkit"]
+    names = {}
+    exec("\n".join(setup), names)
+    with names["snap"]:
+        health = eval(last, names)[["Health", "Why"]]
+    assert len(health) > 0
+    assert health.equals(browser.grid.frame.iloc[sorted(browser.grid.positions)][["Health", "Why"]])
+
+
 def test_the_copied_code_of_a_search_has_its_filter(open_: Open) -> None:
     browser = SnapshotBrowser(open_(path_of("v2.0.5/wednesday"), key="k"))
     browser.search("web")
