@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class Kind(StrEnum):
-    """A way in which a job fails."""
+    """A way in which a job fails. Each has an entry in `investigate/why/fault_facts.py`."""
 
     # It has no node.
     UNPLACED = auto()
@@ -42,10 +42,6 @@ class Kind(StrEnum):
     # Notes, which a job that works can have, too.
     RESTARTED = auto()
     ROLLED_BACK = auto()
-
-
-#: The faults that say nothing about what went wrong.
-WITHOUT_EVIDENCE = (Kind.COLLECTED, Kind.NEVER_RAN)
 
 
 class Fault(NamedTuple):

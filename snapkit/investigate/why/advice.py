@@ -10,35 +10,13 @@ from collections.abc import Sequence
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
-from snapkit.analysis.health.faults import WITHOUT_EVIDENCE, Fault, Kind
+from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_repairs import job_step
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.recoveries import recovery_step
 from snapkit.investigate.why.series import is_off
 from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
-
-_WITHOUT_NODE = (Kind.UNPLACED, Kind.NODE_LOST, Kind.PREEMPTED)
-#: A fault -> where to look, if no change in Nomad explains it.
-_OUTSIDE = {
-    Kind.IMAGE: "Check that the registry has the image.",
-    Kind.REGISTRY_AUTH: "Check the credentials for the registry, in the job and on the node.",
-    Kind.REGISTRY_DOWN: "Check that the node can reach the registry.",
-    Kind.VAULT: "Check the job's role, policy and secret in Vault.",
-    Kind.TEMPLATE: "Check that the variables, services and keys in its template exist.",
-    Kind.ARTIFACT: "Check that the node can download the artifact.",
-    Kind.OUT_OF_MEMORY: "Increase its memory limit, or find out why its memory usage has grown.",
-    Kind.EXITED_ZERO: "Run the task in the foreground, or give it a lifecycle block.",
-    Kind.DRIVER: "Check the task's config, and the driver on its node.",
-    Kind.SETUP: "Read the log of the Nomad client on its node.",
-}
-#: A fault of a process that ran -> why to read its logs.
-_IN_LOGS = {
-    Kind.CHECK_FAILED: "Snapshots can't tell why its health check fails. Check its external dependencies and its logs:",
-    Kind.UNHEALTHY: "Snapshots can't tell why its health check fails. Check its external dependencies and its logs:",
-    Kind.HUNG_RUN: "Read the logs of the run. If it hangs, stop it, so that the next run can start:",
-    Kind.TIMED_OUT: "Find out why the run took so long, or raise max_run_duration. To see its logs:",
-}
-_EXITS = "Snapshots can't tell why a process exits. Check its external dependencies and its logs:"
 
 
 def next_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep:
@@ -71,7 +49,7 @@ def _namespace(outage: Outage) -> str:
 
 def _fault(outage: Outage) -> Fault:
     """Return the worst fault, from the last snapshot that still has its evidence."""
-    faults = (fault for fault in outage.faults if fault.kind not in WITHOUT_EVIDENCE)
+    faults = (fault for fault in outage.faults if facts_of(fault.kind).has_evidence)
     kind = outage.failures[-1].fault if outage.failures else None
     return next(faults, Fault(kind or Kind.OTHER, ""))
 
@@ -79,29 +57,28 @@ def _fault(outage: Outage) -> Fault:
 def _investigate(outage: Outage, fault: Fault) -> NextStep:
     """Return where to look if no change explains a fault."""
     namespace = _namespace(outage)
+    facts = facts_of(fault.kind)
     has_alloc = fault.alloc in outage.evidence.allocs_by_id
     # An allocation can crash, and lose its node later. Another node would not help then.
-    if outage.now.unplaced and not outage.now.kinds.isdisjoint(_WITHOUT_NODE):
+    if outage.now.unplaced and any(facts_of(kind).lacks_node for kind in outage.now.kinds):
         text = "Provide the missing node, capacity or volume, or change the job. To see the placement failures:"
         return NextStep(text, outage.command("status"))
     if fault.kind == Kind.VOLUME_CLAIMED:
         # A snapshot can't prove that the other process has ended, and two writers can corrupt the volume.
         text = "Make sure that the other allocation has ended. Then detach the volume from its node. To see the claims:"
         return NextStep(text, ("nomad", "volume", "status", "-type=csi", namespace, "--", fault.volume))
-    if fault.kind in _OUTSIDE:
+    if facts.outside_advice:
+        if not has_alloc:
+            return NextStep(facts.outside_advice)
         status = ("nomad", "alloc", "status", namespace, fault.alloc)
-        return (
-            NextStep(f"{_OUTSIDE[fault.kind]} To see the events:", status)
-            if has_alloc
-            else NextStep(_OUTSIDE[fault.kind])
-        )
+        return NextStep(f"{facts.outside_advice} To see the events:", status)
     if outage.stalled is not None:
         node = outage.evidence.nodes.get(outage.stalled.node)
         client = node.Name if node is not None else "its node"
         text = f"It has not started. If that lasts, read the log of the Nomad client on {client}. To see the events:"
         return NextStep(text, ("nomad", "alloc", "status", namespace, outage.stalled.alloc))
     if fault.started and has_alloc:
-        return NextStep(_IN_LOGS.get(fault.kind, _EXITS), _logs_command(outage, fault))
+        return NextStep(facts.logs_advice, _logs_command(outage, fault))
     if Kind.COLLECTED in outage.now.kinds and not outage.spec.is_batch:
         return NextStep(
             "Its allocations were garbage-collected with their logs. Reschedule it, and read the new logs:",

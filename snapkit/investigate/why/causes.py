@@ -8,9 +8,10 @@ from snapkit._internal.display.text import counted
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.health.faults import Kind
 from snapkit.investigate.why import stopped_jobs
+from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.hosts import HostComparison
 from snapkit.investigate.why.inputs import InputComparison
-from snapkit.investigate.why.job_fields import BEFORE_START, reads_templates, replaces_allocations
+from snapkit.investigate.why.job_fields import reads_templates, replaces_allocations
 from snapkit.investigate.why.nodes import EVACUATIONS
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import Outage
@@ -98,7 +99,7 @@ def _distinct_failures(outage: Outage, *, is_explained: bool) -> list[Attempt]:
         run = outage.now.subject
         return [Attempt(version=run.CreateIndex if run is not None and run.ParentID else 0)]
     first, last = outage.failures[0], outage.failures[-1]
-    if first.fault == last.fault or not {first.fault, last.fault}.intersection(BEFORE_START):
+    if first.fault == last.fault or not any(facts_of(each.fault).is_before_start for each in (first, last)):
         return [first]
     return [first, next(each for each in outage.failures if each.fault == last.fault)]
 
@@ -129,7 +130,7 @@ def _placement(outage: Outage) -> Iterator[SuspectChange]:
         action = outage.switched("PauseEvalBroker", to=True)
         if action is not None:
             yield SuspectChange(action, Rank.PROVEN if is_queued else Rank.LATE, "it needs the scheduler", step=_RESUME)
-    lacks_evidence = not now.kinds.isdisjoint((Kind.COLLECTED, Kind.NEVER_RAN))
+    lacks_evidence = any(not facts_of(kind).has_evidence for kind in now.kinds)
     for group in job.TaskGroups or ():
         if group.Name in now.unplaced or (lacks_evidence and group.Count > 0):
             yield from ProviderComparison(outage, suspects_of).csi_volumes(group)

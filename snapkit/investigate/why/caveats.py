@@ -8,8 +8,9 @@ from itertools import groupby
 from snapkit._internal.display.text import listed
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import time_text
-from snapkit.analysis.health.faults import WITHOUT_EVIDENCE, Kind
+from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.records import Job
+from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import JobEdit, is_off
 from snapkit.investigate.why.suspects import Rank, SuspectChange
@@ -23,7 +24,7 @@ def evidence(outage: Outage) -> str:
     for seen in () if is_off(outage.now.spec) else reversed(outage.since_good):
         reverts = [note for note in seen.health.notes if note.kind == Kind.ROLLED_BACK and seen is not outage.now]
         for fault in (*seen.health.faults, *reverts):
-            if fault.kind not in WITHOUT_EVIDENCE:
+            if facts_of(fault.kind).has_evidence:
                 return fault.detail if seen is outage.now else f"{fault.detail or fault.summary} (from {seen.source})"
     return ""
 

@@ -9,7 +9,8 @@ from functools import cached_property
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.node_requirements import HEALTHY_DRIVER, HOST_VOLUME
 from snapkit.analysis.health.records import Node
-from snapkit.investigate.why.job_fields import BEFORE_START, reads_templates
+from snapkit.investigate.why.fault_facts import facts_of
+from snapkit.investigate.why.job_fields import reads_templates
 from snapkit.investigate.why.nodes import NodeChange, differing, properties, repair_step
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import Outage
@@ -19,16 +20,6 @@ from snapkit.investigate.why.suspects import Rank, SuspectChange
 _INTERPOLATION = re.compile(rb'(?:\$\{|env\s+\\?")((?:meta|attr|node)\.[\w.-]+)')
 #: The properties that every process depends on.
 _PLATFORM = ("attr.cpu.arch", "attr.kernel.name", "attr.kernel.version", "attr.os.")
-#: A fault before the start of a process -> the properties that this step uses.
-_USED_BY_STEP = {
-    Kind.IMAGE: ("attr.cpu.arch", "attr.kernel.name"),
-    Kind.REGISTRY_AUTH: (),
-    Kind.REGISTRY_DOWN: (),
-    Kind.VAULT: ("attr.vault.",),
-    Kind.TEMPLATE: ("attr.consul.",),
-    Kind.NOT_STARTED: ("attr.plugins.cni.",),
-    Kind.ARTIFACT: ("attr.kernel.landlock",),
-}
 
 
 class NodeValues:
@@ -107,17 +98,18 @@ class HostComparison:
         if name in self._interpolated and reads_templates(self._outage.record, fault):
             is_individual = len(self._good.of(name)) > 1  # such as the ID of an instance
             return None if is_individual and None not in self._failing.of(name) else Rank.FITS
-        if fault in _USED_BY_STEP:
-            return Rank.UNUSUAL if name.startswith(_USED_BY_STEP[fault]) else None
+        facts = facts_of(fault)
+        if facts.node_properties is not None:
+            return Rank.UNUSUAL if name.startswith(facts.node_properties) else None
         if any(name == f"{HOST_VOLUME} {request.first_source}" for request in group.volumes):
             return Rank.FITS
-        may_not_start = fault in (*BEFORE_START, Kind.OTHER, None)
+        may_not_start = facts.is_before_start or fault in (Kind.OTHER, None)
         for task in group.tasks:
             is_option = name.startswith(f"attr.driver.{task.Driver}.") or name == f"{HEALTHY_DRIVER} {task.Driver}"
             if is_option and name.endswith(".version"):
                 return Rank.UNUSUAL
             if is_option and may_not_start:  # a process that starts has passed the driver's checks
-                return Rank.FITS if fault in BEFORE_START else Rank.WEAK
+                return Rank.FITS if facts.is_before_start else Rank.WEAK
         if name.startswith("attr.plugins.cni.") and any(each.Mode not in ("", "host") for each in group.networks):
             return Rank.FITS if may_not_start else Rank.UNUSUAL
         return Rank.UNUSUAL if name.startswith(_PLATFORM) else None

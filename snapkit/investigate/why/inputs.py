@@ -29,7 +29,8 @@ from snapkit.analysis.access.task_reads import (
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.records import Job, Variable, decoded
-from snapkit.investigate.why.job_fields import BEFORE_START, paths_in, reads_templates
+from snapkit.investigate.why.fault_facts import facts_of
+from snapkit.investigate.why.job_fields import paths_in, reads_templates
 from snapkit.investigate.why.observations import Attempt, TaskKey
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.suspects import Rank, SuspectChange
@@ -169,7 +170,7 @@ class InputComparison:
         suspects: list[SuspectChange] = []
         if reads_templates(self._outage.record, fault):
             suspects += self._changed_variables()
-        if fault not in BEFORE_START:
+        if not facts_of(fault).is_before_start:
             suspects += self._changed_policies()
             suspects += self._changed_tokens()
             suspects += self._oversubscription()

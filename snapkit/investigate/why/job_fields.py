@@ -15,6 +15,7 @@ from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.records import Job, decoded
 from snapkit.analysis.records.changed_fields import changes_of, split_path
 from snapkit.analysis.records.field_diff import FieldChange
+from snapkit.investigate.why.fault_facts import HEALTH_FIELDS, FaultFacts, facts_of
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.series import JobEdit
 from snapkit.snapshot import Snapshot
@@ -33,41 +34,6 @@ _NOT_FOR_TASKS = (
     "KillTimeout", "LogConfig", "MaxClientDisconnect", "Migrate", "Name", "NodePool", "Periodic", "Priority",
     "ReschedulePolicy", "RestartPolicy", "Scaling", "Services", "ShutdownDelay", "Spreads", "Stop", "UI", "Update",
 )  # fmt: skip
-_HEALTH = (
-    "Networks", "Services.Checks", "Services.PortLabel", "Services.Address", "Services.AddressMode", "Config.ports",
-    "Update.HealthCheck", "Update.HealthyDeadline", "Update.MinHealthyTime", "Update.ProgressDeadline",
-)  # fmt: skip
-#: A failed download -> the fields that define it.
-_DOWNLOADS: dict[Kind, tuple[str, ...]] = {
-    Kind.IMAGE: ("Config.image",),
-    Kind.REGISTRY_AUTH: ("Config.auth", "Config.image"),
-    Kind.REGISTRY_DOWN: ("Config.image", "Config.image_pull_timeout"),
-    Kind.ARTIFACT: ("Artifacts",),
-}
-#: The fields that Nomad's report of a fault points to.
-_REPORTED = {
-    **_DOWNLOADS,
-    Kind.VAULT: ("Vault", "Identities"),
-    Kind.OUT_OF_MEMORY: ("Resources.MemoryMB", "Resources.MemoryMaxMB"),
-    Kind.CHECK_FAILED: _HEALTH,
-    Kind.UNHEALTHY: _HEALTH,
-    Kind.SLOW_START: ("Update.HealthyDeadline", "Lifecycle"),
-    Kind.NOT_STARTED: ("Update.HealthyDeadline",),
-    Kind.EXITED_ZERO: ("Lifecycle",),
-}
-#: The fields that a client uses before it sets up the tasks of an allocation.
-_ALLOCATION_SETUP = ("Volumes", "Networks", "EphemeralDisk", "Consul", "Identities", "Services.Connect")
-#: The faults before the start of a process -> the only fields that this step of the start uses.
-_USED_BY_STEP = {
-    **_DOWNLOADS,
-    Kind.VAULT: ("Vault", "Identities", "Templates", "Secrets"),
-    Kind.TEMPLATE: ("Templates", "Secrets", "Consul", "Identities"),
-    Kind.NOT_STARTED: _ALLOCATION_SETUP,
-    Kind.SLOW_START: (*_ALLOCATION_SETUP, "Artifacts", "Config.image", "Templates", "Secrets", "Vault"),
-}
-REGISTRY = (Kind.REGISTRY_AUTH, Kind.REGISTRY_DOWN)
-#: The faults with which no process starts.
-BEFORE_START = (*_USED_BY_STEP, Kind.DRIVER, Kind.SETUP)
 #: A key of Env or Meta that names a release.
 _RELEASE_KEY = re.compile(r"(?:^|[_.-])(?:release|version|build|sha|commit|revision|deployed)(?:$|[_.-])", re.I)
 MAX_COMPARISONS = 300  # of the versions of other jobs, for one key
@@ -98,24 +64,25 @@ def replaces_allocations(edit: JobEdit) -> bool:
 def can_cause(change: FieldChange, failure: Attempt, job: bytes) -> bool:
     """Whether a change can cause a failure. `job` is the version with the change."""
     field, key = field_of(change)
+    facts = facts_of(failure.fault)
     if is_reported(change, failure):
         return True
     if field in ("", "Driver", "Config") and failure.fault != Kind.NOT_STARTED:
         return True
-    if failure.fault in _USED_BY_STEP:
+    if facts.step_fields:
         if field in ("Env", "Meta"):
-            return bool(key) and key.encode() in _settings(job, failure.fault)
+            return bool(key) and key.encode() in _settings(job, facts)
         if field.startswith("Templates") and reads_templates(job, failure.fault):
             return True
-        if field == "Config.image" and failure.fault in REGISTRY:
+        if field == "Config.image" and facts.is_registry_access:
             return False  # only its tag has changed
-        return is_in(change, _USED_BY_STEP[failure.fault])
+        return is_in(change, facts.step_fields)
     if failure.fault in (Kind.SETUP, Kind.DRIVER) and field in ("Env", "Meta"):
         # No process has read it. But the client interpolates variables, and a driver searches PATH for the command.
         return key == "PATH" or (bool(key) and f"{key}}}".encode() in job)
     if failure.fault == Kind.SETUP and _changes_only_tag(change):
         return False
-    if failure.fault in (None, Kind.OTHER) and is_in(change, _HEALTH):
+    if failure.fault in (None, Kind.OTHER) and is_in(change, HEALTH_FIELDS):
         return True
     if is_in(change, ("Services.Connect", "Services.Provider")):
         return True
@@ -126,11 +93,12 @@ def is_reported(change: FieldChange, failure: Attempt) -> bool:
     """Whether Nomad's report of a failure points to a change."""
     if adds_task(change, failure):
         return True
-    if failure.fault in (Kind.CHECK_FAILED, Kind.UNHEALTHY) and field_of(change)[0] == "Services":
+    facts = facts_of(failure.fault)
+    if facts.is_health_check and field_of(change)[0] == "Services":
         return change.change != "removed"
-    if failure.fault in REGISTRY and _changes_only_tag(change):
+    if facts.is_registry_access and _changes_only_tag(change):
         return False  # a registry grants access to repositories, not to tags
-    return failure.fault is not None and is_in(change, _REPORTED.get(failure.fault, ())) and not _is_increase(change)
+    return is_in(change, facts.reported_fields) and not _is_increase(change)
 
 
 def adds_task(change: FieldChange, failure: Attempt) -> bool:
@@ -139,14 +107,15 @@ def adds_task(change: FieldChange, failure: Attempt) -> bool:
 
 def reads_templates(job: bytes, fault: Kind | None) -> bool:
     """Whether the step that fails can depend on what a template renders."""
-    if fault in _DOWNLOADS:
-        return b"${" in _settings(job, fault)
-    return fault not in (Kind.VAULT, Kind.SETUP, Kind.NOT_STARTED)
+    facts = facts_of(fault)
+    if facts.is_download:
+        return b"${" in _settings(job, facts)
+    return not facts.is_before_templates
 
 
-def _settings(job: bytes, fault: Kind) -> bytes:
+def _settings(job: bytes, facts: FaultFacts) -> bytes:
     """Return the packed values that a step of the start uses. They can refer to variables of the environment."""
-    fields = ("Config.auth",) if fault in REGISTRY else _USED_BY_STEP[fault]
+    fields = ("Config.auth",) if facts.is_registry_access else facts.step_fields
     values = []
     for group in maps(unpack(job), b"TaskGroups"):
         for task in maps(group, b"Tasks"):

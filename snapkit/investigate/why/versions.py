@@ -11,10 +11,9 @@ from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.field_diff import FieldChange
+from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import (
-    BEFORE_START,
     NODE_SELECTION,
-    REGISTRY,
     RoutineFields,
     adds_task,
     can_cause,
@@ -28,16 +27,6 @@ from snapkit.investigate.why.series import JobEdit
 from snapkit.investigate.why.suspects import Rank, SuspectChange
 
 START_TIME = 30 * SECOND  # in which a new allocation usually starts
-#: A fault -> the evidence against a version that changed a field which the fault points to.
-_EVIDENCE = {
-    Kind.IMAGE: "the registry does not have the image of this version",
-    Kind.REGISTRY_AUTH: "this version changed how its image is pulled, and the pull fails",
-    Kind.VAULT: "this version changed its access to Vault, which fails",
-    Kind.ARTIFACT: "this version changed its artifact, and the download fails",
-    Kind.OUT_OF_MEMORY: "this version lowered its memory, and it runs out of memory",
-    Kind.CHECK_FAILED: "this version changed its check or port, and the check fails",
-    Kind.UNHEALTHY: 'this version changed how its health is checked, and Nomad reports "Alloc Unhealthy"',
-}
 
 
 class VersionComparison:
@@ -139,7 +128,7 @@ class VersionComparison:
         if reported and is_dormant:
             yield self._reported(edit, reported).at_best(Rank.FITS)
             return
-        if failure.fault in BEFORE_START or edit.version <= outage.confirmed_version:
+        if facts_of(failure.fault).is_before_start or edit.version <= outage.confirmed_version:
             return
         later = [each for each in outage.edits if edit.version < each.version <= outage.passed_version]
         if outage.fails_at_once and any(map(replaces_allocations, later)):
@@ -177,14 +166,15 @@ class VersionComparison:
         if new_task := [change for change in changes if adds_task(change, failure)]:
             link = f"this version added the task {failure.task[1]}, which fails"
             return SuspectChange(edit.action, Rank.PROVEN, link, _paths(new_task))
-        link = _EVIDENCE.get(failure.fault or Kind.OTHER, "this version changed a setting that Nomad's error points to")
+        link = facts_of(failure.fault).version_evidence
         return SuspectChange(edit.action, Rank.PROVEN, link, _paths(changes))
 
     def _routine_releases(self, releases: Sequence[JobEdit], unusual: list[SuspectChange]) -> Iterator[SuspectChange]:
         """Yield one row for the routine releases that have never worked."""
         outage = self._outage
         has_failed = outage.failures or not outage.lacks_runs
-        if not releases or not outage.has_worked or not has_failed or self._failure.fault in (Kind.VAULT, *REGISTRY):
+        can_be_cause = facts_of(self._failure.fault).can_be_routine_release
+        if not releases or not outage.has_worked or not has_failed or not can_be_cause:
             return
         first = releases[0]
         link = "no snapshot shows it working since this routine release"
