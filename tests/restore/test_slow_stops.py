@@ -16,6 +16,7 @@ from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.restore import apply, plan, resume
 from tests.restore.terminal import at_terminal
 from tests.support.agents import agent, bootstrap, servers, until, wait_for_key, wait_for_leader
+from tests.support.reports import wait_for_last_reports
 
 pytestmark = [pytest.mark.nomad, pytest.mark.skipif(os.geteuid() != 0, reason="a client needs root")]
 
@@ -75,6 +76,16 @@ class Lab:
         options |= {"journal": self.journal, "confirm": planned.confirmation, "allow_changes": True}
         return apply(self.client, planned, self.backup, **options)
 
+    def collect_old_allocations(self):
+        """Otherwise a repair collects them. Its requests then wait in the client's queue, which hides an overlap."""
+
+        def are_collected():
+            self.client.put("/v1/system/gc", {})
+            return len(self.client.get("/v1/allocations").value) == len(self.jobs)
+
+        until(are_collected)
+        wait_for_last_reports(self.client, self.folder)
+
     def lose_server(self):
         self.server.stop()
         shutil.rmtree(self.server.data)
@@ -126,6 +137,7 @@ def test_each_release_shows_whether_its_client_is_still_stopping_tasks(folder, e
 @pytest.mark.parametrize("acls", [True, False], ids=["asking the client", "computed"])
 def test_a_restore_in_place_waits_for_the_queue_of_the_client(folder, acls):
     with released(folder, QUEUED, acls=acls) as lab:
+        lab.collect_old_allocations()
         lab.restore(restart_lost=True)
         lab.assert_turns("old", "new", "old")
 
