@@ -106,7 +106,7 @@ def test_every_environment_variable_is_explained() -> None:
 def test_the_design_page_names_every_package_and_only_existing_files() -> None:
     text = read_page("design")
     packages = {path.parent.name for path in (ROOT / "snapkit").glob("*/__init__.py")}
-    assert set(re.findall(r"^\| `(\w+)/` \|", text, re.M)) == packages
+    assert set(re.findall(r"^  (\w+)/ ", read_section("design", "The tree"), re.M)) == packages
     for name in re.findall(r"`([a-z_./]+(?:/|\.(?:py|json|md)))`", text):
         assert (ROOT / "snapkit" / name).exists() or (ROOT / name).exists(), name
 
