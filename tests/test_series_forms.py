@@ -12,7 +12,7 @@ import pandas as pd
 import pytest
 
 import snapkit
-from snapkit.snapshot.series_sources import SeriesWarning, list_series
+from snapkit.snapshot.series_arguments import SeriesWarning, list_series
 from tests.cli import run
 from tests.conftest import DATA
 

@@ -8,7 +8,7 @@ _BACKUPS = "snapkit._compat.adapters.backups"
 _EVIDENCE = "snapkit._compat.adapters.evidence"
 _RECORDS = "snapkit._compat.adapters.records"
 _BUNDLED = ("IN_LAB", "notebook_for_this_python", "notebook_metadata", "shared")
-_COURSE = ("answers", "drill_timer", "exercises", "learner", "live", "results", "setup", "story")
+_COURSE = ("answers", "drill_timer", "exercises", "learner", "live", "results", "setup")
 _FLEET = ("anomalies", "check", "extract", "growth", "history", "list", "sql", "when")
 
 #: Each deprecated name -> the current name, or its adapter.
@@ -69,6 +69,7 @@ NAMES = {
     "snapkit.restore.preflight_inputs": "snapkit.restore.planning.preflight_inputs",
     "snapkit.restore.peers": "snapkit.restore.data_directory.peers",
     **{f"snapkit.jupyter.training.{name}": f"snapkit.training.{name}" for name in _COURSE},
+    "snapkit.jupyter.training.story": "snapkit.training.exercise_files",
     "snapkit.old_names": "snapkit._compat.old_names",
     "snapkit.state.access.who": "snapkit.analysis.access.who",
     "snapkit.state.changes.changes": "snapkit.diff.result",

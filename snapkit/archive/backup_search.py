@@ -27,7 +27,7 @@ from typing import NamedTuple
 
 from snapkit._internal.remedies import remedy
 from snapkit._internal.time_units import SECOND
-from snapkit.archive import age
+from snapkit.archive import age_encryption
 from snapkit.archive.copy_marks import SAFETY, kind_of_copy, safety_snapshots, without_copies
 from snapkit.archive.data_directory import find_data_directory
 from snapkit.archive.locations import BackupAccess, Location, is_named, list_files
@@ -111,7 +111,7 @@ def why_not_checked(file: Location) -> str:
 def why_not_decrypted(file: Location) -> str:
     """Return the same as `why_not_checked()`, but also for a file of age if there is no identity."""
     head = file.head(BLOCK)
-    if age.is_encrypted(head) and file.access.identity is None:
+    if age_encryption.is_encrypted(head) and file.access.identity is None:
         return f"Not checked, because it is encrypted with age. {as_sentence(remedy('give_identity'))}"
     return foreign_encryption(head)
 

@@ -15,7 +15,7 @@ from typing import IO, Any, Literal
 from snapkit._internal.files import open_regular
 from snapkit._internal.schema.codec import parse_time
 from snapkit._internal.time_units import SECOND
-from snapkit.archive.age import Identity
+from snapkit.archive.age_encryption import Identity
 from snapkit.archive.globbing import matching_paths
 from snapkit.archive.model import DEFAULT_LIMITS, Limits
 from snapkit.archive.storage import (

@@ -16,7 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any
 
-from snapkit.archive.age import Identity
+from snapkit.archive.age_encryption import Identity
 from snapkit.archive.checksums import checksum_errors
 from snapkit.archive.model import (
     BLOCK,

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import IO, Any, Literal, TypeAlias
 
-from snapkit.archive import age
+from snapkit.archive import age_encryption
 from snapkit.archive.copy_marks import is_journal
 from snapkit.archive.model import BLOCK, DEFAULT_LIMITS, GZIP_MAGIC, GZIP_WBITS, META, STATE, parse_meta
 from snapkit.archive.other_files import STATE_DUMP, foreign_encryption, one_line
@@ -50,18 +50,18 @@ def bytes_needed(head: bytes) -> int:
     """Return how many bytes `sniff()` needs. Some formats yield nothing before the end of their first block."""
     if head.startswith(_BZIP2):
         return 1 << 20
-    if head.startswith(_ZSTD) or age.is_encrypted(head):
+    if head.startswith(_ZSTD) or age_encryption.is_encrypted(head):
         return 256 << 10
     return HEAD
 
 
-def sniff(head: bytes, identity: age.Identity | None = None) -> Header:
+def sniff(head: bytes, identity: age_encryption.Identity | None = None) -> Header:
     """Return what a file is, given its beginning."""
     return _Sniffer(identity).sniff(head, MAX_LAYERS)
 
 
 class _Sniffer:
-    def __init__(self, identity: age.Identity | None) -> None:
+    def __init__(self, identity: age_encryption.Identity | None) -> None:
         self._identity = identity
         self._members_left = MAX_MEMBERS
 
@@ -72,7 +72,7 @@ class _Sniffer:
             return Header("unrelated")
         if foreign_encryption(data):
             return Header("opaque")
-        if age.is_encrypted(data):
+        if age_encryption.is_encrypted(data):
             return replace(self._decrypted(data, layers), is_age=True)
         if data[257:262] == b"ustar":
             return self._archive(_tar_members(data), layers)
@@ -90,7 +90,7 @@ class _Sniffer:
     def _decrypted(self, data: bytes, layers: int) -> Header:
         content = b""
         try:
-            with age.decrypted(io.BytesIO(data), data[:BLOCK], self._identity) as stream:
+            with age_encryption.decrypted(io.BytesIO(data), data[:BLOCK], self._identity) as stream:
                 while chunk := stream.read(HEAD):
                     content += chunk
         except SourceError as error:

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import IO, Self
 
 from snapkit._internal.files import read_errors
-from snapkit.archive import age, unwrapping
-from snapkit.archive.age import Identity
+from snapkit.archive import age_encryption, unwrapping
+from snapkit.archive.age_encryption import Identity
 from snapkit.archive.model import BLOCK, CHUNK, DEFAULT_LIMITS, Limits, Progress, Source
 from snapkit.archive.other_files import reject_other_nomad_file
 from snapkit.archive.pipes import read_interruptibly
@@ -51,10 +51,10 @@ def open_decrypted(
             copy = Spool(limits.total)
             stream = _unwrapped(stream, copy, limits, stack, on_wrapped)
         for _ in range(unwrapping.MAX_LAYERS):  # it can be encrypted more than once
-            if not age.is_encrypted(stream.head):
+            if not age_encryption.is_encrypted(stream.head):
                 break
             on_encrypted()
-            decrypted = age.decrypted(stream, stream.head, identity)  # type: ignore[arg-type] # only read() is used
+            decrypted = age_encryption.decrypted(stream, stream.head, identity)  # type: ignore[arg-type] # only read() is used
             stream = PeekedStream(stack.enter_context(decrypted))
             if not unwrapping.is_plain(stream.head):
                 copy_in_memory = Spool(limits.total, spills=False)

@@ -26,7 +26,7 @@ from typing import IO, Any, TypeAlias
 
 from isal import isal_zlib
 
-from snapkit.archive import age
+from snapkit.archive import age_encryption
 from snapkit.archive.model import (
     BLOCK,
     CHUNK,
@@ -128,7 +128,7 @@ def is_plain(head: bytes) -> bool:
     truncated or damaged within the first tar header is plain, too, so that its reader reports the damage.
     """
     if head[:2] != GZIP_MAGIC:
-        return head[:1] == STATE_HEADER or age.is_encrypted(head)
+        return head[:1] == STATE_HEADER or age_encryption.is_encrypted(head)
     names = (META, STATE, SUMS)
     tar = _inflated(head)
     if len(tar) < BLOCK:  # the header begins with the member's name, which may be truncated or missing
@@ -430,7 +430,7 @@ def _unpack(archive: Spool, name: str, members: Iterable[tuple[str, Iterable[byt
                 files[base] = file
             elif _is_of_other_product(file):
                 has_others = True
-            elif head[:2] == GZIP_MAGIC or age.is_encrypted(head):
+            elif head[:2] == GZIP_MAGIC or age_encryption.is_encrypted(head):
                 backups.append(file)
             elif _is_wrapper(head):
                 nested.append(file)

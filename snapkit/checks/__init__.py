@@ -20,9 +20,9 @@ from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.progress import with_progress
 from snapkit._internal.schema.types import releases
 from snapkit.archive import DEFAULT_LIMITS, Limits, Progress, Source
-from snapkit.archive.age import Identity
+from snapkit.archive.age_encryption import Identity
 from snapkit.archive.data_directory import find_data_directory
-from snapkit.checks import container, references, state_bin, target_release  # noqa: F401 - they register checks
+from snapkit.checks import archive_file, references, state_bin, target_release  # noqa: F401 - they register checks
 from snapkit.checks.check_input import CheckInput
 from snapkit.checks.data_directory import CheckedState, DirectoryCheck, TargetRelease, usable_keystore
 from snapkit.checks.decoding import Decoding

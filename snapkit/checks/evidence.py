@@ -35,7 +35,7 @@ from snapkit._internal.hash_chain import (
 )
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.time_units import SECOND
-from snapkit.archive.age import IdentityMissingError
+from snapkit.archive.age_encryption import IdentityMissingError
 from snapkit.archive.data_directory import find_data_directory
 from snapkit.checks import evidence_folder
 from snapkit.errors import SnapshotError, SourceError

@@ -34,7 +34,7 @@ def source_of(file: str, identity: str | None = None) -> Any:
         return sys.stdin.buffer
     if os.path.isfile(file):  # noqa: PTH113 - the usual case, which saves the import
         return file
-    from snapkit.archive.choosing import one_file_of
+    from snapkit.archive.series_files import one_file_of
 
     return one_file_of(file, identity, note)
 
@@ -144,7 +144,7 @@ def _local_files(name: str) -> list[Path]:
 
 def matching(patterns: list[str], identity: str | None = None) -> list[str]:
     """Return the files that some arguments stand for, each once, and note those that are left out."""
-    from snapkit.archive.choosing import files_of
+    from snapkit.archive.series_files import files_of
 
     files = [file for pattern in patterns for file in files_of(pattern, identity, note)]
     return list(dict.fromkeys(files))

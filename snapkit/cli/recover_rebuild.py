@@ -142,7 +142,7 @@ def recover(
 @contextmanager
 def _last_with(file: str, requested: list[tuple[str, ...]], identity: str | None) -> Iterator[Snapshot]:
     """Open a snapshot. For a directory, use the latest one that has all the objects, or else the newest."""
-    from snapkit.archive.choosing import files_of, time_taken
+    from snapkit.archive.series_files import files_of, time_taken
     from snapkit.restore.objects.sources import open_first_with
 
     files: list[str] = []

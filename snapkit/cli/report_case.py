@@ -82,7 +82,7 @@ def report(
 
 def _sources_of(file: str, identity: str | None) -> list[Any]:
     """Return the files of a pattern, the oldest first. A directory stands for its newest backup."""
-    from snapkit.archive.choosing import newest_of
+    from snapkit.archive.series_files import newest_of
 
     if file == "-":
         return [sys.stdin.buffer]
@@ -98,7 +98,7 @@ def _sources_of(file: str, identity: str | None) -> list[Any]:
 
 
 def _time_or_zero(file: str, identity: str | None) -> int:
-    from snapkit.archive.choosing import time_taken
+    from snapkit.archive.series_files import time_taken
 
     try:
         return time_taken(file, identity)

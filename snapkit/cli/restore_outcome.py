@@ -18,7 +18,7 @@ from snapkit.restore.clients.running_jobs import OperatorStep
 from snapkit.restore.disk_commands import write_beside
 from snapkit.restore.messages import FOLLOW_STEPS, SWAP_TOKENS
 from snapkit.restore.outcome.outcome_screen import without_repeats
-from snapkit.restore.run import Outcome, findings_to_read, screen_of
+from snapkit.restore.outcome.result import Outcome, findings_to_read, screen_of
 
 MAX_LINES = 20  # findings of one check in an outcome
 

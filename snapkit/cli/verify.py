@@ -184,8 +184,8 @@ class _Sources(NamedTuple):
 def _sources(files: list[str], identity: str | None) -> _Sources:
     from snapkit.archive import describe
     from snapkit.archive.backup_search import why_not_decrypted
-    from snapkit.archive.choosing import backups_below, is_pattern, paths_matching
     from snapkit.archive.locations import has_backup_suffix
+    from snapkit.archive.series_files import backups_below, is_pattern, paths_matching
     from snapkit.findings import UnreadableSource
 
     sources: list[str] = []

@@ -25,8 +25,8 @@ from snapkit._internal.display.dates import format_for_file_name
 from snapkit._internal.files import closed_on_error, publish, refuse_existing, temporary_name
 from snapkit._internal.parameters import as_text, normalize_arguments
 from snapkit._internal.progress import with_progress
-from snapkit.archive import Archive, Progress, Source, age
-from snapkit.archive.age import Identity, Recipient
+from snapkit.archive import Archive, Progress, Source, age_encryption
+from snapkit.archive.age_encryption import Identity, Recipient
 from snapkit.archive.model import Sink
 from snapkit.archive.storage import HashingReader, file_system
 from snapkit.client.cluster_errors import (  # noqa: F401 - programs import all of these from here
@@ -262,7 +262,7 @@ class Client:
         """
         recipients = [encrypt_to] if isinstance(encrypt_to, str | os.PathLike) else list(encrypt_to)
         if recipients:
-            age.parse_recipients(recipients)  # report an error before the download
+            age_encryption.parse_recipients(recipients)  # report an error before the download
         download = partial(self._download, stale=stale, progress=progress, recipients=recipients)
         target = os.fspath(path or ".")
         if target == "-":
@@ -347,7 +347,7 @@ class Client:
     def _file_name(self, saved: Saved) -> str:
         name = self.default_name(saved.meta)
         if saved.encrypted:
-            name += age.SUFFIX
+            name += age_encryption.SUFFIX
         return name
 
     def _download(self, file: IO[bytes], stale: bool, progress: Progress | None, recipients: list[Recipient]) -> Saved:

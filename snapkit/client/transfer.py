@@ -14,8 +14,8 @@ from typing import IO, TYPE_CHECKING, Any, cast
 
 from snapkit import archive
 from snapkit._internal.files import HOW_TO_REPLACE
-from snapkit.archive import Archive, Progress, age
-from snapkit.archive.age import Identity, Recipient
+from snapkit.archive import Archive, Progress, age_encryption
+from snapkit.archive.age_encryption import Identity, Recipient
 from snapkit.archive.model import Sink
 from snapkit.archive.pipes import Consumer
 from snapkit.archive.records import Framer
@@ -66,7 +66,7 @@ def receive(
     with ExitStack() as stack:
         received = written  # without encryption, these are the same bytes
         if recipients:
-            received = HashingWriter(stack.enter_context(age.encrypted(written.stream, recipients)))
+            received = HashingWriter(stack.enter_context(age_encryption.encrypted(written.stream, recipients)))
         checking = stack.enter_context(Consumer(partial(_read_to_end, place=place, sink=sink), "snapkit-check"))
         for chunk in _archive_of(response, progress, place):
             received.write(chunk)

@@ -26,7 +26,7 @@ import msgspec
 from snapkit._internal.schema.codec import parse_duration
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.access.authority import Identity, TokenExpiredError, TokenNotFoundError
-from snapkit.archive import Source, age, describe
+from snapkit.archive import Source, age_encryption, describe
 from snapkit.emulator.api.core import Api, ApiError, Request, Response, Server, Session
 from snapkit.emulator.api.operate import fail_nodes_except
 from snapkit.emulator.api.routing import find_route
@@ -88,7 +88,7 @@ class SimulatedCluster:
         server: Server,
         session: Session,
         keystore: str | os.PathLike[str] | None = None,
-        identity: age.Identity | None = None,
+        identity: age_encryption.Identity | None = None,
         now: datetime | None = None,
         faults: Faults = NO_FAULTS,
         heartbeat: float | None = None,

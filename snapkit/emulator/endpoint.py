@@ -27,10 +27,10 @@ from snapkit._internal.files import closed_on_error
 from snapkit.emulator import state
 from snapkit.emulator.api.core import ApiError, Response
 from snapkit.emulator.cluster import STATUSES, SimulatedCluster, seconds_to_wait
-from snapkit.emulator.days import WRITES, Days
 from snapkit.emulator.go import TRUE, go_json
 from snapkit.emulator.protocol import receive_chunks
 from snapkit.emulator.responses import archive_response, compressed_response, json_response, redirect, text_response
+from snapkit.emulator.served_states import WRITES, Days
 from snapkit.emulator.web_ui import POLICY, WebUI
 from snapkit.errors import SnapshotError
 

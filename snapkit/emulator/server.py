@@ -26,13 +26,13 @@ from snapkit._internal.display.dates import format_time
 from snapkit._internal.files import closed_on_error
 from snapkit._internal.parameters import check_arguments, normalize_arguments
 from snapkit._internal.progress import paused
-from snapkit.archive import age
+from snapkit.archive import age_encryption
 from snapkit.emulator.api.core import Server, Session
 from snapkit.emulator.cluster import NO_FAULTS, Faults, SimulatedCluster
-from snapkit.emulator.days import Days, log_of
+from snapkit.emulator.served_states import Days, log_of
 from snapkit.emulator.web_ui import WebUI, WebUILink
 from snapkit.errors import SnapshotError, requires
-from snapkit.snapshot.series_sources import SnapshotFiles, list_files
+from snapkit.snapshot.series_arguments import SnapshotFiles, list_files
 
 with requires("A served snapshot", "starlette", "uvicorn"):
     import uvicorn
@@ -77,7 +77,7 @@ class ServedCluster(Site):
         consent: bool = False,
         uds: str | os.PathLike[str] | None = None,
         keystore: str | os.PathLike[str] | None = None,
-        identity: age.Identity | None = None,
+        identity: age_encryption.Identity | None = None,
         now: datetime | None = None,
         version: str = DEFAULT_VERSION,
         region: str = "global",

@@ -22,7 +22,7 @@ from snapkit import archive
 from snapkit._internal.files import closed_on_error, read_errors
 from snapkit._internal.time_units import MILLISECOND
 from snapkit.analysis.access.authority import Authority
-from snapkit.archive import Source, age
+from snapkit.archive import Source, age_encryption
 from snapkit.checks import verify
 from snapkit.emulator.api import ApiError
 from snapkit.emulator.api.table import Cache
@@ -151,7 +151,7 @@ def running_allocations(snapshot: Snapshot) -> frozenset[str]:
     return frozenset(allocs.index[(allocs["ClientStatus"] == "running") & (allocs["DesiredStatus"] == "run")])
 
 
-def open_source(source: Source, identity: age.Identity | None, now: datetime | None) -> ServedState:
+def open_source(source: Source, identity: age_encryption.Identity | None, now: datetime | None) -> ServedState:
     """Copy a source to a temporary file, and return its state."""
     if isinstance(source, str | os.PathLike) and Path(source).is_dir():
         with open_snapshot(source) as snapshot:
@@ -164,7 +164,7 @@ def open_source(source: Source, identity: age.Identity | None, now: datetime | N
         return ServedState(_to_archive(state.snapshot, in_memory), now, in_memory)
 
 
-def _decrypt(source: Source, identity: age.Identity | None) -> tuple[IO[bytes], bool]:
+def _decrypt(source: Source, identity: age_encryption.Identity | None) -> tuple[IO[bytes], bool]:
     """Copy a source to a temporary file, decrypted. Return the file, and whether the source was encrypted."""
     name, in_memory = archive.describe(source), False
 

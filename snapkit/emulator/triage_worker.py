@@ -18,7 +18,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Protocol
 
-from snapkit.archive import Source, age
+from snapkit.archive import Source, age_encryption
 from snapkit.errors import SnapshotError
 from snapkit.investigate.triage import triage
 from snapkit.investigate.triage.rule_files import load_rules
@@ -35,7 +35,7 @@ class TriagedBackup(Protocol):
 class TriageWorker:
     """The subprocess, and a thread that stores its output in the findings of each backup."""
 
-    def __init__(self, backups: Sequence[TriagedBackup], identity: age.Identity | None) -> None:
+    def __init__(self, backups: Sequence[TriagedBackup], identity: age_encryption.Identity | None) -> None:
         self._process = subprocess.Popen(
             [sys.executable, "-P", "-m", "snapkit.emulator.triage_worker"],  # -P: no imports from the working directory
             stdin=subprocess.PIPE,
@@ -48,7 +48,7 @@ class TriageWorker:
     def close(self) -> None:
         self._process.kill()
 
-    def _collect_findings(self, backups: Sequence[TriagedBackup], identity: age.Identity | None) -> None:
+    def _collect_findings(self, backups: Sequence[TriagedBackup], identity: age_encryption.Identity | None) -> None:
         first, *others = backups
         first.findings = []
         with self._process as process, suppress(BrokenPipeError):

@@ -22,7 +22,7 @@ from urllib.parse import urlsplit
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.isolated_server import IsolatedServer
-from snapkit.emulator.days import Days
+from snapkit.emulator.served_states import Days
 from snapkit.errors import SnapshotError
 
 #: A string that only the UI's pages contain. A binary without the UI serves another page.

@@ -33,7 +33,7 @@ from snapkit.investigate.triage.findings import Triage, TriageFinding
 from snapkit.investigate.why import job_named
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.series import SeriesOpener
-from snapkit.snapshot.series_sources import OpenSeries, SnapshotFiles, list_names
+from snapkit.snapshot.series_arguments import OpenSeries, SnapshotFiles, list_names
 
 
 class Focus(NamedTuple):

@@ -21,7 +21,7 @@ from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.jupyter.browser import Browser, TableBrowser, by_index, snapshot_of
 from snapkit.restore.restore import Plan
 from snapkit.snapshot import Snapshot, enter_snapshot
-from snapkit.snapshot.series_sources import is_collection, list_series
+from snapkit.snapshot.series_arguments import is_collection, list_series
 
 if TYPE_CHECKING:
     from snapkit.analysis.log import LogSource

@@ -17,7 +17,7 @@ from typing import Any
 from snapkit._internal.bundled import notebook_metadata
 from snapkit._internal.display.html import escaped, plain_line
 from snapkit._internal.files import atomic
-from snapkit.archive import age
+from snapkit.archive import age_encryption
 from snapkit.checks import verify
 from snapkit.errors import SnapshotError
 from snapkit.investigate.case import DEFAULT as CASE_FILE
@@ -90,7 +90,7 @@ def _open(name: str) -> Browser:
     """Return the browser of a snapshot, the findings for a damaged file, or a prompt for an encrypted one."""
     try:
         browser = browse(Path(name))  # a string with `*` would be treated as a glob
-    except age.IdentityMissingError:
+    except age_encryption.IdentityMissingError:
         return EncryptedFile(name)
     except SnapshotError:
         return browse(verify(name))

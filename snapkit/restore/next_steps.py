@@ -17,9 +17,9 @@ from snapkit.analysis.health.records import Alloc, read
 from snapkit.restore.clients import client_status
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
-from snapkit.restore.clients.newer_tasks import combined
 from snapkit.restore.clients.operator_steps import restart_step
 from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
+from snapkit.restore.clients.singleton_wait import combined
 from snapkit.restore.messages import (
     CLIENT_DOES_NOT_CONNECT,
     PUT_THE_DATA_BACK,

@@ -18,7 +18,7 @@ from snapkit.restore.journal import CHANGED_NOTHING, Journal, changed_nothing
 from snapkit.restore.options import RestoreOptions
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError, Plan, PlanChangedError, RestoreError
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal, require_cluster_of_plan
-from snapkit.restore.run import RestoreRun
+from snapkit.restore.run_context import RestoreRun
 from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.state.rollback import require_old_state
 from snapkit.restore.state.safety_save import unused_path

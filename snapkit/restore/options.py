@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import TypeAlias, TypedDict, TypeVar, cast
 
 from snapkit.archive import Progress
-from snapkit.archive.age import Identity
+from snapkit.archive.age_encryption import Identity
 from snapkit.restore.dialog import Dialog
 
 TIMEOUT = 30.0  # seconds to wait for the cluster to stabilize

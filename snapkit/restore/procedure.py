@@ -22,17 +22,17 @@ from snapkit.restore.clients.dead_addresses import address_findings
 from snapkit.restore.clients.eligibility import restore_eligibility
 from snapkit.restore.clients.job_findings import JOB_CHECKS, consul_findings, crowded_jobs, job_findings
 from snapkit.restore.clients.job_goals import JobKey
-from snapkit.restore.clients.newer_tasks import NewerTasks
 from snapkit.restore.clients.operator_steps import operator_steps, restart_step
 from snapkit.restore.clients.repair import ConfirmRepair, Repair, Repairer, jobs_with, wait_for_jobs
 from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
+from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.journal import Status
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.next_steps import next_steps
-from snapkit.restore.offer import may_offer, offer_of, safe_to_restart
 from snapkit.restore.outcome.outcome_screen import outcome_screen
+from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.plan import ConfirmationError, RestoreError
-from snapkit.restore.run import Outcome
+from snapkit.restore.restart_offer import may_offer, offer_of, safe_to_restart
 from snapkit.restore.saved_data import data_warnings, waiting_for_data
 from snapkit.restore.state import planned_restore, rollback
 from snapkit.restore.state.after_restore import BLOCKED, Checked, blocked_findings, has_leader

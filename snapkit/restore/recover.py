@@ -20,7 +20,7 @@ from snapkit._internal.parameters import check_arguments
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy
 from snapkit.archive import Source
-from snapkit.archive.age import Identity
+from snapkit.archive.age_encryption import Identity
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import (
     ClusterTimeoutError,

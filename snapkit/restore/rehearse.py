@@ -22,7 +22,7 @@ from snapkit._internal.files import memory_folder
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.archive import Source
-from snapkit.archive.age import Identity
+from snapkit.archive.age_encryption import Identity
 from snapkit.checks import CHECKS
 from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
 from snapkit.client.isolated_server import IsolatedServer

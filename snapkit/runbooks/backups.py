@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from snapkit._internal.parameters import expand_home
 from snapkit.archive import STATE, describe
-from snapkit.archive.age import Identity, IdentityError, IdentityMissingError
+from snapkit.archive.age_encryption import Identity, IdentityError, IdentityMissingError
 from snapkit.archive.backup_search import Found, choose_backups
 from snapkit.archive.locations import BackupAccess, Location
 from snapkit.errors import SnapshotError, SourceError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from snapkit.restore.planning.screen import PlanScreen
+from snapkit.restore.planning.screen_layout import PlanScreen
 from snapkit.restore.screen_lines import Line
 from snapkit.runbooks.verdict import Code, Detail, Table
 

@@ -14,7 +14,7 @@ from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.parameters import as_flag, as_list, as_text, expand_home, normalize_arguments
 from snapkit._internal.remedies import remedy
-from snapkit.archive import RereadableSource, age
+from snapkit.archive import RereadableSource, age_encryption
 from snapkit.client.upload_result import is_unwritten_since
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import Finding
@@ -30,7 +30,7 @@ from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import ConfirmationError, plan_from
 from snapkit.restore.planning.plan_screen import expected_checks, plan_screen
 from snapkit.restore.planning.preflight_inputs import collect_inputs
-from snapkit.restore.planning.screen import PlanScreen
+from snapkit.restore.planning.screen_layout import PlanScreen
 from snapkit.restore.planning.screen_warnings import WATCHERS
 from snapkit.restore.restore import Plan
 from snapkit.restore.state.replacement import Replacement
@@ -98,7 +98,7 @@ class RestoreCluster(RestoreSteps):
         super().check_parameters(parameters)
         as_flag("allow_changes", parameters.get("allow_changes"))
         if recipients := _recipients(parameters.get("encrypt_to")):
-            age.parse_recipients(recipients)
+            age_encryption.parse_recipients(recipients)
         save_to = as_text(parameters.get("save_to"))
         if save_to and "://" not in save_to and not self.practice:
             _require_writable(save_to)
@@ -343,7 +343,7 @@ class RestoreCluster(RestoreSteps):
         """
         recipients = _recipients(encrypt_to)
         if not recipients and self.chosen.encrypted and self.identity:
-            recipients = age.recipients_of(self.identity)
+            recipients = age_encryption.recipients_of(self.identity)
         return self.save_new_backup(as_text(save_to), recipients)
 
 
@@ -357,7 +357,7 @@ def _recipients(encrypt_to: object) -> list[str]:
 def _require_writable(save_to: str) -> None:
     """Raise an error if no backup can be saved to a local file, or into a directory that is created if needed."""
     directory = Path(expand_home(save_to)).absolute()
-    if save_to.lower().endswith((".snap", age.SUFFIX)):
+    if save_to.lower().endswith((".snap", age_encryption.SUFFIX)):
         directory = directory.parent
     else:
         directory = next(path for path in (directory, *directory.parents) if path.exists())

@@ -15,7 +15,7 @@ from typing import Any, NoReturn, cast
 
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.parameters import as_list, expand_home
-from snapkit.archive import Source, age
+from snapkit.archive import Source, age_encryption
 from snapkit.checks import verify
 from snapkit.client.cluster_errors import ClusterError, ServerError
 from snapkit.client.polling import poll
@@ -33,10 +33,10 @@ from snapkit.restore.journal import JournalEntry, moved_with, newest_restore, re
 from snapkit.restore.messages import CHECKS, STOPS_NEWER_TASKS
 from snapkit.restore.opening import reopen, replacement_of
 from snapkit.restore.options import TIMEOUT, RestoreOptions
+from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.impact import Effect
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, Plan
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
-from snapkit.restore.run import Outcome
 from snapkit.restore.state.after_restore import Checked, ready_nodes
 from snapkit.restore.state.replacement import Replacement
 from snapkit.runbooks.job_report import JobReport, numbered
@@ -502,13 +502,13 @@ class RestoreSteps(Runbook):
         """Save the current state, and verify the file."""
         target = expand_home(save_to) if save_to else ""
         if self.practice or not target:
-            target = str(self.new_file("after-restore.snap" + (age.SUFFIX if encrypt_to else "")))
-        elif not target.lower().endswith((".snap", age.SUFFIX)):
+            target = str(self.new_file("after-restore.snap" + (age_encryption.SUFFIX if encrypt_to else "")))
+        elif not target.lower().endswith((".snap", age_encryption.SUFFIX)):
             target = f"{target.rstrip('/')}/"
         saved = self.client.save(target, encrypt_to=encrypt_to)
         try:
             report = self._verify_new_backup(saved.path)
-        except (age.IdentityMissingError, age.WrongIdentityError):
+        except (age_encryption.IdentityMissingError, age_encryption.WrongIdentityError):
             return self.ok(
                 f"Saved `{saved.path}`. Only its checksums were verified, because its age identity is missing.",
                 warn=True,

@@ -28,7 +28,7 @@ from snapkit._internal.files import temporary_folder
 from snapkit._internal.hash_chain import whoami
 from snapkit._internal.parameters import as_flag, as_number, as_path, as_text, expand_home, normalize_arguments
 from snapkit.archive import describe
-from snapkit.archive.age import IdentityError, IdentityMissingError
+from snapkit.archive.age_encryption import IdentityError, IdentityMissingError
 from snapkit.archive.backup_search import why_not_checked
 from snapkit.checks import verify
 from snapkit.client.client import Client

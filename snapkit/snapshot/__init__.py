@@ -3,7 +3,7 @@
 from snapkit.snapshot.arguments import opens_snapshots
 from snapkit.snapshot.opening import enter_snapshot, open_snapshot
 from snapkit.snapshot.series import enter_series
-from snapkit.snapshot.series_sources import Snapshots
+from snapkit.snapshot.series_arguments import Snapshots
 from snapkit.snapshot.snapshot import SAMPLES, Meta, Snapshot, refuse_flat_table
 
 __all__ = [

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, TypeVar
 from snapkit._internal.schema.credentials import MASKED
 from snapkit._internal.schema.types import ANY, Type, fields
 from snapkit.errors import suggest
-from snapkit.snapshot.comparisons import (
+from snapkit.snapshot.condition_operators import (
     STEP,
     ConditionError,
     FieldComparison,
@@ -27,7 +27,7 @@ from snapkit.snapshot.comparisons import (
 if TYPE_CHECKING:
     import pandas as pd
 
-    from snapkit.snapshot.comparisons import RowMask
+    from snapkit.snapshot.condition_operators import RowMask
 
 T = TypeVar("T")
 

@@ -8,7 +8,7 @@ from typing import Any
 from snapkit._internal.schema.codec import from_json, pack, unpack
 from snapkit._internal.schema.types import BY_TABLE, TYPES, RecordType
 from snapkit.snapshot import Snapshot
-from snapkit.snapshot.keys import keys, part_of_key
+from snapkit.snapshot.record_keys import keys, part_of_key
 
 MAX_PIECE = 1 << 20  # bytes of unchanged records that are copied at once
 

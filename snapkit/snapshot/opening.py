@@ -14,7 +14,7 @@ from snapkit._internal.parameters import check_arguments, normalize_arguments
 from snapkit._internal.progress import with_progress
 from snapkit._internal.schema.codec import Mask
 from snapkit.archive import DEFAULT_LIMITS, STATE, Archive, Limits, Progress, Source
-from snapkit.archive.age import Identity
+from snapkit.archive.age_encryption import Identity
 from snapkit.archive.records import Framer, TypeCount
 from snapkit.archive.salvage import Salvage
 from snapkit.archive.salvage import salvage as salvage_from

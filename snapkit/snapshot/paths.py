@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from snapkit._internal.schema.types import ANY, Field, Type, fields
 from snapkit.errors import NotInSnapshotError, suggest
-from snapkit.snapshot.comparisons import STEP
+from snapkit.snapshot.condition_operators import STEP
 
 _PATH = re.compile(r'[^.\[\]"]+(?:\.[^.\[\]"]+|\[(?:"[^"]+"|\d{1,9})\])*')
 #: msgspec can't use a key with one of these characters as the name of a field.

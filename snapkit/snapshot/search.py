@@ -35,8 +35,8 @@ from snapkit._internal.shortening import shorten_to_range
 from snapkit.archive.records import RecordOffsets
 from snapkit.archive.spool import Spool
 from snapkit.errors import RecordError
-from snapkit.snapshot.keys import part_of_key
 from snapkit.snapshot.patterns import PAYLOAD, Query
+from snapkit.snapshot.record_keys import part_of_key
 
 CONTEXT = 40  # characters that are shown on either side of a hit
 MIN_SCANNED_BYTES = 1 << 20  # smaller states are searched without pyarrow, because its import takes longer

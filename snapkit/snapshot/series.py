@@ -10,7 +10,7 @@ from snapkit._internal.parameters import check_arguments
 from snapkit.archive.copy_marks import describe_copy
 from snapkit.snapshot.compressed import RecentTables
 from snapkit.snapshot.opening import open_snapshot
-from snapkit.snapshot.series_sources import Snapshots, is_collection, list_series, warn
+from snapkit.snapshot.series_arguments import Snapshots, is_collection, list_series, warn
 from snapkit.snapshot.snapshot import Snapshot
 
 MAX_WHOLE_BYTES = 512 << 20  # of all states of a series. A larger series keeps only its last state uncompressed

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from snapkit.errors import SnapshotError
 from snapkit.training.demo import RestoreLesson, demo_client
+from snapkit.training.exercise_files import KINDS
 from snapkit.training.exercises import PLANS
 from snapkit.training.learner import here, is_copy
 from snapkit.training.month import write_month
 from snapkit.training.results import Course, group
 from snapkit.training.setup import open_course, prepare_training, reset_training
-from snapkit.training.story import KINDS
 from snapkit.training.tutor import Exercise
 
 __all__ = [

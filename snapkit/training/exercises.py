@@ -21,8 +21,8 @@ from snapkit._internal.schema.types import BY_BYTE
 from snapkit.errors import SnapshotError
 from snapkit.restore.planning.impact import Effect
 from snapkit.training.answers import Expected, Feedback, Name, judge_answer, name
+from snapkit.training.exercise_files import shelf
 from snapkit.training.learner import ExerciseContent, Question
-from snapkit.training.story import shelf
 
 WEB = ("shop", "web")
 

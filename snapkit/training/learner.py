@@ -23,7 +23,7 @@ from snapkit._internal.display.dates import format_for_file_name
 from snapkit._internal.display.html import AMBER, GREEN, escaped, label
 from snapkit._internal.files import atomic, lock, temporary_folder
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.training.story import material
+from snapkit.training.exercise_files import material
 
 PROGRESS = "progress.json"
 COURSE = "snapkit training"

@@ -26,8 +26,8 @@ from snapkit.restore.planning.impact import Effect, effects
 from snapkit.snapshot import Snapshot
 from snapkit.training.answers import Feedback
 from snapkit.training.drill_timer import DrillTimer, parse_time
+from snapkit.training.exercise_files import stories
 from snapkit.training.learner import now
-from snapkit.training.story import stories
 from snapkit.training.tutor import Exercise
 
 LEADERLESS = 6.0  # seconds without a leader, after the first restore of the drill

@@ -22,7 +22,7 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.archive import spool
-from snapkit.archive.age import IdentityMissingError, RecipientError, WrongIdentityError
+from snapkit.archive.age_encryption import IdentityMissingError, RecipientError, WrongIdentityError
 from snapkit.client import connection
 from snapkit.client.client import DigestError, InterruptedStreamError, NotAnArchiveError
 from snapkit.emulator.server import Faults

@@ -12,7 +12,7 @@ import snapkit
 from snapkit import archive
 from snapkit.investigate.backups import Backups
 from snapkit.investigate.triage import ranking
-from snapkit.training.story import material
+from snapkit.training.exercise_files import material
 
 from ..conftest import DATA, ROOT
 from .conftest import run

@@ -10,7 +10,7 @@ import pytest
 
 from snapkit._internal.remedies import advice_for
 from snapkit.emulator.server import ServedCluster
-from snapkit.restore.clients import newer_tasks
+from snapkit.restore.clients import singleton_wait
 from snapkit.restore.journal import Journal
 from tests.restore.mock_cluster import MockCluster, SimulatedDatetime, simulate_clock
 from tests.restore.recovery import Recovery
@@ -37,7 +37,7 @@ def runs(friday: ServedCluster, tmp_path: Path) -> Runs:
 @pytest.fixture
 def recovery(tmp_path, monkeypatch):
     simulate_clock(monkeypatch)
-    monkeypatch.setattr(newer_tasks, "goroutine_profile", MockCluster.goroutine_profile)
+    monkeypatch.setattr(singleton_wait, "goroutine_profile", MockCluster.goroutine_profile)
     monkeypatch.setattr("snapkit.restore.state.removed_allocations.datetime", SimulatedDatetime)
     monkeypatch.setattr("snapkit.restore.journal.datetime", SimulatedDatetime)
     with Journal(tmp_path / "j", new=True) as journal, ExitStack() as stack, advice_for("command"):

@@ -9,9 +9,9 @@ from snapkit.restore import procedure
 from snapkit.restore.dialog import RestartOffer
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.outcome.outcome_screen import finding_lines, outcome_screen
-from snapkit.restore.run import Outcome
+from snapkit.restore.outcome.result import Outcome
 from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
-from tests.restore.test_newer_tasks import offered
+from tests.restore.test_singleton_wait import offered
 
 
 def shown(recovery, steps, findings=()):

@@ -11,10 +11,10 @@ from snapkit.findings import Report
 from snapkit.restore.clients.client_probe import probe_clients
 from snapkit.restore.clients.job_findings import crowded_jobs, job_findings
 from snapkit.restore.clients.last_reports import LastReports
-from snapkit.restore.clients.newer_tasks import NewerTasks
 from snapkit.restore.clients.operator_steps import operator_steps
 from snapkit.restore.clients.repair import Repair, Repairer
 from snapkit.restore.clients.running_jobs import JobWatch
+from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.clients.stubs import claimed
 from snapkit.restore.journal import Journal
 from snapkit.restore.procedure import check_goal

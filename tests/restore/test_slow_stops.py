@@ -11,8 +11,8 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from snapkit import Client
-from snapkit.restore.clients.newer_tasks import NewerTasks
 from snapkit.restore.clients.running_jobs import Allocation
+from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.restore import apply, plan, resume
 from tests.restore.terminal import at_terminal
 from tests.support.agents import agent, bootstrap, servers, until, wait_for_key, wait_for_leader

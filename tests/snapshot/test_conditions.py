@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 import snapkit
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.schema.types import BY_TABLE
-from snapkit.snapshot.comparisons import ConditionError, select
+from snapkit.snapshot.condition_operators import ConditionError, select
 from snapkit.snapshot.conditions import parse_condition
 
 RECORD: Mapping[str, Any] = {

@@ -17,7 +17,7 @@ import pytest
 import snapkit
 from snapkit import training
 from snapkit._internal.bundled import shared
-from snapkit.training import live, story
+from snapkit.training import exercise_files, live
 from snapkit.training.exercises import PLANS
 from snapkit.training.learner import is_copy
 from snapkit.training.tutor import Exercise, Reply
@@ -144,7 +144,7 @@ def test_neither_notebooks_nor_checks_contain_the_answers() -> None:
 
 
 def test_the_compressed_story_equals_its_source() -> None:
-    assert json.loads(json.dumps(incident.story())) == story.stories()
+    assert json.loads(json.dumps(incident.story())) == exercise_files.stories()
 
 
 # -- the files of the exercises
@@ -177,9 +177,9 @@ FOUND = {
 
 def test_each_file_of_exercise_3_has_its_own_kind_of_damage(copy: Path) -> None:
     exercise = training.exercise(3)
-    assert sorted(story.shelf().values()) == sorted(FOUND) == sorted(training.KINDS)
-    assert list(story.shelf().values()) != list(training.KINDS), "their order tells nothing"
-    for file, kind in story.shelf().items():
+    assert sorted(exercise_files.shelf().values()) == sorted(FOUND) == sorted(training.KINDS)
+    assert list(exercise_files.shelf().values()) != list(training.KINDS), "their order tells nothing"
+    for file, kind in exercise_files.shelf().items():
         findings = snapkit.verify(exercise.folder / file).findings
         told = list(findings["Check"][findings["Severity"].isin(["error", "warning"])])
         assert told[:1] == ([FOUND[kind]] if FOUND[kind] else []), kind

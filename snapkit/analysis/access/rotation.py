@@ -19,7 +19,7 @@ from snapkit.analysis.access.holders import Holder
 from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.records.packed import Key, json_of
 from snapkit.archive import Source
-from snapkit.archive.age import Identity
+from snapkit.archive.age_encryption import Identity
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot, enter_snapshot, opens_snapshots
 

@@ -31,7 +31,7 @@ from snapkit._internal.schema.types import BY_TABLE, fields
 from snapkit._internal.time_units import MILLISECOND, SECOND
 from snapkit.analysis.records.packed import MAX_SECONDS, REPLICATED, number, replicates_acls, time_of
 from snapkit.errors import RecordError
-from snapkit.snapshot.keys import part_of_key
+from snapkit.snapshot.record_keys import part_of_key
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -32,7 +32,7 @@ from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError, So
 from snapkit.snapshot import Snapshot, Snapshots, open_snapshot
 from snapkit.snapshot.ids import key_named
 from snapkit.snapshot.secrets import masker
-from snapkit.snapshot.series_sources import list_series
+from snapkit.snapshot.series_arguments import list_series
 
 if TYPE_CHECKING:
     import pandas as pd

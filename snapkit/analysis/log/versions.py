@@ -53,7 +53,7 @@ from snapkit.analysis.records.excerpts import QUOTED, Excerpt, message_of
 from snapkit.analysis.records.packed import Key, index_of, version_tag
 from snapkit.errors import RecordError
 from snapkit.snapshot import Snapshot
-from snapkit.snapshot.keys import keys
+from snapkit.snapshot.record_keys import keys
 
 #: Actions after which an object does not exist.
 DELETIONS = (Verb.DELETED, Verb.PURGED)

@@ -30,7 +30,7 @@ from snapkit._internal.progress import with_progress
 from snapkit._internal.time_units import MILLISECOND
 from snapkit._internal.workers import Workers
 from snapkit.archive import DEFAULT_LIMITS, Limits, Progress
-from snapkit.archive.age import Identity
+from snapkit.archive.age_encryption import Identity
 from snapkit.archive.copy_marks import without_copies
 from snapkit.archive.locations import BackupAccess, Location, is_named, linked_files
 from snapkit.checks import parse_target
@@ -48,7 +48,7 @@ from snapkit.snapshot.conditions import parse_condition
 from snapkit.snapshot.extract import EXTRACTED
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 from snapkit.snapshot.ids import split_object
-from snapkit.snapshot.series_sources import SnapshotFiles, list_names
+from snapkit.snapshot.series_arguments import SnapshotFiles, list_names
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection

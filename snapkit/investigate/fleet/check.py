@@ -24,7 +24,7 @@ from snapkit.investigate.fleet.retention import Keep
 from snapkit.investigate.fleet.retention_decisions import Decision
 from snapkit.investigate.fleet.root_keys import keys_in
 from snapkit.investigate.fleet.unread import read_errors
-from snapkit.snapshot.series_sources import SnapshotFiles
+from snapkit.snapshot.series_arguments import SnapshotFiles
 
 
 # Exported as `snapkit.check_backups`.

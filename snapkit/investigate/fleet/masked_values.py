@@ -15,7 +15,7 @@ from snapkit._internal.schema.masking import entry_type, is_shown
 from snapkit._internal.schema.types import ANY, BY_TABLE, RecordType, Type, fields
 from snapkit.investigate.fleet.flat_rows import column_types
 from snapkit.investigate.fleet.old_masks import map_strings
-from snapkit.snapshot.comparisons import MaskedText, masked_error
+from snapkit.snapshot.condition_operators import MaskedText, masked_error
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from snapkit._internal.schema.codec import Buffer, from_json, pack, text, unpack
 from snapkit._internal.schema.types import Type
 from snapkit.errors import RecordError
-from snapkit.investigate.redact.letters import TABLES
+from snapkit.investigate.redact.pseudonym_alphabet import TABLES
 from snapkit.investigate.redact.values import ValueRedactor
 from snapkit.snapshot.keyring import VariableReader
 from snapkit.snapshot.root_keys import AEAD, NONCE

@@ -13,8 +13,8 @@ from snapkit._internal.schema.types import SENSITIVE, Type
 from snapkit.errors import RecordError
 from snapkit.investigate.redact.keywords import DEFAULTS
 from snapkit.investigate.redact.known_secrets import SHORTEST, KnownSecrets
-from snapkit.investigate.redact.letters import looks_replaced
 from snapkit.investigate.redact.profiles import Profile
+from snapkit.investigate.redact.pseudonym_alphabet import looks_replaced
 from snapkit.investigate.redact.scanner import Plan, Scanner
 
 MIN_LENGTH = 4  # of a value that is not like the words of Nomad's messages

@@ -6,7 +6,7 @@ import re
 from functools import lru_cache, partial
 
 from snapkit._internal.schema.credentials import HINT, PASSWORDS, RANDOM, SETTINGS, TOKENS, URL, Form
-from snapkit.investigate.redact.letters import looks_replaced
+from snapkit.investigate.redact.pseudonym_alphabet import looks_replaced
 
 #: `redact` replaces these forms first, in this order, and then `SETTINGS`. A different order would change replacements.
 _FIRST = (URL, *TOKENS, *PASSWORDS, *RANDOM)

@@ -13,8 +13,8 @@ import msgspec
 from snapkit._internal.schema.codec import MSGSPEC_ERRORS, Buffer, pack, text
 from snapkit._internal.schema.types import BY_BYTE, SENSITIVE, TYPES, Type, fields, type_name
 from snapkit.errors import RecordError, requires
-from snapkit.investigate.redact.letters import looks_replaced
 from snapkit.investigate.redact.profiles import all_fields
+from snapkit.investigate.redact.pseudonym_alphabet import looks_replaced
 from snapkit.investigate.redact.pseudonyms import UUID, WORDS
 from snapkit.investigate.redact.scanner import Scanner
 from snapkit.snapshot import Snapshot

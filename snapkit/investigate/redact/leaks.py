@@ -20,11 +20,11 @@ from snapkit.investigate.redact.events import EventRedactor, quotes
 from snapkit.investigate.redact.forms import secrets_by_form
 from snapkit.investigate.redact.keywords import CHECKSUM, DEFAULTS
 from snapkit.investigate.redact.known_secrets import KnownSecrets, collect_secrets, decode_peers
-from snapkit.investigate.redact.letters import LONG, looks_replaced
+from snapkit.investigate.redact.pseudonym_alphabet import LONG, looks_replaced
 from snapkit.investigate.redact.scanner import MAX_CACHED_STRINGS, Plan, Scanner, Steps, format_path
 from snapkit.investigate.redact.values import is_time
 from snapkit.snapshot import Snapshot, enter_snapshot
-from snapkit.snapshot.keys import keys
+from snapkit.snapshot.record_keys import keys
 from snapkit.snapshot.secrets import masker
 
 if TYPE_CHECKING:

@@ -2,7 +2,7 @@
 
 A pseudonym has the length and format of the original. Names are replaced word by word, and the characters between words
 are kept. So `web.front[0]`, `_nomad-task-<alloc id>-…` and `nightly/periodic-1795471701` still refer to the same
-objects. Long words and secrets are replaced with hashes, whose collisions are negligible (`letters.py`). For short
+objects. Long words and secrets become hashes, whose collisions are negligible (`pseudonym_alphabet.py`). For short
 ones, a permutation rules out collisions (`permutations.py`).
 """
 
@@ -22,8 +22,14 @@ import msgspec
 from snapkit._internal.formats import REPLACEMENTS
 from snapkit._internal.schema.credentials import SETTINGS, URL
 from snapkit.investigate.redact.forms import secrets_by_form
-from snapkit.investigate.redact.letters import LONG, TABLES, looks_replaced, random_bytes_for, replace_letters
 from snapkit.investigate.redact.permutations import Permutations
+from snapkit.investigate.redact.pseudonym_alphabet import (
+    LONG,
+    TABLES,
+    looks_replaced,
+    random_bytes_for,
+    replace_letters,
+)
 
 _CACHE_ENTRIES = 500_000  # maximum entries per cache
 
@@ -93,12 +99,12 @@ class Pseudonyms:
         return shake_256(seed).digest(size)
 
     def derive_letters(self, label: str, value: bytes, size: int, alphabet: str) -> bytes:
-        """Return pseudorandom letters of an alphabet in `letters.py`. Algorithm 1 returns arbitrary bytes instead."""
+        """Return pseudorandom letters from `pseudonym_alphabet.py`. Algorithm 1 returns arbitrary bytes instead."""
         derived = self.derive_bytes(label, value, size)
         return derived if self._algorithm == 1 else derived.translate(TABLES[alphabet])
 
     def _replace_letters(self, text: str) -> str:
-        """Replace the letters and digits of a string with those of the alphabets in `letters.py`."""
+        """Replace the letters and digits of a string with those of the alphabets in `pseudonym_alphabet.py`."""
         return replace_letters(text, self.derive_bytes("secret", text.encode(), random_bytes_for(text)))
 
     def _uuid(self, text: str) -> str:

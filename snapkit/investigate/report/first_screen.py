@@ -8,13 +8,13 @@ from snapkit._internal.display.dates import format_clock, format_day
 from snapkit._internal.display.html import as_ascii, page_style, render, style_sheet
 from snapkit._internal.display.incident_picture import key_of
 from snapkit._internal.display.text import counted, listed
+from snapkit.investigate.report.advice_line import what_to_do
+from snapkit.investigate.report.checklists import NO_LIMIT, checklists, lock_out_of
 from snapkit.investigate.report.evidence_files import EvidenceFile
 from snapkit.investigate.report.facts import Incident
 from snapkit.investigate.report.headline import answers, headline
 from snapkit.investigate.report.job_rows import job_rows
-from snapkit.investigate.report.next_steps import NO_LIMIT, checklists, lock_out_of
 from snapkit.investigate.report.sections import Section
-from snapkit.investigate.report.what_to_do import what_to_do
 from snapkit.investigate.triage.display import MAX_OPEN, finding_rows, fold_title, split_rows
 from snapkit.version import __version__
 

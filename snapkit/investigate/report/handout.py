@@ -21,7 +21,7 @@ from snapkit._internal.parameters import check_arguments, normalize_arguments
 from snapkit._internal.shortening import shorten
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.archive import DEFAULT_LIMITS, Limits, Progress, RereadableSource, Source, created_milliseconds
-from snapkit.archive.age import Identity
+from snapkit.archive.age_encryption import Identity
 from snapkit.checks import verify
 from snapkit.errors import SnapshotError
 from snapkit.findings import Report
@@ -32,7 +32,7 @@ from snapkit.investigate.report.sections import ROWS, CheckedSource, Section, Se
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.secrets import masker
 from snapkit.snapshot.series import SeriesOpener
-from snapkit.snapshot.series_sources import SnapshotFiles, list_files
+from snapkit.snapshot.series_arguments import SnapshotFiles, list_files
 
 
 @dataclass(frozen=True, slots=True)

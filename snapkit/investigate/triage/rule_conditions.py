@@ -10,7 +10,7 @@ from snapkit._internal.raftlog.verbs import BY_USERS
 from snapkit._internal.schema.types import BY_TABLE, fields
 from snapkit.errors import DID_YOU_MEAN, suggest
 from snapkit.investigate.triage.indicators import INDICATORS
-from snapkit.snapshot.comparisons import ConditionError, FieldComparison
+from snapkit.snapshot.condition_operators import ConditionError, FieldComparison
 from snapkit.snapshot.conditions import Condition, parse_condition
 
 ACTIONS = tuple(verb.value for verb in BY_USERS)  #: The values of `Action`

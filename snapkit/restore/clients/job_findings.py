@@ -13,9 +13,9 @@ from snapkit.restore.clients.dead_addresses import ADDRESS_KEPT
 from snapkit.restore.clients.displaced_ports import displaced_reasons
 from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, JobKey
 from snapkit.restore.clients.job_traits import saved_traits
-from snapkit.restore.clients.newer_tasks import NewerTask
 from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
+from snapkit.restore.clients.singleton_wait import NewerTask
 from snapkit.restore.messages import CHECKS, FOLLOW_STEPS, nomad_command, status_command
 from snapkit.snapshot import Snapshot
 

@@ -1,1 +1,1 @@
-"""What a terminal shows after a restore or a rollback. Scripts get the findings instead."""
+"""The result of a restore or a rollback, and what a terminal shows of it."""

@@ -9,7 +9,7 @@ from snapkit._internal.display.text import aligned, listed
 from snapkit.restore.clients import client_status
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.running_jobs import Workloads
-from snapkit.restore.outcome.screen import short_names
+from snapkit.restore.outcome.screen_layout import short_names
 from snapkit.restore.outcome.step_list import StepList
 from snapkit.restore.screen_lines import Line
 from snapkit.restore.state.after_restore import Checked

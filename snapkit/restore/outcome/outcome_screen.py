@@ -15,9 +15,9 @@ from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.disk_commands import sticky_recipe
 from snapkit.restore.messages import FOLLOW_STEPS, SWAP_TOKENS
 from snapkit.restore.outcome.job_rows import job_rows
-from snapkit.restore.outcome.screen import OutcomeScreen, with_commands_apart
+from snapkit.restore.outcome.result import Outcome, findings_to_read
+from snapkit.restore.outcome.screen_layout import OutcomeScreen, with_commands_apart
 from snapkit.restore.outcome.step_list import StepList
-from snapkit.restore.run import Outcome, findings_to_read
 from snapkit.restore.screen_lines import Line
 from snapkit.restore.state.after_restore import BLOCKED, Checked
 from snapkit.restore.state.replacement import Replacement

@@ -8,7 +8,7 @@ from itertools import groupby
 from snapkit._internal.display.text import counted, listed
 from snapkit.restore.clients.running_jobs import OperatorStep, StepKind
 from snapkit.restore.disk_commands import NodeCommand, node_blocks
-from snapkit.restore.outcome.screen import with_commands_apart
+from snapkit.restore.outcome.screen_layout import with_commands_apart
 from snapkit.restore.screen_lines import Line
 
 MAX_COMMAND = 200  # characters on the screen

@@ -34,7 +34,7 @@ from snapkit.restore.planning.node_effects import client_names
 from snapkit.restore.planning.plan_screen import plan_screen
 from snapkit.restore.planning.preflight import are_new_servers, predict, run_checks
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs
-from snapkit.restore.planning.screen import PlanScreen
+from snapkit.restore.planning.screen_layout import PlanScreen
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.cluster_identity import server_ids
 

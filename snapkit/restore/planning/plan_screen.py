@@ -20,7 +20,7 @@ from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.job_table import JobTable, job_names, job_table
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.node_findings import NEW_SERVERS
-from snapkit.restore.planning.screen import PlanScreen
+from snapkit.restore.planning.screen_layout import PlanScreen
 from snapkit.restore.planning.screen_warnings import (
     deployment_lines,
     error_lines,

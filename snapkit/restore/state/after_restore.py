@@ -35,9 +35,9 @@ from snapkit.restore.clients.client_probe import Probed, wait_for_connections
 from snapkit.restore.clients.job_findings import job_findings
 from snapkit.restore.clients.job_goals import Goals, JobKey
 from snapkit.restore.clients.last_reports import ClientWork, last_reports
-from snapkit.restore.clients.newer_tasks import NewerTask
 from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.running_jobs import JobWatch, Workloads
+from snapkit.restore.clients.singleton_wait import NewerTask
 from snapkit.restore.clients.unreachable import Orphan, find_orphans, orphan_findings, running_elsewhere
 from snapkit.restore.messages import CHECKS, nomad_command, status_command
 from snapkit.restore.options import TIMEOUT

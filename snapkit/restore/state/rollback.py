@@ -24,8 +24,8 @@ from snapkit.restore.planning.plan import ConfirmationError, Plan, RestoreError,
 from snapkit.restore.planning.plan_screen import rollback_screen
 from snapkit.restore.planning.preflight import Predicted
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
-from snapkit.restore.planning.screen import PlanScreen
-from snapkit.restore.run import RestoreRun
+from snapkit.restore.planning.screen_layout import PlanScreen
+from snapkit.restore.run_context import RestoreRun
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.safety_save import details_of, unused_path

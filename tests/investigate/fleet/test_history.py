@@ -23,7 +23,7 @@ from snapkit import training
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.investigate.fleet.catalog import Catalog, LeftOutWarning
-from snapkit.snapshot.comparisons import ConditionError
+from snapkit.snapshot.condition_operators import ConditionError
 from snapkit.snapshot.secrets import masker
 from tests.conftest import path_of
 from tests.support import forge

@@ -13,7 +13,7 @@ import pytest
 import snapkit
 from snapkit._internal.schema import credentials
 from snapkit.errors import SnapshotError
-from snapkit.investigate.redact import forms, letters, pseudonyms
+from snapkit.investigate.redact import forms, pseudonym_alphabet, pseudonyms
 from snapkit.investigate.redact import leaks as module
 from snapkit.investigate.redact.profiles import Profile
 from snapkit.investigate.redact.redactor import redact
@@ -156,7 +156,7 @@ EXPRESSIONS = {
     "public key": forms._PUBLIC_KEY,
     "addresses": pseudonyms._ADDRESS,
     "parts": pseudonyms._PARTS,
-    "hexadecimal digits": re.compile(letters._HEX.pattern.decode()),
+    "hexadecimal digits": re.compile(pseudonym_alphabet._HEX.pattern.decode()),
 }
 UNITS = (
     *(

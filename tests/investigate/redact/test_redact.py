@@ -26,8 +26,8 @@ from snapkit._internal.schema.types import ANY, BY_BYTE, BY_TABLE, TYPES, Record
 from snapkit.errors import ArchiveError, SnapshotError, SourceError, TargetExistsError
 from snapkit.investigate.redact import structs as packed
 from snapkit.investigate.redact.batches import Batch
-from snapkit.investigate.redact.letters import looks_replaced
 from snapkit.investigate.redact.profiles import Profile, field_rules, kept_fields, struct_of
+from snapkit.investigate.redact.pseudonym_alphabet import looks_replaced
 from snapkit.investigate.redact.pseudonyms import Pseudonyms
 from snapkit.investigate.redact.redactor import Redaction, Redactor, redact
 from snapkit.snapshot.salvage import write_salvaged

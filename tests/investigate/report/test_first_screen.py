@@ -14,13 +14,13 @@ from snapkit._internal.display.incident_picture import State
 from snapkit._internal.display.theme import tone_of
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
-from snapkit.investigate.report import facts, next_steps, sections
+from snapkit.investigate.report import facts, sections
+from snapkit.investigate.report.advice_line import what_to_do
+from snapkit.investigate.report.checklists import LockOut, checklists
 from snapkit.investigate.report.evidence_files import EvidenceFile, usable_snapshots
 from snapkit.investigate.report.facts import Incident, JobFacts
 from snapkit.investigate.report.headline import answers, headline
 from snapkit.investigate.report.job_rows import job_rows
-from snapkit.investigate.report.next_steps import LockOut, checklists
-from snapkit.investigate.report.what_to_do import what_to_do
 from snapkit.investigate.triage.display import finding_rows, fold_title, split_rows
 from snapkit.investigate.triage.findings import Link, Triage, TriageFinding
 from snapkit.investigate.triage.lock_out import RotationRow, lock_out_steps
@@ -437,7 +437,7 @@ def test_a_flagged_batch_job_shows_its_purge():
 
 @pytest.mark.essential
 def test_a_busy_week_with_a_revoked_token_is_not_urgent_and_deletes_nothing():
-    page = snapkit.handout(*sorted(DATA.parent.glob("tests/investigate/overview/quiet/*.snap"))).to_html()
+    page = snapkit.handout(*sorted(DATA.parent.glob("tests/investigate/report/quiet/*.snap"))).to_html()
     text = above_the_evidence(page)
     assert "exposed a management token, since revoked" in text
     assert "Urgent" not in text
@@ -502,7 +502,7 @@ def test_the_order_of_three_files_does_not_matter():
 
 @pytest.mark.slow
 def test_large_snapshots_list_only_the_objects_to_review(monkeypatch):
-    monkeypatch.setattr(next_steps, "MAX_BYTES_FOR_SECRETS", 0)
+    monkeypatch.setattr("snapkit.investigate.report.checklists.MAX_BYTES_FOR_SECRETS", 0)
     text = text_of(*INTRUSION[1:3])
     assert "policy anonymous · changed" in text
     assert "too large for this page to list the secrets" in text

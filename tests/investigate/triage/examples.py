@@ -1,13 +1,13 @@
 """For each rule, an example that triggers it and a near miss that does not. docs/generate.py lists the examples.
 
-A case is a text, followed by the steps of `stories.snapshots()`. The first step is the first snapshot.
+A case is a text, followed by the steps of `builders.snapshots()`. The first step is the first snapshot.
 """
 
 from __future__ import annotations
 
 from pathlib import Path
 
-from tests.investigate.triage.stories import (
+from tests.investigate.triage.builders import (
     NEXT_3_AM,
     deregistered,
     dispatched,

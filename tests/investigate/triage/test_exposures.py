@@ -7,8 +7,7 @@ from snapkit.investigate.overview.overview import overview
 from snapkit.investigate.triage.questions import questions
 from snapkit.snapshot.edit import Edits, edited
 from tests.conftest import path_of
-from tests.investigate.triage.examples import anonymous, operator, readable
-from tests.investigate.triage.stories import (
+from tests.investigate.triage.builders import (
     deregistered,
     env,
     gone,
@@ -22,6 +21,7 @@ from tests.investigate.triage.stories import (
     token,
     variable,
 )
+from tests.investigate.triage.examples import anonymous, operator, readable
 from tests.support import samples
 
 TOOL = token("tool")

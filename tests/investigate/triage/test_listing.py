@@ -10,7 +10,7 @@ from snapkit.investigate.triage.job_contents import content_indicators
 from snapkit.snapshot.secrets import masker
 from tests.cli import run
 from tests.conftest import path_of
-from tests.investigate.triage.stories import (
+from tests.investigate.triage.builders import (
     dispatched,
     env,
     gone,

@@ -8,7 +8,7 @@ import snapkit
 from snapkit.analysis.access.rotation import _root_keys, delete_command, unseen_jobs
 from tests.conftest import DATA, path_of
 from tests.histories.operations import PUBLIC_KEY
-from tests.investigate.triage.stories import env, gone, job, policy, put, role, snapshots, template, token, variable
+from tests.investigate.triage.builders import env, gone, job, policy, put, role, snapshots, template, token, variable
 from tests.runbooks.running import shell
 from tests.support.agents import binary, bootstrap, servers, wait_for_key
 

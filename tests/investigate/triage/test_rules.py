@@ -14,8 +14,7 @@ from snapkit.errors import SnapshotError
 from snapkit.investigate.triage import load_rules, triage
 from snapkit.investigate.triage.indicators import INDICATORS, SELF_EVIDENT
 from tests.cli import run
-from tests.investigate.triage.examples import EXAMPLES, IBANS, scheduler
-from tests.investigate.triage.stories import (
+from tests.investigate.triage.builders import (
     deregistered,
     env,
     gone,
@@ -27,6 +26,7 @@ from tests.investigate.triage.stories import (
     token,
     variable,
 )
+from tests.investigate.triage.examples import EXAMPLES, IBANS, scheduler
 from tests.support.samples import GO_TIME
 
 MINER = "xmrig -o stratum+tcp://pool.example:3333"

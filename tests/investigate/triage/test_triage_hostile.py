@@ -8,7 +8,7 @@ import pytest
 
 from snapkit.investigate.triage import triage
 from snapkit.investigate.triage.job_contents import content_indicators
-from tests.investigate.triage.stories import job, node, snapshots, token
+from tests.investigate.triage.builders import job, node, snapshots, token
 
 LONG = 300_000
 

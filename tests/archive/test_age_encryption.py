@@ -24,8 +24,8 @@ from hypothesis import strategies as st
 
 import snapkit
 from snapkit import archive
-from snapkit.archive import age, spool
-from snapkit.archive.age import IdentityError, IdentityMissingError, RecipientError, WrongIdentityError
+from snapkit.archive import age_encryption, spool
+from snapkit.archive.age_encryption import IdentityError, IdentityMissingError, RecipientError, WrongIdentityError
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError
 from tests.client.raw import large
 from tests.conftest import error_of, path_of
@@ -42,7 +42,7 @@ LARGE = large(1)
 
 def encrypt(data: bytes, *recipients: Any) -> bytes:
     out = io.BytesIO()
-    with age.encrypted(out, recipients or TO_ME) as write:
+    with age_encryption.encrypted(out, recipients or TO_ME) as write:
         for at in range(0, len(data), 50_000):
             write(data[at : at + 50_000])
     return out.getvalue()
@@ -233,7 +233,7 @@ def test_an_invalid_recipient_is_an_error_and_nothing_is_written(recipients: Seq
     out = io.BytesIO()
 
     def save() -> None:
-        with age.encrypted(out, recipients) as write:
+        with age_encryption.encrypted(out, recipients) as write:
             write(SMALL)
 
     fails(RecipientError, save)
@@ -243,13 +243,13 @@ def test_an_invalid_recipient_is_an_error_and_nothing_is_written(recipients: Seq
 @pytest.mark.parametrize("text", ["", "# none\n", "nonsense\n", f"{MINE}\n", "age1nobody"], ids=nameless)
 def test_a_recipients_file_without_keys_is_an_error(text: str, tmp_path: Path) -> None:
     (tmp_path / "recipients").write_text(text)
-    error = fails(RecipientError, lambda: age.parse_recipients(tmp_path / "recipients"))
+    error = fails(RecipientError, lambda: age_encryption.parse_recipients(tmp_path / "recipients"))
     assert str(tmp_path / "recipients") in error.place
 
 
 def test_without_pyrage_the_error_says_how_to_install_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "pyrage", None)
-    for do in (lambda: snapkit.open(SEALED, identity=MINE), lambda: age.parse_recipients(TO_ME)):
+    for do in (lambda: snapkit.open(SEALED, identity=MINE), lambda: age_encryption.parse_recipients(TO_ME)):
         with pytest.raises(SnapshotError, match="`pip install pyrage`"):
             do()
     with snapkit.open(SMALL):
@@ -379,7 +379,7 @@ def test_a_write_error_of_the_target_leaves_an_unfinished_file() -> None:
     out = Failing(b"", OSError(28, "No space left on device"))
 
     def save() -> None:
-        with age.encrypted(out, TO_ME) as write:
+        with age_encryption.encrypted(out, TO_ME) as write:
             write(LARGE)
 
     with pytest.raises(OSError, match="No space left"):
@@ -391,7 +391,7 @@ def test_an_exception_while_writing_leaves_an_unfinished_file() -> None:
     out = io.BytesIO()
 
     def save() -> None:
-        with age.encrypted(out, TO_ME) as write:
+        with age_encryption.encrypted(out, TO_ME) as write:
             write(LARGE)
             raise ZeroDivisionError
 
@@ -461,5 +461,5 @@ def test_verify_ignores_the_file_mode_of_an_encrypted_snapshot(tmp_path: Path) -
 
 @pytest.mark.parametrize("plugin", ["yubikey", "pq"])
 def test_a_plugin_recipient_is_called_unsupported(plugin: str) -> None:
-    with pytest.raises(age.RecipientError, match=r"not supported.*snapkit save - \| age"):
-        age.parse_recipients(f"age1{plugin}1{'q' * 58}")
+    with pytest.raises(age_encryption.RecipientError, match=r"not supported.*snapkit save - \| age"):
+        age_encryption.parse_recipients(f"age1{plugin}1{'q' * 58}")

@@ -23,7 +23,7 @@ from snapkit._internal.files import temporary_folder
 from snapkit._internal.raftlog.entries import OutsideLogError, find_log
 from snapkit._internal.time_units import EPOCH
 from snapkit.analysis.log import open_log
-from snapkit.archive import Source, age
+from snapkit.archive import Source, age_encryption
 from snapkit.archive.reading import read_meta
 from snapkit.emulator.api import ApiError
 from snapkit.emulator.cluster import SimulatedCluster
@@ -76,7 +76,10 @@ class Days:
     """The days of one server, in chronological order."""
 
     def __init__(
-        self, sources: Sequence[Source], identity: age.Identity | None, serve: Callable[[Source], SimulatedCluster]
+        self,
+        sources: Sequence[Source],
+        identity: age_encryption.Identity | None,
+        serve: Callable[[Source], SimulatedCluster],
     ):
         """Read the timestamps of the sources. `serve` opens one source."""
         self._identity = identity
@@ -215,7 +218,7 @@ def _name_of(source: Source) -> str:
     return re.sub(r"[^\w.+-]+", "-", stem) or "state"
 
 
-def _time_and_index(source: Source, identity: age.Identity | None) -> tuple[datetime | None, int | None]:
+def _time_and_index(source: Source, identity: age_encryption.Identity | None) -> tuple[datetime | None, int | None]:
     """Return the time and the Raft index of a state. A damaged file has neither, and fails when it is selected."""
     if hasattr(source, "read"):
         message = "A stream can be read only once"

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from snapkit.restore.clients.newer_tasks import MIN_STOP_TIMEOUT, TESTED_SERIES
+from snapkit.restore.clients.singleton_wait import MIN_STOP_TIMEOUT, TESTED_SERIES
 from snapkit.restore.clients.stop_times import CLEANUP, POSTSTOP, queue_time, stop_time
 from snapkit.restore.dialog import Dialog
 from snapkit.restore.planning.preflight_inputs import release

@@ -1,77 +1,25 @@
-"""The journal, the plan and the options that all steps of a restore share, and its result."""
+"""The journal, the plan and the options that all steps of a restore share."""
 
 from __future__ import annotations
 
 import os
 import shlex
 from collections.abc import Collection
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, cast
 
 import msgspec
-import pandas as pd
 
-from snapkit._internal.display.html import plain_line, render
 from snapkit._internal.hash_chain import ChainError
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
-from snapkit.diff.result import Changes
-from snapkit.findings import Finding, Report, findings_frame
-from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
 from snapkit.restore.journal import Journal, Status, moved_with
 from snapkit.restore.options import TIMEOUT, RestoreOptions, with_environment
-from snapkit.restore.outcome.screen import OutcomeScreen
+from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.state.after_restore import Checked
-
-
-@dataclass(frozen=True, slots=True)
-class Outcome:
-    """The result of a restore."""
-
-    status: Status  #: `restored`, `unchanged`, `rolled back` or `unclear`
-    message: str  #: The result as a sentence
-    report: Report | None  #: The findings of the check after the restore; None if there was no check in this call
-    drift: Changes | None  #: The differences from the backup; None if there was no check in this call
-    journal: str  #: The path of the journal
-    head: str  #: The SHA-256 of the journal's newest line. Store it separately
-    safety: str  #: The path of the saved pre-restore state; empty if it was not saved
-    workloads: Workloads | None = None  #: The actual state of each job; None if there was no check in this call
-    confirmation: str = ""  #: The text that confirms a rollback
-    ok: bool = True  #: Whether the cluster has the expected state, and the check found no error
-    state_ok: bool = True  #: Whether the cluster has the expected state, even if jobs are not running
-    server_error: str = ""  #: The server's error, if it returned one although it restored the backup
-    #: All that is left to do, in order, each with its `text` and maybe a `command`. It includes `workloads.steps`
-    next_steps: tuple[OperatorStep, ...] = ()
-    can_roll_back: bool = False  #: Whether the saved state exists, and is not that of new servers
-    needs_token_after: bool = False  #: Whether the cluster rejects the client's token, so that `token_after` was used
-    _routine: tuple[Finding, ...] = field(default=(), repr=False)  # the findings that tell the operator nothing new
-    _screen: OutcomeScreen | None = field(default=None, repr=False, compare=False)
-
-    def __repr__(self) -> str:
-        return plain_line(f"<Outcome {self.status}: {self.message}>")
-
-    def _repr_html_(self) -> str:
-        return render("outcome.html", outcome=self)
-
-    def to_frame(self) -> pd.DataFrame:
-        """Return the findings of the check after the restore. It has no rows if there was no check in this call."""
-        return findings_frame(self.report.finding_list if self.report is not None else ())
-
-
-def screen_of(outcome: Outcome) -> OutcomeScreen | None:
-    """Return what a terminal shows of an outcome; None if there was no check in its call."""
-    return outcome._screen
-
-
-def findings_to_read(outcome: Outcome) -> list[Finding]:
-    """Return the findings of an outcome, without those that only follow from the restore and its repair."""
-    if outcome.report is None:
-        return []
-    routine = set(outcome._routine)
-    return [finding for finding in outcome.report.finding_list if finding not in routine]
 
 
 @dataclass(frozen=True, slots=True)

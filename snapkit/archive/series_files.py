@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TypeAlias
 
 from snapkit._internal.files import read_errors
-from snapkit.archive.age import Identity
+from snapkit.archive.age_encryption import Identity
 from snapkit.archive.backup_search import Found, choose_backups, find_backups, is_server_directory
 from snapkit.archive.globbing import matching_paths
 from snapkit.archive.locations import BackupAccess, Location, has_backup_suffix, shown
