@@ -28,7 +28,7 @@ NAMES = {
     "snapkit.analysis.history": "snapkit.diff.history",
     "snapkit.analysis.job_actions": "snapkit.analysis.actions.jobs",
     "snapkit.analysis.job_signs": "snapkit.investigate.triage.job_indicators",
-    "snapkit.analysis.leads": "snapkit.investigate.triage.findings",
+    "snapkit.analysis.leads": "snapkit.investigate.triage.result",
     "snapkit.analysis.leads:Lead": "snapkit.investigate.triage.findings:TriageFinding",
     "snapkit.analysis.ledger": "snapkit.analysis.actions.ledger",
     "snapkit.analysis.log_audit": "snapkit.analysis.log.audit",

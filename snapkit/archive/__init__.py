@@ -19,8 +19,8 @@ from snapkit.archive.model import Progress as Progress
 from snapkit.archive.model import Source as Source
 from snapkit.archive.model import created_milliseconds as created_milliseconds
 from snapkit.archive.model import created_time as created_time
+from snapkit.archive.raft_directory import find_raft_snapshot as find_raft_snapshot
 from snapkit.archive.raft_snapshots import copies as copies
-from snapkit.archive.raft_snapshots import find_raft_snapshot as find_raft_snapshot
 from snapkit.archive.reading import read as read
 from snapkit.archive.reading import read_meta as read_meta
 from snapkit.archive.reading import read_unwrapped as read_unwrapped

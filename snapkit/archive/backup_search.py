@@ -33,7 +33,7 @@ from snapkit.archive.data_directory import find_data_directory
 from snapkit.archive.locations import BackupAccess, Location, is_named, list_files
 from snapkit.archive.model import BLOCK, created_time
 from snapkit.archive.other_files import foreign_encryption
-from snapkit.archive.raft_snapshots import find_raft_snapshot
+from snapkit.archive.raft_snapshots import newest_copy
 from snapkit.archive.sniffing import HEAD, Header, bytes_needed, sniff
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 
@@ -192,7 +192,10 @@ def backups_in(folder: Path, *, with_copies: bool = False) -> list[Path]:
 def is_server_directory(folder: Path) -> bool:
     """Whether a directory is a server's own, or holds its Raft snapshots. Its files are one state, and not backups."""
     with suppress(OSError, SnapshotError):
-        return find_data_directory(folder) is not None or bool(find_raft_snapshot(folder))
+        if find_data_directory(folder) is not None:
+            return True
+        copy, _ = newest_copy(folder)
+        return copy is not None
     return False
 
 

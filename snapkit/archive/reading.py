@@ -43,7 +43,8 @@ from snapkit.archive.model import (
 )
 from snapkit.archive.other_files import not_a_snapshot
 from snapkit.archive.pipes import in_background, prefetch
-from snapkit.archive.raft_snapshots import read_raft_directory, read_state
+from snapkit.archive.raft_directory import read_raft_directory
+from snapkit.archive.raft_snapshots import read_state
 from snapkit.archive.source import PeekedStream, open_decrypted
 from snapkit.archive.storage import describe
 from snapkit.archive.targz import Inflater, TarReader, read_first_meta

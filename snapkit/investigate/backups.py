@@ -29,7 +29,8 @@ from snapkit.errors import SnapshotError, SourceError
 from snapkit.investigate.report.handout import Handout, check_source, write_handout
 from snapkit.investigate.report.sections import ROWS, CheckedSource, SectionWriter
 from snapkit.investigate.triage import triage
-from snapkit.investigate.triage.findings import Triage, TriageFinding
+from snapkit.investigate.triage.findings import TriageFinding
+from snapkit.investigate.triage.result import Triage
 from snapkit.investigate.why import job_named
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.series import SeriesOpener

@@ -22,7 +22,7 @@ from snapkit.diff.field_groups import field_groups
 from snapkit.diff.history import ActionTable
 from snapkit.diff.result import Changes
 from snapkit.investigate.case import facts_of
-from snapkit.investigate.triage.findings import Triage
+from snapkit.investigate.triage.result import Triage
 from snapkit.jupyter.grid import first_rows, omitted_rows_note
 from snapkit.jupyter.tree import Node, TreeBuilder, record_kind
 from snapkit.jupyter.widgets import sentences

@@ -23,7 +23,7 @@ from snapkit.diff.history import ActionTable, actions_between
 from snapkit.diff.result import Changes
 from snapkit.investigate.case import Examined, Mark
 from snapkit.investigate.triage import triage
-from snapkit.investigate.triage.findings import Triage
+from snapkit.investigate.triage.result import Triage
 from snapkit.jupyter.browser import (
     Browser,
     by_index,

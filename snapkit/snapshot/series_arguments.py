@@ -13,7 +13,7 @@ from snapkit._internal.display.html import plain_line
 from snapkit._internal.parameters import expand_home
 from snapkit.archive import Source
 from snapkit.archive.age_encryption import Identity
-from snapkit.archive.raft_snapshots import find_raft_snapshot
+from snapkit.archive.raft_directory import find_raft_snapshot
 from snapkit.archive.series_files import files_of
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.snapshot.snapshot import Snapshot

@@ -4,6 +4,7 @@ The log has only authorized writes. It never has reads, denied requests, `alloc 
 """
 
 from snapkit.analysis.log.frames import as_timeline, namespaces, select
-from snapkit.analysis.log.server_log import LIMITS, Log, LogSource, LogWrite, enter_log, open_log
+from snapkit.analysis.log.log_write import LogWrite
+from snapkit.analysis.log.server_log import LIMITS, Log, LogSource, enter_log, open_log
 
 __all__ = ["LIMITS", "Log", "LogSource", "LogWrite", "as_timeline", "enter_log", "namespaces", "open_log", "select"]

@@ -9,11 +9,10 @@ from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.parameters import as_text, is_number_of
 from snapkit._internal.schema.types import TYPES
 from snapkit.analysis.log.authors import UNKNOWN, name_of_author
+from snapkit.analysis.log.log_write import LogWrite
 
 if TYPE_CHECKING:
     import pandas as pd
-
-    from snapkit.analysis.log.server_log import LogWrite
 
 
 def frame_of(writes: Iterator[LogWrite]) -> pd.DataFrame:

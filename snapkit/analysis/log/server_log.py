@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, Self, TypeAlias, overload
+from typing import TYPE_CHECKING, Any, Self, TypeAlias, overload
 
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
@@ -20,11 +20,12 @@ from snapkit._internal.remedies import remedy
 from snapkit._internal.schema.codec import to_json, unpack
 from snapkit._internal.schema.types import ANY, BY_TABLE, Type
 from snapkit._internal.time_units import HOUR, MINUTE, SECOND
-from snapkit.analysis.log.authors import SERVER, UNKNOWN, Author, Authors, is_user_write
+from snapkit.analysis.log.authors import SERVER, UNKNOWN, Authors, is_user_write
 from snapkit.analysis.log.frames import frame_of, is_token
+from snapkit.analysis.log.log_write import LogWrite
 from snapkit.analysis.log.outcomes import OutcomeEvidence
 from snapkit.analysis.log.summaries import describe_write
-from snapkit.analysis.log.versions import DELETIONS, REJECTED, ObjectVersions, ObjectWrite, objects_of, request_json
+from snapkit.analysis.log.versions import DELETIONS, ObjectVersions, ObjectWrite, objects_of, request_json
 from snapkit.analysis.records.names import names_in
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import copies
@@ -112,25 +113,6 @@ def enter_log(stack: ExitStack, log: LogSource | None, snapshots: Sequence[Snaps
         advice = "Pass a server's data directory, or the result of `snapkit.open_log()`."
         raise SnapshotError(f"The parameter log has the type {type(log).__name__}.", "", advice)
     return stack.enter_context(open_log(log, *snapshots))
-
-
-class LogWrite(NamedTuple):
-    """An object that an entry wrote."""
-
-    entry: Entry
-    author: Author
-    type: str  # Nomad's name of the request
-    write: ObjectWrite  # the object and the action
-    before: bytes | None = None  # the previous version of the object, packed; None if unknown or if there was none
-    summary: str = ""  # a sentence without its subject, such as `registered shop/web, version 4`
-
-    def __repr__(self) -> str:
-        return plain_line(f"<LogWrite {self.entry.index}: {self.summary or self.type}>")
-
-    @property
-    def was_refused(self) -> bool:
-        """Whether the servers rejected the request."""
-        return self.write.action == REJECTED
 
 
 class Log:

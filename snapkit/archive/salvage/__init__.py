@@ -29,7 +29,7 @@ from snapkit.archive.model import (
     Sink,
     parse_meta,
 )
-from snapkit.archive.raft_snapshots import find_raft_snapshot
+from snapkit.archive.raft_directory import find_raft_snapshot
 from snapkit.archive.salvage.damaged_container import DamagedState, from_archive, from_state
 from snapkit.archive.salvage.damaged_gzip import deflate_begin
 from snapkit.archive.salvage.proof import find_intact

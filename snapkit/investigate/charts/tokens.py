@@ -19,7 +19,7 @@ from snapkit.investigate.charts.chart import Chart, canvas_chart, empty_chart, r
 from snapkit.investigate.charts.labels import short, snapshot_name
 from snapkit.investigate.charts.time_axis import AXIS_HEIGHT, NAMES_HEIGHT, TimePlot
 from snapkit.investigate.triage import triage
-from snapkit.investigate.triage.findings import Triage
+from snapkit.investigate.triage.result import Triage
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
 
 TITLE = "Who did what, by token"

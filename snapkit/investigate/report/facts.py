@@ -28,8 +28,9 @@ from snapkit.analysis.records.packed import has_tokens
 from snapkit.errors import SnapshotError
 from snapkit.investigate.triage import triage
 from snapkit.investigate.triage.display import log_columns
-from snapkit.investigate.triage.findings import Triage, TriageFinding
+from snapkit.investigate.triage.findings import TriageFinding
 from snapkit.investigate.triage.lines import Line
+from snapkit.investigate.triage.result import Triage
 from snapkit.investigate.why import explain
 from snapkit.investigate.why.explanation import Explanation
 from snapkit.investigate.why.series import SnapshotSeries

@@ -11,8 +11,7 @@ from snapkit._internal.display.text import counted
 from snapkit._internal.time_units import SECOND
 from snapkit.investigate.report.facts import MAX_EXPLAINED, Incident, JobFacts
 from snapkit.investigate.report.headline import how_ended, moment
-from snapkit.investigate.why.display import leading_changes, marks_of
-from snapkit.investigate.why.explanation import Change
+from snapkit.investigate.why.explanation import Change, leading_changes, marks_of
 
 SCREEN_LINES = 16  # that the picture fills, if there are enough jobs
 

@@ -32,7 +32,7 @@ from snapkit.investigate.overview.charts import overview_charts
 from snapkit.investigate.overview.overview import MAX_CELL_LENGTH, overview, privileged_holders
 from snapkit.investigate.report.timeline_svg import timeline_svg, utc
 from snapkit.investigate.triage import triage
-from snapkit.investigate.triage.findings import Triage
+from snapkit.investigate.triage.result import Triage
 from snapkit.snapshot import Snapshot
 from snapkit.version import __version__
 

@@ -5,15 +5,13 @@ from __future__ import annotations
 import sys
 from collections import Counter
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from snapkit._internal.display.html import display, render
 from snapkit._internal.display.incident_picture import Axis, Cell, Column, Mark, key_of
 from snapkit._internal.display.text import counted
+from snapkit.investigate.triage.findings import Event, TriageContent, TriageFinding
 from snapkit.investigate.triage.questions import questions
-
-if TYPE_CHECKING:
-    from snapkit.investigate.triage.findings import Event, Triage, TriageFinding
 
 MAX_OPEN = 5  # findings before the fold
 MAX_OF_ONE_RULE = 3  # of these, unless there are no others
@@ -30,7 +28,7 @@ class FindingRow(NamedTuple):
     lane: list[Cell]
 
 
-def triage_html(triage: Triage) -> str:
+def triage_html(triage: TriageContent) -> str:
     """Return the findings as HTML for a notebook."""
     columns = [Column(*snapshot) for snapshot in triage.snapshots] or [Column(triage.source, None)]
     axis = Axis([*columns, *log_columns(triage.finding_list)])

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from snapkit._internal.display.text import listed, numbered
 from snapkit._internal.shortening import shorten
-
-if TYPE_CHECKING:
-    from snapkit.investigate.triage.findings import TriageFinding
+from snapkit.investigate.triage.findings import TriageFinding
 
 MAX_READERS = 2
 MAX_NAME = 60  # characters

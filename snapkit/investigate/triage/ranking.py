@@ -20,11 +20,12 @@ from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.action_texts import ActionTexts
 from snapkit.investigate.triage.exposures import Exposures
 from snapkit.investigate.triage.finding_writer import FindingWriter, title_match
-from snapkit.investigate.triage.findings import ExaminedSnapshot, Triage, TriageFinding
+from snapkit.investigate.triage.findings import ExaminedSnapshot, TriageFinding
 from snapkit.investigate.triage.links import linked
 from snapkit.investigate.triage.listing import ListWriter
 from snapkit.investigate.triage.matching import find_matches
 from snapkit.investigate.triage.next_steps import find_holders
+from snapkit.investigate.triage.result import Triage
 from snapkit.investigate.triage.routines import RECURRING
 from snapkit.investigate.triage.rule_files import FactFinder, Rule, load_rules
 from snapkit.investigate.triage.scoring import (

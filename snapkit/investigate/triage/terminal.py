@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from snapkit._internal.display.dates import DATE
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
+from snapkit.investigate.triage.findings import TriageContent, TriageFinding
 from snapkit.investigate.triage.lines import Line, count_kinds
-
-if TYPE_CHECKING:
-    from snapkit.investigate.triage.findings import Triage, TriageFinding
 
 # The limits of the default output. What exceeds one is counted.
 MAX_FINDING_LINES = 60
@@ -22,14 +19,14 @@ MAX_IN_FULL = 10  # errors
 MAX_TITLES = 3  # of additional rules in the text of a finding
 
 
-def as_text(triage: Triage, *, details: bool, hint: str) -> str:
+def as_text(triage: TriageContent, *, details: bool, hint: str) -> str:
     """Return what `Triage.to_text()` does."""
     text = _Text(triage, details, hint)
     return "".join(f"{plain_line(line)}\n" for line in text.lines())
 
 
 class _Text:
-    def __init__(self, triage: Triage, details: bool, hint: str) -> None:
+    def __init__(self, triage: TriageContent, details: bool, hint: str) -> None:
         self._triage = triage
         self._details = details
         self._hint = f" ({hint})" if hint else ""
@@ -147,7 +144,7 @@ def _fitting(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]
     return shown, left_out
 
 
-def _common_date(triage: Triage) -> str:
+def _common_date(triage: TriageContent) -> str:
     """Return the day or else the year of all snapshots, as the start of a formatted time. Empty if they differ."""
     times = [snapshot.time for snapshot in triage.snapshots if snapshot.time is not None]
     for pattern in (f"{DATE} ", "%Y-"):

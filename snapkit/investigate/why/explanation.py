@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit._internal.display import html
 from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.incident_picture import Axis, Column, Mark, State, short_job_name
 from snapkit._internal.display.text import counted
+from snapkit._internal.display.theme import tone_of
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.job_health import state_word
 from snapkit.errors import as_sentence
-from snapkit.investigate.why.display import explanation_html
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -196,7 +197,22 @@ class Explanation:
         return self.to_text().rstrip("\n")
 
     def _repr_html_(self) -> str:
-        return explanation_html(self)
+        """Return the answer, the picture, the facts, one command, and the evidence in a fold."""
+        axis = Axis([Column(moment.source, moment.time) for moment in self.moments])
+        states = [State(*tone_of(moment.state, moment.is_down)) for moment in self.moments]
+        changes = leading_changes(self)
+        body = html.render(
+            "why.html",
+            why=self,
+            name=short_job_name(self.job),
+            verdict=self._verdict(),
+            axis=axis,
+            lane=axis.job_lane(states, marks_of(self)),
+            changes=changes,
+            others=len(self.changes) - len(changes) + self.left_out,
+            evidence=self._evidence_html(),
+        )
+        return html.display(body)
 
     def _evidence_html(self) -> str:
         facts = [(html.label(label), html.escaped(text)) for label, text in (("Job", self.job), *self._facts())]
@@ -218,3 +234,17 @@ def utc_time(nanoseconds: int) -> datetime:
 
 def _named(moment: Moment) -> str:
     return f"{moment.source}, {format_time(moment.time)} UTC"
+
+
+def leading_changes(explanation: Explanation) -> list[Change]:
+    """Return the changes that belong to the answer: the first cause, and the triggers."""
+    cause = explanation.cause
+    return [change for change in explanation.changes if change is cause or change.role == "trigger"]
+
+
+def marks_of(explanation: Explanation) -> list[Mark]:
+    """Return the marks of the leading changes in the job's lane."""
+    marks = []
+    for change in leading_changes(explanation):
+        marks.append(Mark(change.snapshot, f"{change.role}: {change.headline}", is_open=change.role == "trigger"))
+    return marks

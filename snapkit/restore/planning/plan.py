@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, TypedDict, Unpack
+from typing import TYPE_CHECKING, Any, NamedTuple, Unpack
 
 import msgspec
 
@@ -31,6 +31,7 @@ from snapkit.restore.planning.impact import MANAGED, PARTICIPLES, Effect
 from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.job_table import job_table
 from snapkit.restore.planning.node_effects import client_names
+from snapkit.restore.planning.plan_content import PlannedArchive, PlannedCluster
 from snapkit.restore.planning.plan_screen import plan_screen
 from snapkit.restore.planning.preflight import are_new_servers, predict, run_checks
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs
@@ -69,35 +70,6 @@ class RollbackPrompt(NamedTuple):
 
 def prompt_of(error: ConfirmationError) -> RollbackPrompt | None:
     return error._prompt
-
-
-class PlannedArchive(TypedDict, total=False):
-    """What a plan records of the backup. Plans of earlier versions lack `server_ids` and `clients`."""
-
-    source: str  #: Its path or URL
-    sha256: str  #: Of the file
-    id: str | None
-    index: int | None
-    created: str | None
-    cluster_id: str | None
-    server_ids: list[str]
-    clients: list[str]  #: The names of those that are not down
-    keystore: str  #: Only if one was given
-
-
-class PlannedCluster(TypedDict, total=False):
-    """What a plan records of the live cluster. Plans of earlier versions lack the last four keys."""
-
-    address: str
-    region: str
-    cluster_id: str | None
-    index: int | None
-    taken: str
-    servers: list[str]  #: Each as `NAME RELEASE STATUS`
-    autopilot: dict[str, Any]
-    server_ids: list[str]
-    new_servers: bool
-    empty: bool  #: Whether it has no jobs and no variables
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.shell import shell_line
@@ -20,6 +19,7 @@ from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.job_table import JobTable, job_names, job_table
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.node_findings import NEW_SERVERS
+from snapkit.restore.planning.plan_content import PlanContent
 from snapkit.restore.planning.screen_layout import PlanScreen
 from snapkit.restore.planning.screen_warnings import (
     deployment_lines,
@@ -29,9 +29,6 @@ from snapkit.restore.planning.screen_warnings import (
     warning_lines,
 )
 from snapkit.restore.screen_lines import Line
-
-if TYPE_CHECKING:
-    from snapkit.restore.planning.plan import Plan
 
 MAX_LISTED = 5  # names in a step
 MAX_IN_PROMPT = 20  # jobs that lose data
@@ -47,7 +44,7 @@ _ONLY_OF_RESTORE = (DATA_LOST, "preflight.token-lost", "preflight.disk")
 
 
 def plan_screen(
-    plan: Plan, *, backup: Sequence[str] = (), accept: Collection[str] = (), every_job: bool = False
+    plan: PlanContent, *, backup: Sequence[str] = (), accept: Collection[str] = (), every_job: bool = False
 ) -> PlanScreen:
     """Return the screen of a plan.
 
@@ -90,7 +87,7 @@ def plan_screen(
 
 
 def rollback_screen(
-    plan: Plan, address: str, saved: datetime | None, effects: Sequence[Effect], jobs: Sequence[JobEffect]
+    plan: PlanContent, address: str, saved: datetime | None, effects: Sequence[Effect], jobs: Sequence[JobEffect]
 ) -> PlanScreen:
     """Return the screen for the rollback of a plan's restore. The effects are those of the rollback."""
     table = job_table(jobs)
@@ -114,27 +111,27 @@ def rollback_screen(
     )
 
 
-def has_unknown_clients(plan: Plan) -> bool:
+def has_unknown_clients(plan: PlanContent) -> bool:
     """Whether the servers are new, and the backup has clients whose tasks they can't see."""
     return any(finding.check == NEW_SERVERS for finding in plan.report.finding_list)
 
 
-def expected_checks(plan: Plan) -> Collection[str]:
+def expected_checks(plan: PlanContent) -> Collection[str]:
     """Return the checks whose warnings only follow from the fact that the servers are new and empty."""
     return _EXPECTED_IF_EMPTY if _is_empty_cluster(plan) else ()
 
 
-def _is_empty_cluster(plan: Plan) -> bool:
+def _is_empty_cluster(plan: PlanContent) -> bool:
     return plan.archive["cluster_id"] != plan.live["cluster_id"] and bool(plan.live.get("empty"))
 
 
-def _location(plan: Plan) -> str:
+def _location(plan: PlanContent) -> str:
     """Return the backup's path or URL, or "" if it was a stream."""
     source = plan.archive["source"]
     return source if "://" in source or Path(source).is_absolute() else ""
 
 
-def _title(plan: Plan, name: str) -> str:
+def _title(plan: PlanContent, name: str) -> str:
     try:
         created = datetime.fromisoformat(plan.archive["created"] or "").astimezone(UTC)
         taken = f"{format_time(created, seconds=False)} UTC"
@@ -146,7 +143,7 @@ def _title(plan: Plan, name: str) -> str:
     return f"Restore {name} ({taken}) into {plan.live['address']}{cluster}"
 
 
-def _preface(plan: Plan) -> Iterator[Line]:
+def _preface(plan: PlanContent) -> Iterator[Line]:
     if _is_empty_cluster(plan):
         yield Line("They get its cluster ID, clients, ACLs and keys.")
     else:
@@ -223,7 +220,7 @@ def _steps(jobs: Sequence[JobEffect], heading: str) -> Iterator[Line]:
     yield from _numbered([*steps, save])
 
 
-def _steps_on_new_servers(plan: Plan) -> Iterator[Line]:
+def _steps_on_new_servers(plan: PlanContent) -> Iterator[Line]:
     """Yield the five steps. The outcomes and the manual refer to their numbers."""
     save = f"If newer jobs have sticky data, save it: {SAVE_THE_DATA}"
     put_back = "Put saved data back."
@@ -239,7 +236,7 @@ def _steps_on_new_servers(plan: Plan) -> Iterator[Line]:
     )
 
 
-def _alternative(plan: Plan, backup: Sequence[str], *, is_large: bool) -> Iterator[Line]:
+def _alternative(plan: PlanContent, backup: Sequence[str], *, is_large: bool) -> Iterator[Line]:
     """Point to `recover` if the cluster works. There is a command only if it reverts all that the restore would."""
     is_copy = any(finding.check == COPY for finding in plan.report.finding_list)
     is_disconnected = any(job.disconnected for job in plan.jobs)
@@ -261,7 +258,7 @@ def _alternative(plan: Plan, backup: Sequence[str], *, is_large: bool) -> Iterat
         yield Line(remedy("recover_some"))
 
 
-def _decision(plan: Plan) -> str:
+def _decision(plan: PlanContent) -> str:
     if not plan.jobs:
         return f"{plan.summary}. {_data_loss_of_findings(plan)}".strip()
     if not has_unknown_clients(plan):
@@ -307,7 +304,7 @@ def _data_loss(jobs: Sequence[JobEffect]) -> str:
     )
 
 
-def _data_loss_of_findings(plan: Plan) -> str:
+def _data_loss_of_findings(plan: PlanContent) -> str:
     losses = [finding for finding in plan.report.finding_list if finding.check == DATA_LOST]
     certain = [loss.place for loss in losses if loss.severity == "error"]
     possible = [loss.place for loss in losses if loss.severity != "error"]

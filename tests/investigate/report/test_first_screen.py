@@ -22,8 +22,9 @@ from snapkit.investigate.report.facts import Incident, JobFacts
 from snapkit.investigate.report.headline import answers, headline
 from snapkit.investigate.report.job_rows import job_rows
 from snapkit.investigate.triage.display import finding_rows, fold_title, split_rows
-from snapkit.investigate.triage.findings import Link, Triage, TriageFinding
+from snapkit.investigate.triage.findings import Link, TriageFinding
 from snapkit.investigate.triage.lock_out import RotationRow, lock_out_steps
+from snapkit.investigate.triage.result import Triage
 from snapkit.investigate.triage.rotation_list import Rotation
 from snapkit.investigate.why.explanation import Change, Explanation
 from tests.cli import run

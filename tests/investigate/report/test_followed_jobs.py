@@ -6,7 +6,7 @@ import snapkit
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.health.records import Job, read
 from snapkit.investigate.report import facts
-from snapkit.investigate.triage.findings import Triage
+from snapkit.investigate.triage.result import Triage
 from tests.conftest import path_of
 
 

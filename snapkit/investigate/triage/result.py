@@ -1,0 +1,141 @@
+"""The result of `triage()`: its answer, and its findings as tables, JSON, text and HTML."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from snapkit._compat import with_old_arguments
+from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.display.html import plain_line
+from snapkit._internal.display.text import counted, numbered
+from snapkit._internal.parameters import normalize_arguments
+from snapkit.archive.locations import shown
+from snapkit.findings import Report
+from snapkit.investigate.triage.display import triage_html
+from snapkit.investigate.triage.findings import ExaminedSnapshot, TriageFinding
+from snapkit.investigate.triage.lines import Line, count_kinds
+from snapkit.investigate.triage.terminal import as_text
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+
+@dataclass(frozen=True, slots=True)
+class Triage(Report):
+    """The result of triage: the findings, the most urgent first, and all other user actions."""
+
+    finding_list: tuple[TriageFinding, ...]
+    snapshots: tuple[ExaminedSnapshot, ...] = ()  # the oldest first
+    #: A line for each finding, and then for each object with other actions that are not routine.
+    lines: tuple[Line, ...] = field(default=(), compare=False)
+    routine_lines: tuple[Line, ...] = field(default=(), compare=False)  # one for each object with routine actions
+    limits: tuple[str, ...] = ()  # sentences on what could not be examined
+    skipped_rules: tuple[str, ...] = ()  # the IDs of the rules that could not run without an earlier snapshot
+
+    def __repr__(self) -> str:
+        return plain_line(f"<Triage {self.source}: {self.summary}>")
+
+    @property
+    def ok(self) -> bool:
+        """Whether there is no error. With several snapshots, only what happened after the first one counts."""
+        return not any(finding.severity == "error" and not finding.in_baseline for finding in self.finding_list)
+
+    @property
+    def summary(self) -> str:
+        """The finding counts, such as `3 findings to review, 1 note`."""
+        notes = sum(finding.severity == "note" for finding in self.finding_list)
+        urgent = len(self.finding_list) - notes
+        counts = [f"{counted(urgent, 'finding')} to review"] if urgent else []
+        counts += [counted(notes, "note")] if notes else []
+        return ", ".join(counts) or "no findings"
+
+    @property
+    def verdict(self) -> str:
+        """The summary, as a sentence."""
+        return f"Triage: {self.summary}."
+
+    @property
+    def answer(self) -> str:
+        """What to look at first, in one or two sentences."""
+        errors = [finding for finding in self.finding_list if finding.severity == "error"]
+        recent = [finding for finding in errors if not finding.is_standing]
+        if errors:
+            lead = "Urgent" if recent else "Urgent, but from before the first snapshot"
+            first = (recent or errors)[0]
+            more = f" {counted(len(errors) - 1, 'more error')} below." if errors[1:] else ""
+            if first.token_made:
+                more = f" The token then made {numbered('finding', first.token_made)}.{more}"
+            return plain_line(f"{lead}: {first.named_title or first.title}.{more}")
+        for finding in self.finding_list:
+            if finding.severity == "warning" and not finding.is_history:
+                return plain_line(f"No rule found hard evidence. Review first: {finding.named_title or finding.title}.")
+        if any(finding.is_history for finding in self.finding_list):
+            return "Nothing is urgent: the exposed tokens were revoked. Rules miss some attacks, so read the list."
+        if self.lines:
+            return "No rule gave a warning. Rules miss some attacks, so read the list."
+        if self.routine_lines:
+            return "Only routine actions were found."
+        if len(self.snapshots) > 1:
+            return "No user action was found after the first snapshot."
+        return "No user action was found."
+
+    @property
+    def routine(self) -> tuple[tuple[str, int], ...]:
+        """The number of routine actions of each kind, such as `registered job`, the most frequent first."""
+        return count_kinds(self.routine_lines)
+
+    @property
+    def other_actions(self) -> pd.DataFrame:
+        """The user actions that no line of a finding has, in reading order.
+
+        Returns:
+            Place, When (UTC), Who (empty if unknown), What (str), Routine (boolean).
+        """
+        rows = []
+        for lines, is_routine in ((self._other_lines, False), (self.routine_lines, True)):
+            for line in lines:
+                rows += [(line.place, step.when, step.who, step.what, is_routine) for step in line.steps]
+        return typed_frame({"Place": "str", "When": "str", "Who": "str", "What": "str", "Routine": "boolean"}, rows)
+
+    @property
+    def _other_lines(self) -> list[Line]:
+        return [line for line in self.lines if line.number is None]
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the keys of any report, and `answer`, `limits`, `skipped_rules`, `other_actions` and `routine`."""
+        return {
+            **Report.to_json(self),  # `super()` fails in a dataclass with slots
+            "answer": self.answer,
+            "limits": list(self.limits),
+            "skipped_rules": list(self.skipped_rules),
+            "other_actions": list(map(_line_as_json, self._other_lines)),
+            "routine": dict(self.routine),
+        }
+
+    @property
+    def findings(self) -> pd.DataFrame:
+        """The findings. `Checks` has a list with the IDs of all rules that match."""
+        names = ("Check", "Severity", "Place", "Message", "Advice", "Title", "Also", "Why", "Innocent",
+                 "Who", "When", "What")  # fmt: skip
+        rows = [[shown(getattr(each, name.lower())) for name in names] for each in self.finding_list]
+        more = [[list(each.checks), shown(each.trail), each.in_baseline] for each in self.finding_list]
+        more_columns = {"Checks": "object", "Trail": "str", "InBaseline": "boolean"}
+        return typed_frame(names, rows).join(typed_frame(more_columns, more))
+
+    def _repr_html_(self) -> str:
+        return triage_html(self)
+
+    @with_old_arguments
+    @normalize_arguments
+    def to_text(self, *, details: bool = True, hint: str = "") -> str:
+        """Return the answer, a line for each finding and each other changed object, and the routine counted by kind.
+
+        With `details`, all findings follow in full, and every action is listed. Without, only the errors follow, and
+        the lines above a limit are counted. `hint` explains how to get the details.
+        """
+        return as_text(self, details=details, hint=hint)
+
+
+def _line_as_json(line: Line) -> dict[str, Any]:
+    return {"place": line.place, "actions": [step._asdict() for step in line.steps]}

@@ -1,0 +1,61 @@
+"""What a plan records of the backup and the cluster, and what its screens read of it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any, Protocol, TypedDict
+
+from snapkit.findings import Finding, Report
+from snapkit.restore.planning.impact import Effect
+from snapkit.restore.planning.job_effect import JobEffect
+
+
+class PlannedArchive(TypedDict, total=False):
+    """What a plan records of the backup. Plans of earlier versions lack `server_ids` and `clients`."""
+
+    source: str  #: Its path or URL
+    sha256: str  #: Of the file
+    id: str | None
+    index: int | None
+    created: str | None
+    cluster_id: str | None
+    server_ids: list[str]
+    clients: list[str]  #: The names of those that are not down
+    keystore: str  #: Only if one was given
+
+
+class PlannedCluster(TypedDict, total=False):
+    """What a plan records of the live cluster. Plans of earlier versions lack the last four keys."""
+
+    address: str
+    region: str
+    cluster_id: str | None
+    index: int | None
+    taken: str
+    servers: list[str]  #: Each as `NAME RELEASE STATUS`
+    autopilot: dict[str, Any]
+    server_ids: list[str]
+    new_servers: bool
+    empty: bool  #: Whether it has no jobs and no variables
+
+
+class PlanContent(Protocol):
+    """What the screens read of a `Plan`."""
+
+    @property
+    def archive(self) -> PlannedArchive: ...
+    @property
+    def live(self) -> PlannedCluster: ...
+    @property
+    def effects(self) -> tuple[Effect, ...]: ...
+    @property
+    def jobs(self) -> tuple[JobEffect, ...]: ...
+    @property
+    def report(self) -> Report: ...
+    @property
+    def summary(self) -> str: ...
+    @property
+    def confirmation(self) -> str: ...
+    @property
+    def has_new_servers(self) -> bool: ...
+    def errors(self, accept: Collection[str] = ()) -> list[Finding]: ...
