@@ -231,7 +231,7 @@ def _condense(actions: Sequence[Action]) -> Iterator[Action]:
     """Yield actions without the details that their changes repeat. Merge consecutive scheduled runs."""
     for action, group in groupby(actions, key=lambda each: each.action):
         consecutive = list(group)
-        are_scheduled = action == Verb.LAUNCHED and all(each.detail == SCHEDULED for each in consecutive)
+        are_scheduled = all(each.is_scheduled for each in consecutive)
         if are_scheduled and len(consecutive) > 1:
             yield replace(consecutive[-1], detail=f"{len(consecutive):,} runs {SCHEDULED}, the last one at this time")
         elif action == Verb.DISPATCHED:

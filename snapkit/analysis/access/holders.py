@@ -80,7 +80,7 @@ class Holder:
         texts = []
         for source in sources:
             names = ", ".join(policy for policy, origins in self.policies.items() if source in origins)
-            texts.append(f"{source}: {names}" if source.startswith("role ") else names)
+            texts.append(f"{source}: {names}" if is_role(source) else names)
         return "; ".join(texts)
 
 
@@ -229,6 +229,11 @@ class Holders:
                 created=None if pd.isna(created) else created,
                 doubts=doubts,
             )
+
+
+def is_role(source: str) -> bool:
+    """Whether a source in `Holder.policies` is a role."""
+    return source not in (DIRECT, "")
 
 
 def _holder(subject: Subject, policies: Iterable[str], name: str | None = None) -> Holder:

@@ -13,7 +13,7 @@ from functools import cache, cached_property, lru_cache
 from typing import Any, NamedTuple
 
 from snapkit.analysis.access.acl import Acl, split_name
-from snapkit.analysis.access.holders import DIRECT, Holder, Holders, field_of
+from snapkit.analysis.access.holders import DIRECT, Holder, Holders, field_of, is_role
 from snapkit.analysis.access.names import Names
 from snapkit.analysis.access.rules import Rules, RulesError, parse_rules
 from snapkit.analysis.access.scopes import (
@@ -229,7 +229,7 @@ def _describe(acl: Acl) -> tuple[str, str]:
 
 def _through(sources: Sequence[str]) -> str:
     """Return the roles through which a holder has a policy, such as ` through role ci`, or "" if it is direct."""
-    is_only_through_roles = all(source.startswith("role ") for source in sources)
+    is_only_through_roles = all(is_role(source) for source in sources)
     return f" through {' and '.join(sources)}" if is_only_through_roles else ""
 
 

@@ -49,10 +49,15 @@ class Describer:
             action = replace(action, detail=action.detail + action.message.shown(self._mask))
         if action.action not in _DESCRIBED or action.was_overwritten:
             return action
-        changes = self._items(action) if action.table == "variables" else _describe_change(action, self._mask, first)
-        changes = (
-            mask_credentials(changes, self._mask) if action.table.startswith("acl_") else changes
-        )  # namespaces and paths
+        if action.table == "variables":
+            changes = self._items(action)
+        elif _rewrites_same_permissions(action):
+            action = replace(action, has_same_content=True)
+            changes = SAME_CONTENT
+        else:
+            changes = _describe_change(action, self._mask, first)
+        if action.table.startswith("acl_"):
+            changes = mask_credentials(changes, self._mask)  # namespaces and paths
         if not changes:
             return action
         return replace(action, detail=f"{action.detail}, {changes}" if action.detail else changes)
@@ -85,6 +90,12 @@ class Describer:
         return "a new value"
 
 
+def _rewrites_same_permissions(action: Action) -> bool:
+    if action.before is None or action.after is None:
+        return False
+    return action.changes_permissions and content_of(action.before) == content_of(action.after)
+
+
 def _describe_change(action: Action, mask: Mask, first: Collection[str]) -> str:
     """Describe the changes of an action. For a new job, describe its programs if secrets are revealed.
 
@@ -93,8 +104,6 @@ def _describe_change(action: Action, mask: Mask, first: Collection[str]) -> str:
     before, after = action.before, action.after
     if after is None:
         return ""
-    if action.changes_permissions and before is not None and content_of(before) == content_of(after):
-        return SAME_CONTENT
     if action.table == "acl_policies":
         return _describe_policy(action)
     if action.table == "acl_tokens":

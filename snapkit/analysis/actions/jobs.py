@@ -300,7 +300,7 @@ class JobActions:
         if version is None:
             return self._action(Verb.LAUNCHED, job, "by its schedule, or somebody forced it", index=index, time=time)
         if not launch_time or _next_due(version, launch_time - SECOND) in (0, launch_time):
-            return self._action(Verb.LAUNCHED, job, SCHEDULED, index=index, time=time)
+            return self._action(Verb.LAUNCHED, job, SCHEDULED, index=index, time=time, is_scheduled=True)
         # A restore also sets back the time of the last launch.
         was_due = _next_due(version, self._last_launch(job, launch_time, version)) < launch_time
         if not was_due and not self._period.restored:
@@ -399,7 +399,7 @@ class JobActions:
                 # Nomad deletes a dead job together with its evaluations. A purge that comes after that still creates an
                 # evaluation. So if there is no other one, Nomad may have been first.
                 if self._may_be_collected(job, last) and self._evaluations_left[job] == 1:
-                    purge = replace(purge, detail=ALREADY_COLLECTED, is_unclear=True)
+                    purge = replace(purge, detail=ALREADY_COLLECTED, is_unclear=True, may_be_collected=True)
                 yield purge
             elif job not in self._known_jobs and job[1]:
                 registration = self._registrations_of_purged.get(job)
@@ -419,7 +419,7 @@ class JobActions:
             if collection := self._collections.get(job):
                 yield replace(purge, action=Verb.COLLECTED, detail=ENDED, index=collection.at, time=collection.time)
             elif self._may_be_collected(job, deletion.record):
-                yield replace(purge, action=Verb.COLLECTED, detail=ENDED_OR_PURGED, is_unclear=True)
+                yield replace(purge, action=Verb.COLLECTED, detail=ENDED_OR_PURGED, is_unclear=True, may_be_purged=True)
             else:
                 ending = "only ended" if can_end(deletion.record) else "was only stopped"
                 detail = f"perhaps it {ending}, and Nomad deleted it later"

@@ -102,7 +102,8 @@ def _find_actions(period: Period) -> Iterator[Action]:
     for action in actions:
         since, until = action.limits
         if period.restored and since < until and action.before is not None and action.after is None:
-            action = replace(action, detail="perhaps lost when somebody restored the cluster", is_unclear=True)
+            detail = "perhaps lost when somebody restored the cluster"
+            action = replace(action, detail=detail, is_unclear=True, may_be_collected=False, may_be_purged=False)
         yield action
     if period.restored:
         count = counted(len(period.restored), "object")

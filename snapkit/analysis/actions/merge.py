@@ -14,7 +14,7 @@ from dataclasses import replace
 
 from snapkit._internal.raftlog.verbs import BY_NOMAD, Verb
 from snapkit.analysis.actions.from_log import actions_of_log, with_author
-from snapkit.analysis.actions.jobs import ENDED, ENDED_OR_PURGED
+from snapkit.analysis.actions.jobs import ENDED
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import log_covers
 from snapkit.analysis.log import Log, LogWrite
@@ -100,8 +100,8 @@ class _Merge:
     def _add_unmatched(self, action: Action) -> None:
         """Add an action for which the log has no user write."""
         if action.action in (*BY_NOMAD, Verb.FORCED_RUN, Verb.RESTORED):  # the log does not list these
-            if action.detail == ENDED_OR_PURGED and self._is_covered(action):
-                action = replace(action, detail=ENDED, is_unclear=False)
+            if action.may_be_purged and self._is_covered(action):
+                action = replace(action, detail=ENDED, is_unclear=False, may_be_purged=False)
             self.actions.append(action)
             return
         if _is_a_guess(action) and self._is_covered(action):

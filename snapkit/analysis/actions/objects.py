@@ -66,6 +66,10 @@ class Action:
     lost_versions: int = 0  # how many versions of a job came between `before` and `after`, and left no record
     is_probe: bool = False  # whether it is on a job with which snapkit tested the clients after a restore
     sender: str = ""  # who did it without a token, such as `task of shop/deployer` or `node c1`; empty if unknown
+    has_same_content: bool = False  # whether the object was written, but is as it was before
+    may_be_collected: bool = False  # of a purge: whether Nomad may already have deleted the job
+    may_be_purged: bool = False  # of a garbage collection: whether a user may have purged the job instead
+    is_scheduled: bool = False  # of a launch: whether it is known to follow the schedule
 
     @property
     def changes(self) -> Sequence[FieldChange]:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.text import counted
 from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import HOUR
 from snapkit.analysis.health.deployments import outdated_version, rollout_health
 from snapkit.analysis.health.desired_allocations import Slot, live_slot, slots
@@ -235,7 +236,7 @@ class ClusterHealth:
             return health._replace(notes=notes)
         why = reason(health.why, *(note.summary for note in notes))
         if why == health.why:  # the last reason for the restarts is too long
-            why = reason(why, notes[0].summary.partition(", ")[0])
+            why = reason(why, first_clause(notes[0].summary, ", "))
         return health._replace(why=why, notes=notes)
 
     def _masked(self, health: JobHealth, job: Job) -> JobHealth:

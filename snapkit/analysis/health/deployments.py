@@ -8,11 +8,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import DAY, MINUTE
 from snapkit.analysis.health.desired_allocations import Slot, current_deployment, live_slot
 from snapkit.analysis.health.exit_reasons import quoted
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.job_health import JobHealth, clock_time, decisive, reason, waiting_time
+from snapkit.analysis.health.job_health import JobHealth, clock_time, reason, waiting_time
 from snapkit.analysis.health.record_index import Evidence
 from snapkit.analysis.health.records import Alloc, Deployment, Job, JobGroup, Rollout, decoded, nanoseconds
 from snapkit.analysis.health.tasks import failure_of, last_start, located
@@ -149,13 +150,13 @@ def _fault_of_new_version(evidence: Evidence, job: Job, allocs: Sequence[Alloc])
     for alloc in live:  # a canary is none of the job's slots
         slot = live_slot(evidence, alloc)
         if _is_broken(slot):
-            return f"{version} fails: {decisive(slot.why)}", slot.faults[0]
+            return f"{version} fails: {first_clause(slot.why)}", slot.faults[0]
     if unhealthy := [alloc for alloc in live if alloc.was_unhealthy]:
         return f"{version} did not become healthy", _unhealthy(unhealthy[0])
     evals = evidence.evals_of.get(job.key, ())
     for group in job.TaskGroups or ():
         if evals and evals[0].failed and (unplaced := evidence.placement.fault(job, group, evals[:1])):
-            return f"{version} can't start: {decisive(unplaced.summary)}", unplaced
+            return f"{version} can't start: {first_clause(unplaced.summary)}", unplaced
     return None
 
 

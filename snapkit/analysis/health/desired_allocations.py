@@ -9,10 +9,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
+from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import HOUR
 from snapkit.analysis.health.csi_claims import blocking_claim
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.job_health import MAX_WORDS, clock_time, decisive, reason
+from snapkit.analysis.health.job_health import MAX_WORDS, clock_time, reason
 from snapkit.analysis.health.placement import why_ineligible
 from snapkit.analysis.health.record_index import Evidence
 from snapkit.analysis.health.records import Alloc, Deployment, Eval, Job, JobGroup, Node, TaskRun, nanoseconds
@@ -332,7 +333,7 @@ def _failed_slot(evidence: Evidence, job: Job, alloc: Alloc, unplaced: Fault | N
     why = f"{fault.summary}{_attempts([alloc, *evidence.failed_predecessors(alloc)])}{where}"
     is_blocked = any(each.Status == "blocked" for each in evidence.evals_of.get(job.key, ()))
     if is_blocked and unplaced is not None and alloc.version < job.version:
-        return Slot("failed", reason(decisive(unplaced.summary), f"before: {why}"), alloc, faults=(unplaced, fault))
+        return Slot("failed", reason(first_clause(unplaced.summary), f"before: {why}"), alloc, faults=(unplaced, fault))
     deployment = current_deployment(evidence, job)
     if deployment is not None and deployment.Status == "failed" and alloc.DeploymentID == deployment.ID:
         # A failed deployment blocks rescheduling, whatever the reschedule policy allows.

@@ -139,7 +139,8 @@ def _exit(event: TaskEvent) -> Fault:
         kind, summary = Kind.OUT_OF_MEMORY, f"out of memory, exit code {code}".removesuffix(", exit code 0")
         detail = "The kernel killed the process, because it ran out of memory."
     elif code != "0":
-        kind, summary, detail = Kind.EXITED, f"exit code {code}", f"The process exited with code {code}."
+        detail = f"The process exited with code {code}."
+        return Fault(Kind.EXITED, f"exit code {code}", detail, started=True, exit_code=code)
     elif signal != "0":
         kind, summary, detail = Kind.EXITED, f"signal {signal}", f"The process was ended by signal {signal}."
     else:

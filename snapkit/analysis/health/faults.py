@@ -60,3 +60,4 @@ class Fault(NamedTuple):
     started: bool = False  # whether a process ran, so that it can have logs
     #: What the scheduler recorded against the nodes, such as `meta.rack`, `distinct_hosts` or `memory`.
     blockers: tuple[str, ...] = ()
+    exit_code: str = ""  # of the kind EXITED, as Nomad recorded it. Empty if a signal ended the process

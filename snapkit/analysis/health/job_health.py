@@ -66,11 +66,6 @@ def reason(*parts: str, lead: str = "") -> str:
     return text
 
 
-def decisive(why: str) -> str:
-    """Return the first part of a string from `reason()`."""
-    return why.partition("; ")[0]
-
-
 def clock_time(time: int, now: int) -> str:
     """Return a time in Unix nanoseconds such as `22:03 UTC`, with its date if that is not within a day of `now`."""
     try:

@@ -15,9 +15,10 @@ from zoneinfo import ZoneInfo
 from cronsim import CronSim, CronSimError
 
 from snapkit._internal.display.text import counted
+from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.job_health import JobHealth, clock_time, decisive, reason, waiting_time
+from snapkit.analysis.health.job_health import JobHealth, clock_time, reason, waiting_time
 from snapkit.analysis.health.record_index import Evidence
 from snapkit.analysis.health.records import NIL, Job, Periodic, decoded
 
@@ -90,7 +91,7 @@ def _periodic_health(evidence: Evidence, job: Job, children: Sequence[tuple[Job,
         return JobHealth("degraded", why, faults=(Fault(Kind.OTHER, why, job=job.ID),))
     last = runs[-1]
     if last.state in ("failed", "degraded"):
-        return JobHealth(last.state, reason(f"the last run failed: {decisive(last.why)}", upcoming))
+        return JobHealth(last.state, reason(f"the last run failed: {first_clause(last.why)}", upcoming))
     if stuck := _stuck_run(children, now):
         return stuck._replace(why=reason(stuck.why, "launches are skipped" if schedule.ProhibitOverlap else upcoming))
     if hung := _hung_run(evidence, schedule, children):
@@ -99,7 +100,7 @@ def _periodic_health(evidence: Evidence, job: Job, children: Sequence[tuple[Job,
     if last.state in ACTIVE and ended:
         run, previous = ended[-1]
         if previous.state == "failed" and run.SubmitTime >= job.SubmitTime:  # nobody has changed the job since
-            why = reason(f"the previous run failed: {decisive(previous.why)}", LAST_RUNS[last.state])
+            why = reason(f"the previous run failed: {first_clause(previous.why)}", LAST_RUNS[last.state])
             return JobHealth("recovering", why, faults=previous.faults, missing=previous.missing)
     if active > 1:
         return JobHealth("scheduled", reason(upcoming, f"{active:,} runs overlap"))
@@ -145,13 +146,13 @@ def _stuck_run(children: Sequence[tuple[Job, JobHealth]], now: int) -> JobHealth
         return None
     run, health = stuck[-1]
     age = f"run launched {waiting_time(max(now - run.SubmitTime, 0))} ago" if run.SubmitTime else ""
-    return JobHealth(health.state, reason(decisive(health.why), age), faults=health.faults, missing=health.missing)
+    return JobHealth(health.state, reason(first_clause(health.why), age), faults=health.faults, missing=health.missing)
 
 
 def _parameterized_health(runs: Sequence[JobHealth]) -> JobHealth:
     failed = sum(run.state == "failed" for run in runs)
     if runs and failed == len(runs):
-        return JobHealth("degraded", f"all its runs failed; the last one: {decisive(runs[-1].why)}")
+        return JobHealth("degraded", f"all its runs failed; the last one: {first_clause(runs[-1].why)}")
     past = f"{counted(len(runs), 'run')} recorded, none failed" if runs else "no runs recorded"
     if failed:
         past = f"{failed:,} of its {len(runs):,} runs failed"

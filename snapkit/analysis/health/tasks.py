@@ -54,6 +54,12 @@ def failure(tasks: Mapping[str, TaskRun]) -> str:
     return "" if fault is None else fault.summary
 
 
+def exit_code(tasks: Mapping[str, TaskRun]) -> str:
+    """Return the exit code with which an allocation failed, or "" if it failed for another reason."""
+    fault = _first_failure(tasks)
+    return "" if fault is None else fault.exit_code
+
+
 def _first_failure(tasks: Mapping[str, TaskRun], helpers: Collection[str] = ()) -> Fault | None:
     """Return the fault of the task that failed first. Nomad then kills the others. `helpers` are no main tasks."""
     faults = []

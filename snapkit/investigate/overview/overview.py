@@ -31,6 +31,7 @@ from snapkit.analysis.access.scopes import MANAGEMENT, SECRET_READS, explain, re
 from snapkit.analysis.health.cluster_health import NOT_FINE, ClusterHealth, headline, ranked
 from snapkit.analysis.health.job_health import JobHealth
 from snapkit.analysis.health.record_index import JobKey
+from snapkit.analysis.health.tasks import exit_code
 from snapkit.errors import SnapshotError
 from snapkit.investigate.overview.health_tables import LEGACY_STATES, TONES, Tone, failed_allocs, why_failed
 from snapkit.snapshot import Snapshot, opens_snapshots
@@ -47,13 +48,13 @@ COLOURS: dict[Tone, str] = {
     "quiet": "",
 }
 
-#: A task's failure reason -> its usual meaning.
-MEANINGS = {
-    "exit code 126": "command is not executable",
-    "exit code 127": "command not found",
-    "exit code 137": "probably SIGKILL; Nomad reported no OOM kill",
-    "exit code 139": "segmentation fault",
-    "exit code 143": "terminated by SIGTERM",
+#: An exit code -> its usual meaning.
+EXIT_CODES = {
+    "126": "command is not executable",
+    "127": "command not found",
+    "137": "probably SIGKILL; Nomad reported no OOM kill",
+    "139": "segmentation fault",
+    "143": "terminated by SIGTERM",
 }
 
 #: The permissions that make a token privileged, as scope and capability. The first includes all others.
@@ -312,8 +313,9 @@ def _failures(workload: ClusterHealth) -> OverviewPart:
     rows = []
     for alloc in failed[:ROWS]:
         why = why_failed(workload, alloc)
-        if why in MEANINGS:
-            why += f": {MEANINGS[why]}"
+        meaning = EXIT_CODES.get(exit_code(alloc.tasks))
+        if meaning and not alloc.is_lost:
+            why += f": {meaning}"
         changed = format_time(pd.Timestamp(alloc.ModifyTime, unit="ns")) if alloc.ModifyTime else ""
         cells = (f"{alloc.Namespace}/{alloc.JobID} {alloc.TaskGroup}", changed, why)
         rows.append(OverviewRow("failed", cells, ("allocs", alloc.ID)))

@@ -15,7 +15,6 @@ from snapkit._internal.display.text import told_apart
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import EMPTY_MAP, Buffer, pick
 from snapkit.analysis.actions import BY_NOMAD, SAME_CONTENT, Action, find_actions, mask_of, names_of_tokens
-from snapkit.analysis.actions.jobs import ALREADY_COLLECTED
 from snapkit.analysis.records.packed import Key
 from snapkit.investigate.triage.changed_values import is_tuning
 from snapkit.investigate.triage.routines import Routines
@@ -59,7 +58,9 @@ class ClusterActions:
         for action in self.all_actions:
             if action.action == Verb.TOUCHED and self._may_hide_a_change(action):
                 # Drop the records: they contain no change.
-                yield replace(action, action=Verb.CHANGED, detail=SAME_CONTENT, before=None, after=None)
+                yield replace(
+                    action, action=Verb.CHANGED, detail=SAME_CONTENT, has_same_content=True, before=None, after=None
+                )
             elif action.action not in BY_NOMAD and not action.is_routine:
                 yield action
 
@@ -120,7 +121,7 @@ class ClusterActions:
     def deletions(self) -> Mapping[tuple[str, Key], Action]:
         """The last action that deleted an object, by table and key."""
         deletions = [each for each in self.actions if each.action in (Verb.DELETED, Verb.PURGED)]
-        return {(each.table, each.key): each for each in deletions if each.detail != ALREADY_COLLECTED}
+        return {(each.table, each.key): each for each in deletions if not each.may_be_collected}
 
     def deletion_after(self, action: Action, table: str, key: Key) -> Action | None:
         """Return the action that deleted an object after another action; None if there is none."""

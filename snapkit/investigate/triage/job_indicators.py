@@ -17,7 +17,6 @@ from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import as_list, entries, pick
 from snapkit.analysis.actions import Action
-from snapkit.analysis.actions.jobs import ALREADY_COLLECTED
 from snapkit.analysis.health.periodic_jobs import NAMED_SCHEDULES
 from snapkit.analysis.records.changed_fields import split_path, task_settings
 from snapkit.analysis.records.packed import Key, index_of, job_of, json_of, number
@@ -61,7 +60,7 @@ class JobIndicators:
                 yield from self._dispatch_indicators(action)
             case Verb.SCALED:
                 yield from _scaling_indicators(action)
-            case Verb.PURGED if action.detail == ALREADY_COLLECTED:
+            case Verb.PURGED if action.may_be_collected:
                 yield Indicator("already-ended")
 
     def _version_indicators(self, action: Action) -> Iterator[Indicator]:

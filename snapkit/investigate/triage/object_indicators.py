@@ -11,7 +11,7 @@ from typing import NamedTuple
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import EMPTY_MAP, maps, pick, text
 from snapkit.analysis.access.acl import Acl
-from snapkit.analysis.actions import SAME_CONTENT, Action, resembles
+from snapkit.analysis.actions import Action, resembles
 from snapkit.analysis.records.packed import Key, index_of, json_of
 from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.changed_values import changed_tenfold, is_other_account, is_tuning, without_numbers
@@ -63,7 +63,7 @@ class ObjectIndicators:
         deletion = self._cluster.deletions.get((action.table, action.key))
         if action.action == Verb.CREATED and deletion and deletion.latest_index < action.latest_index:
             yield Indicator("recreated")
-        if action.detail.endswith(SAME_CONTENT):
+        if action.has_same_content:
             yield Indicator("rewritten")
 
     # -- permissions
@@ -170,7 +170,7 @@ class ObjectIndicators:
         was, now = (self._cluster.items(record) for record in (action.before, action.after))
         changed = [name for name in now if name in was and was[name] != now[name]]
         is_rotation = changed and was.keys() == now.keys() and all(map(_PASSWORD.search, changed))
-        if not is_rotation and not action.detail.endswith(SAME_CONTENT):
+        if not is_rotation and not action.has_same_content:
             yield Indicator("item-changed")
         for name in changed:
             if resembles(was[name], now[name]):
