@@ -43,7 +43,9 @@ HEALTH_CODE = {
         "rows.insert(1, 'Why', health.Why.mask(health.Why == ''))",
     ),
     "nodes": (
-        "health = snapkit.browse(snap, at='nodes').shown",
+        "view = snapkit.browse(snap)",
+        "view.show('nodes')",  # it omits Why if all nodes are healthy
+        "health = view.shown.reindex(columns=['Health', 'Why']).astype(view.shown.Health.dtype)",
         "rows.insert(0, 'Health', health.Health)",
         "rows.insert(1, 'Why', health.Why)",
     ),

@@ -373,6 +373,16 @@ def test_the_copied_code_has_the_health_and_imports_only_snapkit(opened, table, 
     assert health.equals(browser.grid.frame.iloc[sorted(browser.grid.positions)][["Health", "Why"]])
 
 
+def test_the_copied_code_works_if_all_nodes_are_healthy(opened):
+    browser = SnapshotBrowser(opened("v2.0.5/monday"), at="nodes")
+    assert "Why" not in browser.grid.columns
+    names = {}
+    exec(browser.grid.text("code"), names)
+    names["snap"].close()
+    assert set(names["rows"].Health) == {"ready"}
+    assert names["rows"].Why.isna().all()
+
+
 def test_the_copied_code_of_a_search_has_its_filter(open_: Open) -> None:
     browser = SnapshotBrowser(open_(path_of("v2.0.5/wednesday"), key="k"))
     browser.search("web")
