@@ -217,12 +217,14 @@ def at_a_terminal(typed: str, *arguments: object) -> subprocess.CompletedProcess
 def test_a_terminal_shows_the_plan_and_asks_for_confirmation(typed: str, friday: ServedCluster) -> None:
     done = at_a_terminal(typed, THURSDAY, "--journal", "j.jsonl")
     assert re.search(r"payments/payments +deleted", done.stderr), "the plan is shown first"
-    assert f"This replaces the whole state of {friday.address}, ACL tokens included." in done.stderr
+    assert f"into {friday.address}" in done.stderr
+    assert "All newer writes are reverted, ACL tokens included." in done.stderr
     assert done.returncode == (1 if typed == CONFIRM else 2)
     assert is_(friday, THURSDAY if typed == CONFIRM else FRIDAY)
     if typed == CONFIRM:
         back = at_a_terminal(typed, "--rollback", "j.jsonl")
-        assert "/j-before-rolled-back.snap first." in back.stderr
+        assert "is saved and then replaced" in back.stderr
+        assert "/j-before-rolled-back.snap" in back.stdout
         assert back.returncode == 1
         assert is_(friday, FRIDAY)
 

@@ -15,7 +15,15 @@ FILE = Path(__file__).parents[1] / "durations.tsv"
 QUICK = 0.05  # seconds
 QUICK_IF_DECIDING = 0.3
 #: The tests of the code that deletes, writes or advises.
-DECIDING = ("tests/analysis/", "tests/investigate/fleet/", "tests/restore/", "tests/runbooks/")
+DECIDING = (
+    "tests/analysis/",
+    "tests/diff/",
+    "tests/investigate/fleet/",
+    "tests/investigate/triage/",
+    "tests/investigate/why/",
+    "tests/restore/",
+    "tests/runbooks/",
+)
 #: A test is also slow if it needs a shared fixture that takes longer. Else the next test would pay for that fixture.
 QUICK_FIXTURE = 1.0
 
