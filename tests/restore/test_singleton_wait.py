@@ -1,9 +1,13 @@
 """The wait for newer tasks, and the offer to restart, on a mock. `test_slow_stops.py` has real clients."""
 
 import time
+from dataclasses import replace
 
 import pytest
 
+from snapkit.client.cluster_errors import ClusterError
+from snapkit.restore import procedure
+from snapkit.restore.clients import client_probe
 from snapkit.restore.clients.singleton_wait import MIN_STOP_TIMEOUT, TESTED_SERIES
 from snapkit.restore.clients.stop_times import CLEANUP, POSTSTOP, queue_time, stop_time
 from snapkit.restore.dialog import Dialog
@@ -119,6 +123,31 @@ def test_on_new_servers_a_client_without_a_probe_counts_until_its_restart_was_ad
     assert recovery.restarted == {"single"}
 
 
+def test_without_a_safety_snapshot_a_client_without_a_probe_counts_in_each_run(recovery):
+    recovery.lose("single")
+    recovery.has_new_servers = False
+    assert first_stop(recovery, ("accepts", "not probed")) is None
+    recovery.journal.end("restored", "")
+    recovery.check(("accepts", "not probed"))
+    assert recovery.restarted == set()
+    recovery.check(FOLLOWS)
+    assert recovery.restarted == {"single"}
+
+
+@pytest.mark.parametrize("earlier_probes", [None, IGNORES])
+def test_on_new_servers_a_failed_probe_holds_the_singletons_back(recovery, monkeypatch, earlier_probes):
+    def fail(*_):
+        raise ClusterError("No cluster leader")
+
+    recovery.lose("single")
+    first_stop(recovery, earlier_probes)
+    monkeypatch.setattr(client_probe, "probe_clients", fail)
+    checked = procedure.wake_clients(recovery.replacement, replace(recovery.checked, probes=None))
+    assert procedure.repair_jobs(recovery.replacement, checked).repair.restarted == {}
+    recovery.check(FOLLOWS)
+    assert recovery.restarted == {"single"}
+
+
 def test_a_rollback_waits_for_the_task_that_its_restore_is_still_stopping(recovery):
     recovery.lose("single")
     recovery.add_newer("unrelated")
@@ -198,3 +227,14 @@ def test_a_script_that_restarts_a_job_without_its_data_gets_the_name_of_the_copy
     (warning,) = recovery.findings("check.job-data").values()
     assert (warning.severity, warning.place) == ("warning", "job default/db")
     assert "newer-db.tar on n0" in warning.message
+
+
+@pytest.mark.parametrize("sticky", [True, False])
+def test_the_advice_to_restart_another_job_by_name_puts_the_data_first(recovery, sticky):
+    recovery.release("db", sticky=sticky)
+    recovery.release("report", kind="batch")
+    first_stop(recovery, None)
+    advice = recovery.findings("check.job-lost")["job default/report"].advice
+    recovery.check(FOLLOWS, named=["report"])
+    assert recovery.restarted == {"db", "report"}
+    assert advice.startswith("First put the saved data of default/db back") is sticky

@@ -61,11 +61,14 @@ def job_findings(
     in_steps = {step.job for step in workloads.steps}
     if workloads.steps:
         in_steps.update(stopped.job for stopped in workloads.leftovers)
+    data_first = _data_first(waiting_for_data)
     for job, state in workloads.jobs.items():
         affected = [allocation for allocation in by_job[job] if allocation.state == state]
         place = f"job {key_text(job)}"
         see_status = f"See `{status_command(job)}` for the reason"
         find_out = _how_to_find_out(job, waits_for_data=job in waiting_for_data)
+        if job not in waiting_for_data:
+            find_out = data_first + find_out
         if state in ("lost", "failed"):
             message = _what_has_ended(affected, may_have_newer=may_have_newer)
             if newer and job in newer:
@@ -78,6 +81,8 @@ def job_findings(
             advice = FOLLOW_STEPS if has_step else _how_to_restart(affected[0])
             if advice and job in waiting_for_data and not has_step:
                 advice = f"Put its saved data back first. {advice}"
+            elif advice and not has_step and affected[0].job_type == "batch":
+                advice = data_first + advice
             yield CHECKS[JOB_LOST if state == "lost" else JOB_FAILED].finding(place, message, advice)
         elif job in down:
             count = workloads.counts[job]
@@ -101,6 +106,14 @@ def job_findings(
                 place, _why_starting(affected), FOLLOW_STEPS if may_have_newer else see_status
             )
     yield from _stopped_allocation_findings(workloads)
+
+
+def _data_first(waiting_for_data: Collection[JobKey]) -> str:
+    """Return the sentence that precedes the advice to restart another job by name."""
+    if not waiting_for_data:
+        return ""
+    names = listed(sorted(map(key_text, waiting_for_data)), MAX_LISTED)
+    return f"First put the saved data of {names} back, because a restart by name includes all lost services. "
 
 
 def _what_has_ended(allocations: Sequence[Allocation], *, may_have_newer: bool) -> str:

@@ -20,6 +20,7 @@ from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.clients.stop_times import UNKNOWN_VERSION, queue_time, stop_time
 from snapkit.restore.journal import JournalEntry, newest_restore
+from snapkit.restore.state.after_restore import ready_nodes
 from snapkit.restore.state.replacement import Replacement
 from snapkit.snapshot import Snapshot
 
@@ -97,13 +98,14 @@ class RemovedAllocations:
     def _possible_nodes(self) -> dict[str, float]:
         """When each client began to stop its newer tasks.
 
-        An outcome advises the restart of a client that got no probe, and Nomad does not show that restart. So such a
-        client counts as restarted at the next probe that no other client ignores.
+        On new servers, an outcome advises the restart of a client that got no probe, and Nomad does not show that
+        restart. So such a client counts as restarted at the next probe that no other client ignores.
         """
-        unprobed: dict[str, float] = {}
+        unprobed = dict.fromkeys(ready_nodes(self._replacement.sent), math.inf)  # A failed probe records no client.
         is_advised = False
         for entry in self._replacement.done_since_upload(client_probe.STEP, "end"):
-            is_advised = is_advised or entry.step == "end"
+            if entry.step == "end":
+                is_advised = self._replacement.has_new_servers
             is_restarted = is_advised and not entry.details.get("ignoring")
             for node in entry.details.get("not_probed", ()):
                 since = _monotonic(entry) if is_restarted else math.inf
