@@ -113,10 +113,14 @@ class PeekedStream:
         self._progress = progress
         self._done = 0
         self.head = b""
-        while len(self.head) < BLOCK and (chunk := stream.read(BLOCK - len(self.head))):
-            if not isinstance(chunk, bytes):
-                raise SourceError("The stream does not return bytes.", "", "Open it in binary mode.")
-            self.head += chunk
+        not_binary = SourceError("The stream does not return bytes.", "", "Open it in binary mode.")
+        try:
+            while len(self.head) < BLOCK and (chunk := stream.read(BLOCK - len(self.head))):
+                if not isinstance(chunk, bytes):
+                    raise not_binary
+                self.head += chunk
+        except UnicodeDecodeError:
+            raise not_binary from None
         self._unread = self.head
 
     def read(self, size: int) -> bytes:

@@ -298,8 +298,8 @@ def test_an_impossible_file_name_is_a_source_error(name: str) -> None:
 
 
 def test_a_text_stream_is_refused() -> None:
-    error = refused(io.StringIO("text"), SourceError)
-    assert "binary mode" in error.advice
+    for stream in (io.StringIO("text"), io.TextIOWrapper(io.BytesIO(b"\x1f\x8b"), "utf-8")):
+        assert "binary mode" in refused(stream, SourceError).advice
 
 
 @pytest.mark.parametrize("source", [None, 5, [b""]])
