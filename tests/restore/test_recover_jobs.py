@@ -163,3 +163,11 @@ def test_only_real_calls_count_as_files_that_are_read():
     f = fileset("conf", "*.yml")
     """
     assert files_read(source) == ["in-string", "./nested", "var.path", "in-heredoc", "conf/*.yml"]
+
+
+def test_a_line_break_in_a_namespace_does_not_end_a_comment(tmp_path):
+    namespace = "a\necho b\n"
+    submission = {"Namespace": namespace, "JobID": "j", "Version": 0, "Format": "hcl2", "Source": 'job "j" {}'}
+    archive = samples.archive({"jobs": [version(0) | {"Namespace": namespace}], "job_submissions": [submission]})
+    _, source = write_files(archive, [("jobs", namespace, "j")], tmp_path)
+    assert shlex.split(source.command, comments=True) == []

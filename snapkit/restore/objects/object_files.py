@@ -126,7 +126,7 @@ def _variable_files(obj: ApiObject, variables: JobVariables, stem: Path) -> Iter
         number = f"-{counts[origin]}" if counts[origin] > 1 else ""
         path = Path(f"{stem}-{origin}{number}.hcl")
         comment = f"# The values that were submitted with {_SUBMITTED_WITH[origin]}: {shlex.quote(str(path))}"
-        yield ObjectFile(path, obj.table, obj.key, comment), content.encode()
+        yield ObjectFile(path, obj.table, obj.key, plain_line(comment)), content.encode()
 
 
 def _submitted_files(obj: ApiObject, stem: Path, mask: Mask) -> Iterator[tuple[ObjectFile, bytes]]:
@@ -141,7 +141,8 @@ def _submitted_files(obj: ApiObject, stem: Path, mask: Mask) -> Iterator[tuple[O
     if str(path).startswith("-"):
         words.append("--")
     arguments = shlex.join([*words, str(path)])
-    command = f"# To compare the submitted job file with the registered job: nomad job plan {arguments}"
+    # In a comment, quotes do not protect a line break.
+    command = plain_line(f"# To compare the submitted job file with the registered job: nomad job plan {arguments}")
     notes = [*job_file_notes(obj, mask), *variables.notes]
     if obj.needs_parsing:  # there is no job.json to prefer
         if obj.target != obj.key:
