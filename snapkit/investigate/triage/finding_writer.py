@@ -109,7 +109,7 @@ class FindingWriter:
         return tuple(events)
 
     def _exposure(self, score: ObjectScore, action: Action) -> Exposure | None:
-        """Return the exposure of an object, with its readers in the last snapshot that has this version."""
+        """Return the exposure of an object, with its readers in the snapshots that have this version."""
         exposure = self._exposures.of(score.matches)
         holder = self._holders.get(action)
         if exposure is None or holder is None or not self._readers_left:
@@ -117,8 +117,10 @@ class FindingWriter:
         from snapkit.analysis.access.readers import readers_of  # It imports pandas, which takes long.
 
         self._readers_left -= 1
+        indexes = range(action.latest_index, holder.snapshot.meta.index or 0)
+        earlier = [snapshot for snapshot in self._cluster.snapshots if (snapshot.meta.index or 0) in indexes]
         try:
-            return replace(exposure, readers=readers_of(holder.snapshot, action.table, action.key))
+            return replace(exposure, readers=readers_of([*earlier, holder.snapshot], action.table, action.key))
         except SnapshotError:  # a damaged ACL record
             return exposure
 

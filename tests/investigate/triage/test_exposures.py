@@ -138,6 +138,14 @@ def test_the_readers_of_a_job_are_asked_and_not_its_author():
     assert "token ci" not in str(questions({1: finding}))
 
 
+def test_a_reader_that_lost_its_access_counts_only_if_the_secret_was_there():
+    grant = readable("*")
+    during = by_place([TOOL, STORED], grant, gone(grant))[PLACE]
+    before = by_place([TOOL, grant], gone(grant), STORED)[PLACE]
+    assert during.exposure.readers == ("formerly anybody without a token",)
+    assert before.exposure.readers == ()
+
+
 def test_a_flagged_token_is_told_from_its_namesake():
     twin = token("twin", Name="root")
     found = by_place([], [twin, job("a", by="twin", sh=DOWNLOAD), job("b", by="root", sh=DOWNLOAD)])
