@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
-import pandas as pd
 
 from snapkit.errors import SnapshotError
 from snapkit.investigate.charts.canvas import CHIP, GAP, LABEL, LEFT, PAINT, RIGHT, ROW, Canvas
 from snapkit.investigate.charts.chart import Chart, canvas_chart, empty_chart
 from snapkit.investigate.charts.labels import number_text, short
+
+if TYPE_CHECKING:  # Jupyter's server imports this module, and pandas would delay its start
+    import pandas as pd
 
 
 def bar_chart(values: pd.Series[Any], title: str = "") -> Chart:
@@ -21,6 +23,8 @@ def bar_chart(values: pd.Series[Any], title: str = "") -> Chart:
         values: The numbers, by label. Without a title, their name is the subtitle.
         title: The title, with the unit of the numbers. The finding is then the subtitle. Default: the finding.
     """
+    import pandas as pd
+
     if not isinstance(values, pd.Series):
         message = f"bar_chart() does not support the type {type(values).__name__}."
         raise SnapshotError(message, advice="Pass a Series of numbers, such as snap.tables.Bytes.")
@@ -68,6 +72,8 @@ def as_numbers(values: pd.Series[Any]) -> Any:
 
 def label_text(label: Any) -> str:
     """Return a label as text. The parts of a tuple are joined. A missing value becomes `no job`."""
+    import pandas as pd
+
     parts: Sequence[Any] = label if isinstance(label, tuple) else (label,)
     known = [str(part) for part in parts if pd.isna(part) is not True]
     return short("/".join(known), 60) or "no job"

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
-import pandas as pd
 
 from snapkit._internal.display.text import counted
 from snapkit.errors import SnapshotError
@@ -15,6 +14,9 @@ from snapkit.investigate.charts.canvas import LABEL, LEFT, PAINT, POINT, RIGHT, 
 from snapkit.investigate.charts.chart import Chart, canvas_chart, empty_chart
 from snapkit.investigate.charts.labels import number_text
 from snapkit.investigate.charts.time_axis import AXIS_HEIGHT, TimePlot, days
+
+if TYPE_CHECKING:  # Jupyter's server imports this module, and pandas would delay its start
+    import pandas as pd
 
 HEIGHT = 260  # pixels of the plot
 LABEL_HEIGHT = 17
@@ -46,6 +48,8 @@ def growth_chart(values: pd.DataFrame, title: str = "") -> Chart:
         values: The numbers. The index has their times. Without a title, `values.columns.name` is the subtitle.
         title: The title, with the unit of the numbers. The finding is then the subtitle. Default: the finding.
     """
+    import pandas as pd
+
     if not isinstance(values, pd.DataFrame):
         message = f"growth_chart() does not support the type {type(values).__name__}."
         raise SnapshotError(message, advice=_ADVICE)
@@ -86,6 +90,8 @@ def growth_chart(values: pd.DataFrame, title: str = "") -> Chart:
 
 def _lines(values: pd.DataFrame) -> tuple[Any, list[Curve]]:
     """Return the times in order, and a line for each column that has a number. The largest change is first."""
+    import pandas as pd
+
     if values.empty:
         return [], []
     try:
