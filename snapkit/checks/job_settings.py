@@ -14,7 +14,9 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.snapshot.release import parse
+from snapkit.snapshot.secrets import masker
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +114,7 @@ def _unsupported_attributes(job: Any, group: Any) -> str:
         attribute = str(_get(constraint, "LTarget"))
         is_resolved = attribute.startswith("$") and _get(constraint, "Operand") != "distinct_hosts"
         if is_resolved and not _SUPPORTED_ATTRIBUTE.fullmatch(attribute):
-            unsupported.append(attribute)
+            unsupported.append(mask_credentials(attribute, masker(), free_text=True))
     return listed(list(dict.fromkeys(unsupported)), 3)
 
 

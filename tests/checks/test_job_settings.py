@@ -86,3 +86,12 @@ def test_a_reschedule_block_without_attempts_is_found_in_the_source_of_a_job():
     report = snapkit.verify(samples.archive({"jobs": jobs, "job_submissions": submissions}), "1.11.3")
     places = [each.place for each in report.finding_list if each.check == "target.job-setting"]
     assert places == ["job default/zero, group g"]
+
+
+def test_a_password_in_an_unsupported_attribute_is_masked():
+    constraint = {"LTarget": "${https://ci:hunter2hunter2@example.com}", "Operand": "="}
+    job = {"Namespace": "default", "ID": "j", "Constraints": [constraint], "TaskGroups": [{"Name": "g"}]}
+    report = snapkit.verify(samples.archive({"jobs": [job]}), "1.11.3")
+    (message,) = [each.message for each in report.finding_list if each.check == "target.job-setting"]
+    assert "example.com" in message
+    assert "hunter2" not in message
