@@ -49,13 +49,15 @@ def _require_one(sources: Mapping[str, str], advice: str) -> None:
 
 
 def backups_of_one_cluster(
-    sources: Sequence[str], on_note: Callable[[str], object] = lambda note: None
+    sources: str | Sequence[str], on_note: Callable[[str], object] = lambda note: None
 ) -> list[Location]:
     """Return the backups in directories, patterns or URLs, the newest first. Raise unless they are of one cluster.
 
     A header has the servers, but no cluster ID. So if the servers differ, one backup of each set is opened.
     `on_note` receives a sentence about the copies that were left out, if there are any.
     """
+    if isinstance(sources, str):
+        sources = [sources]
     if not all(sources):
         raise SourceError("No backups are specified.", "", _CHECK_PARAMETER)
     found = choose_backups(sources, BackupAccess(os.urandom(32)))
