@@ -7,6 +7,7 @@ import signal
 import sys
 import threading
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
@@ -28,17 +29,25 @@ def fail(stream: IO[bytes]) -> None:
     raise ValueError("full")
 
 
+def open_pipes():
+    """Return the pipes of this process. The threads of other tests may open files and sockets at any time."""
+    targets = set()
+    for handle in Path("/proc/self/fd").glob("*"):
+        with suppress(FileNotFoundError):  # it was closed meanwhile
+            targets.add(str(handle.readlink()))
+    return {target for target in targets if "pipe:" in target}
+
+
 @pytest.fixture(autouse=True)
 def _nothing_is_left() -> Iterator[None]:
-    def there() -> tuple[set[str], int]:
-        handles = len(list(Path("/proc/self/fd").iterdir())) if sys.platform == "linux" else 0
-        return {thread.name for thread in threading.enumerate()}, handles
+    def there() -> tuple[set[str], set[str]]:
+        return {thread.name for thread in threading.enumerate()}, open_pipes()
 
-    threads_before, handles_before = there()
+    threads_before, pipes_before = there()
     yield
-    threads, handles = there()  # Those of earlier tests may have ended meanwhile.
+    threads, pipes = there()  # Those of earlier tests may have ended meanwhile.
     assert threads <= threads_before
-    assert handles <= handles_before
+    assert pipes <= pipes_before
 
 
 @given(st.lists(st.binary(max_size=100), max_size=20), st.integers(1, 50))
