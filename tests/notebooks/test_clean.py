@@ -67,5 +67,8 @@ def test_a_notebook_uses_only_documented_names(path: Path) -> None:
     for node in ast.walk(ast.parse(code)):
         if isinstance(node, ast.ImportFrom) and node.module.startswith("snapkit"):
             used.update(f"{node.module}.{alias.name}" for alias in node.names)
+    if "snapkit.training" in used:  # a module, so the names that are taken from it count
+        used.remove("snapkit.training")
+        used.update(f"snapkit.{name}" for name in re.findall(r"\btraining\.\w+", code))
     assert used
     assert used <= documented
