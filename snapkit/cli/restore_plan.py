@@ -63,7 +63,8 @@ def prompt_for_restore(
         echo(f"This replaces the whole state of {address}, ACL tokens included.", err=True)
         echo(screen.data_loss or screen.decision, err=True)
     else:
-        file = write_beside(journal, screen.commands) if screen.has_long_commands else None
+        beside = journal.with_name(f"{journal.stem}-plan.json")  # the outcome writes the file of the journal itself
+        file = write_beside(beside, screen.commands) if screen.has_long_commands else None
         echo(*screen.lines(file=file, all_commands=True, width=_width_of(sys.stderr)), err=True)
     if any(error.check == DATA_LOST for error in planned.errors()):
         accepted = [*accepted, DATA_LOST]  # only because the lines above have named the loss

@@ -290,3 +290,12 @@ def test_references_to_the_manual_resolve_from_any_directory(tmp_path):
     for reference in references:
         page, _, anchor = reference.rpartition("#")
         assert manual.section(anchor)[:40] in (tmp_path / page).read_text(encoding="utf-8")
+
+
+def test_the_commands_of_an_outcome_do_not_replace_those_of_the_prompt(tmp_path, monkeypatch):
+    plan = released(*(job(f"db-{number}", migrate=True) for number in range(20)))
+    journal = tmp_path / "restore.jsonl"
+    monkeypatch.setattr(restore_plan, "prompt", lambda question: "")
+    restore_plan.prompt_for_restore(plan, ["night.snap"], "http://nomad", [], journal, is_saved=False)
+    (of_prompt,) = tmp_path.iterdir()
+    assert write_beside(journal, ["unpack"]) != of_prompt
