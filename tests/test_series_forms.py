@@ -2,6 +2,7 @@
 
 import io
 import json
+import os
 import re
 import shutil
 from contextlib import ExitStack
@@ -175,3 +176,9 @@ def test_backups_stay_open_and_work_like_a_list(files):
         assert [snapshot.meta.source for snapshot in backups] == files
         assert backups[-1].search("web").size
         assert backups[-1].cluster_id == backups[0].cluster_metadata.ClusterID.item()
+
+
+def test_a_path_with_a_name_in_bytes_is_read():
+    folder = DATA / "nightly/outage"
+    with os.scandir(os.fsencode(folder)) as entries:
+        assert snapkit.actions(entries).equals(snapkit.actions(folder))

@@ -91,7 +91,7 @@ def expand_home(location: str | os.PathLike[str] | int) -> str:
 
     papermill turns a name such as `20261109` into a number.
     """
-    text = str(location) if isinstance(location, int) else os.fspath(location)
+    text = str(location) if isinstance(location, int) else os.fsdecode(location)
     expanded = os.path.expanduser(text.strip())  # noqa: PTH111 - Path would raise for an unknown user
     return text if expanded == text or os.path.lexists(text) else expanded
 

@@ -12,7 +12,6 @@ from snapkit.cli.output import echo
 from snapkit.restore.dialog import Dialog, RestartOffer, Stage
 from snapkit.restore.outcome.screen_layout import short_names
 
-MAX_LISTED = 20  # jobs that are down. All that would start again are named
 #: The title of each stage, and its detail if it was left out.
 STAGES: dict[Stage, tuple[str, str]] = {
     "saved": ("Saved the state", "NO, so this can't be undone"),
@@ -54,7 +53,7 @@ class TerminalDialog(Dialog):
         """Ask whether to restart the jobs. The end of the input and Ctrl-C mean no."""
         echo("", err=True)
         if offer.down:
-            echo(f"Down: {short_names(offer.down, MAX_LISTED)}.", err=True)
+            echo(f"Down: {short_names(offer.down, len(offer.down))}.", err=True)
         if offer.stopped:
             names = short_names(offer.stopped, len(offer.stopped))
             echo(f"Had been stopped or deleted, and would START AGAIN: {names}.", err=True)

@@ -180,9 +180,13 @@ def offer_repair(replacement: Replacement, checked: Checked) -> Checked:
     workloads = _last_check(replacement, checked)
     dead = safe_to_restart(replacement, workloads)
     jobs = {allocation.job for allocation in dead}
-    newer = _newer_tasks(replacement, workloads).wait(dead)
+    tasks = _newer_tasks(replacement, workloads)
+    newer = tasks.wait(dead)
     ready = jobs - newer.keys()
-    dialog.passed("stopped", f"{len(ready):,} of {counted(len(jobs), 'job')}" if jobs else "")
+    detail = f"{len(ready):,} of {counted(len(jobs), 'job')}" if jobs else ""
+    if assumed := ready & tasks.unconfirmed(dead):
+        detail += f"; {len(assumed):,} assumed, because the client does not show it"
+    dialog.passed("stopped", detail)
     if ready and dialog.accepts(offer_of(replacement, ready)):
         checked.watch.start_over()  # The answer may have taken long.
         checked = repair_jobs(replacement, checked, only=ready)

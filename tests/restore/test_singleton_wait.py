@@ -238,3 +238,27 @@ def test_the_advice_to_restart_another_job_by_name_puts_the_data_first(recovery,
     recovery.check(FOLLOWS, named=["report"])
     assert recovery.restarted == {"db", "report"}
     assert advice.startswith("First put the saved data of default/db back") is sticky
+
+
+@pytest.mark.parametrize(("has_acls", "version"), [(True, "1.11.3"), (False, "1.11.3"), (True, "9.0.0")])
+def test_an_exit_that_no_client_has_shown_is_called_assumed(recovery, monkeypatch, has_acls, version):
+    details = {}
+    monkeypatch.setattr(Dialog, "passed", lambda self, stage, detail: details.update({stage: detail}))
+    recovery.release("single", kill_timeout=5)
+    recovery.cluster.has_acls = has_acls
+    recovery.cluster.node_stubs["n1"]["Version"] = version
+    offered(recovery, answer=False)
+    was_shown = has_acls and version == "1.11.3"
+    assert details["stopped"].startswith("1 of 1 job")
+    assert ("assumed" in details["stopped"]) != was_shown
+
+
+def test_one_failed_request_does_not_end_the_wait_for_a_client_without_a_probe(recovery, monkeypatch):
+    failures = iter([True])
+
+    def wait_for_connections(client, nodes, deadline):
+        return set(nodes) if nodes and next(failures, False) else set()
+
+    monkeypatch.setattr("snapkit.restore.clients.singleton_wait.wait_for_connections", wait_for_connections)
+    recovery.release("single")
+    assert first_stop(recovery, ("accepts", "not probed")) is None

@@ -52,8 +52,10 @@ def _switch_token(name: str) -> str:
 
 
 #: It asks the cluster which token to keep, so it can't delete the one in use. Management tokens are deleted first.
+#: It needs the evidence, because a pasted block goes on after a failed save.
 _DELETE_OTHER_TOKENS = (
-    "me=$(nomad acl token self | awk '/^Accessor ID/ {print $4}' | grep .)"
+    "ls evidence-*.snap >/dev/null"
+    " && me=$(nomad acl token self | awk '/^Accessor ID/ {print $4}' | grep .)"
     " && nomad acl token list -t '{{range .}}{{println .Type .AccessorID}}{{end}}' | sort -r"
     " | awk -v me=\"$me\" 'NF && $2 != me {print $2}' | xargs -r -n 1 nomad acl token delete"
 )
@@ -69,7 +71,7 @@ _ANNOUNCE = RotationStep(
 )
 _SAVE_EVIDENCE = RotationStep(
     "Save the evidence",
-    "The next steps destroy traces. Run all of them in one shell.",
+    "The next steps destroy traces, and the deletion of all tokens needs this file. Run all of them in one shell.",
     '(umask 077 && nomad operator snapshot save "evidence-$(date +%Y%m%d-%H%M%S).snap")',
 )
 _SWITCH = RotationStep(

@@ -42,6 +42,7 @@ COLLECTOR = b"(*AllocGarbageCollector).Run"
 COLLECTING = b"(*AllocGarbageCollector).destroyAllocRunner"
 MIN_STOP_TIMEOUT = 120.0  # seconds to wait in one call, unless the option `timeout` is longer
 POLL_INTERVAL = 1.0
+ATTEMPTS = 3  # failed requests in a row, after which a client counts as unreachable
 MAX_LISTED = 5  # names in one sentence
 
 #: Given a dead allocation, returns the IDs of the nodes that may run a newer copy, each with the `time.monotonic()` by
@@ -95,6 +96,7 @@ class NewerTasks:
         self._time_left = max(timeout, MIN_STOP_TIMEOUT)
         self._tell = tell
         self._settled: set[str] = set()  # the IDs of the nodes that there is no reason to ask again
+        self._idle: set[str] = set()  # those of them that have shown that they have stopped all removed allocations
 
     def wait(self, dead: Collection[Allocation]) -> dict[JobKey, NewerTask]:
         """Wait for the newer copies that can end in time. Return the jobs of which one may still run."""
@@ -120,10 +122,11 @@ class NewerTasks:
             for node, deadline in deadlines.items():
                 (unprobed if math.isinf(deadline) else stopping).add(node)
         # `unreachable.py` decides about the jobs of clients that do not respond.
-        self._settled |= wait_for_connections(self._client, unprobed - self._settled, deadline=0)
+        self._settled |= self._unreachable(unprobed - self._settled)
         collectors = self._collectors(stopping - self._settled)
         if idle := {node for node, collector in collectors.items() if collector == "idle"}:
             self._settled |= idle
+            self._idle |= idle
             self._on_idle(idle)
 
         running = {}
@@ -131,6 +134,16 @@ class NewerTasks:
             if task := self._newer_task(deadlines, collectors):
                 running[job] = task
         return running
+
+    def unconfirmed(self, dead: Iterable[Allocation]) -> set[JobKey]:
+        """Return the jobs of these dead allocations with a newer copy whose client has not shown its exit."""
+        by_job = self._deadlines_by_job(dead)
+        return {job for job, deadlines in by_job.items() if deadlines.keys() - self._idle}
+
+    def _unreachable(self, nodes: set[str]) -> set[str]:
+        for _ in range(ATTEMPTS):
+            nodes = wait_for_connections(self._client, nodes, deadline=0)
+        return nodes
 
     def _deadlines_by_job(self, dead: Iterable[Allocation]) -> dict[JobKey, dict[str, float]]:
         by_job: dict[JobKey, dict[str, float]] = {}
