@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from tests.cli import command as command_line
 from tests.cli import environment, run
+from tests.support.shells import STRICTEST, paste
 
 SHELLS = ("", "console", "bash", "sh", "shell")
 SET_UP = (
@@ -24,6 +25,8 @@ SET_UP = (
     ("python3", "-m", "venv"),
 )
 SERVERS = (("snapkit", "lab"), ("snapkit", "serve"))
+_BLOCK = re.compile(r"^((?:<!--[^\n]*-->\n)*)```(\S*)[^\n]*\n(.*?)^```$", re.M | re.S)
+_MARKER = re.compile(r"<!-- (?:exits with (?P<status>\d)|(?P<warns>warns)): (?P<part>.+) -->")
 
 
 class Block(NamedTuple):
@@ -34,7 +37,7 @@ class Block(NamedTuple):
 
 
 def blocks(page: str) -> list[Block]:
-    return [Block(*found) for found in re.findall(r"^```(\S*)[^\n]*\n(.*?)^```$", page, re.M | re.S)]
+    return [Block(language, text) for _, language, text in _BLOCK.findall(page)]
 
 
 def commands(found: list[Block]) -> Iterator[tuple[str, str]]:
@@ -54,13 +57,13 @@ def _commands(text: str) -> Iterator[tuple[str, str]]:
         elif with_prompt:
             assert found, f"output before any command: {line!r}"
             found[-1][1].append(line)
-        elif line.strip() and not line.startswith("#"):
+        elif line.strip():
             found.append((line, []))
     yield from ((command, "\n".join(output)) for command, output in found)
 
 
 def words_of(command: str) -> list[str]:
-    return [Path(word).name if word.endswith("bin/snapkit") else word for word in shlex.split(command, comments=True)]
+    return [Path(word).name if word.endswith("bin/snapkit") else word for word in shlex.split(command)]
 
 
 def runs(words: list[str]) -> bool:
@@ -96,8 +99,9 @@ def is_shown(shown: str, printed: str) -> bool:
 class Reader:
     """Follows a page as a reader would: runs its snippets in order, in the current folder.
 
-    A command can state its exit status: `# exits with 1`, and that it prints a warning: `# warns`. A server runs until
-    `close()`, on a free port. Commands after it get the environment variables that it prints.
+    Markers on the lines above a block apply to the commands that contain their text: `<!-- exits with 1: diff -->` and
+    `<!-- warns: recover -->`. A server runs until `close()`, on a free port. Commands after it get the environment
+    variables that it prints.
     """
 
     def __init__(self) -> None:
@@ -105,30 +109,31 @@ class Reader:
         self._servers: list[subprocess.Popen[str]] = []
 
     def read(self, page: str) -> None:
-        for block in blocks(page):
-            if block.language == "python":
-                run_like_a_notebook(block.text, self.names)
-            elif block.language in SHELLS:
-                for command, output in _commands(block.text):
-                    self.do(command, output)
+        for comments, language, text in _BLOCK.findall(page):
+            if language == "python":
+                run_like_a_notebook(text, self.names)
+            elif language in SHELLS:
+                for command, output in _commands(text):
+                    markers = [marker for marker in _MARKER.finditer(comments) if marker["part"] in command]
+                    expected = max((int(marker["status"] or 0) for marker in markers), default=0)
+                    self._do(command, output, expected, warns=any(marker["warns"] for marker in markers))
 
-    def do(self, command: str, output: str) -> None:
+    def _do(self, command: str, output: str, expected: int, *, warns: bool) -> None:
         words = words_of(command)
         if tuple(words[:2]) == ("snapkit", "serve"):
             self._serve(words)
         elif words[0] == "cd":
             os.chdir(words[1])
         elif words[0] == "export":
-            shown = subprocess.run(["/bin/sh", "-c", f"{command}; env -0"], capture_output=True, text=True, check=True)
+            shown = paste(f"{command}; env -0", check=True)
             before = dict(os.environ)
             for name, _, value in (line.partition("=") for line in shown.stdout.split("\0") if line):
                 if name != "_" and before.get(name) != value:
                     os.environ[name] = value
         elif runs(words):
             status, out, err = self._run(command, words)
-            expected = int(found[1]) if (found := re.search(r"# exits with (\d)", command)) else 0
             assert status == expected, f"{command}: {status}; {err}"
-            if "# warns" in command:
+            if warns:
                 assert err.startswith("snapkit: warning: "), f"{command}: {err}"
             else:
                 assert expected == 2 or not err, f"{command}: {err}"
@@ -136,11 +141,9 @@ class Reader:
 
     def _run(self, command: str, words: list[str]) -> tuple[int, str, str]:
         if words[0] == "snapkit" and not {"|", ">", "<", "&&"} & set(words) and "$(" not in command:
-            ran = run(*(name for word in words[1:] for name in _expanded(word, command)))
+            ran = run(*_arguments(command))
             return ran.status, ran.out, ran.err
-        done = subprocess.run(
-            ["/bin/sh", "-c", command], env=environment(), capture_output=True, text=True, timeout=60, check=False
-        )
+        done = paste(command, env=environment())
         return done.returncode, done.stdout, done.stderr
 
     def _serve(self, words: list[str]) -> None:
@@ -163,7 +166,7 @@ class Reader:
             self.names[name].close()
 
 
-def _expanded(word: str, command: str) -> list[str]:
-    """Expand a word as a shell does: its variables and, unless it is quoted, its patterns."""
-    quoted = f"'{word}'" in command or f'"{word}"' in command
-    return sorted(map(str, Path().glob(word))) if "*" in word and not quoted else [os.path.expandvars(word)]
+def _arguments(command: str) -> list[str]:
+    """Return the arguments that a pasted command gets. They must be the same in each shell."""
+    [printed] = {paste(f"printf '%s\\0' {command}", shell, check=True).stdout for shell in ("bash", STRICTEST)}
+    return printed.split("\0")[1:-1]

@@ -1,0 +1,67 @@
+"""Pastes text into an interactive shell.
+
+It differs from a script: both shells expand `!`, and zsh takes `#` as an argument. zsh also splits no variable into
+words, and rejects a pattern that matches no file.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
+
+import pytest
+
+_OPTIONS = {
+    "bash": ("--norc", "--noprofile", "--noediting", "-i"),
+    "zsh": ("--no-rcs", "--no-zle", "--no-prompt-sp", "--no-prompt-cr", "-i"),
+}
+_QUIET = {"PS1": "", "PS2": "", "PROMPT_COMMAND": "", "HISTFILE": ""}
+#: What an interactive bash prints when it starts without a terminal, and when it ends.
+_NOISE = re.compile(r"^(bash: cannot set terminal process group .*|bash: no job control in this shell|exit)\n", re.M)
+
+#: The shell for text that can run only once. zsh is the stricter one.
+STRICTEST = "zsh" if shutil.which("zsh") else "bash"
+#: Runs a test with the argument `shell` once for each shell.
+each_shell = pytest.mark.parametrize("shell", list(_OPTIONS))
+
+
+def paste(
+    text: str,
+    shell: str = STRICTEST,
+    *,
+    cwd: Path | None = None,
+    env: Mapping[str, str] | None = None,
+    check: bool = False,
+    timeout: float = 120,
+) -> subprocess.CompletedProcess[str]:
+    """Paste the text, and return its output and the exit status of its last command.
+
+    As in a terminal, the shell continues after an error, and a command that reads its input consumes the next lines.
+    With `check`, the first error ends the shell and fails the test.
+    """
+    program = shutil.which(shell)
+    if program is None:
+        pytest.skip(f"{shell} is not installed")
+    prologue = "set -e\n" if check else ""
+    done = subprocess.run(
+        [shell, *_OPTIONS[shell]],
+        executable=program,
+        input=f"{prologue}{text}\n",
+        cwd=cwd,
+        env={**(os.environ if env is None else env), **_QUIET},
+        capture_output=True,
+        encoding="utf-8",
+        timeout=timeout,
+        check=False,
+        start_new_session=True,  # Otherwise, the shell takes over the terminal of pytest.
+    )
+    done.stderr = _NOISE.sub("", done.stderr)
+    if check:
+        # `set -e` ignores a line that the shell can't parse or expand.
+        failed = done.returncode or re.search(rf"^{shell}: ", done.stderr, re.M)
+        assert not failed, f"{text}\nexit status {done.returncode}\n{done.stdout}{done.stderr}"
+    return done
