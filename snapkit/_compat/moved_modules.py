@@ -28,8 +28,8 @@ MOVED = {
     # modules
     "snapkit.analysis.health.claims": "snapkit.analysis.health.csi_claims",
     "snapkit.analysis.health.equipment": "snapkit.analysis.health.node_requirements",
-    "snapkit.analysis.health.evidence": "snapkit.analysis.health.record_index",
     "snapkit.analysis.health.implicit": "snapkit.analysis.health.implicit_constraints",
+    "snapkit.analysis.health.record_index": "snapkit.analysis.health.evidence",
     "snapkit.analysis.health.rollout": "snapkit.analysis.health.deployments",
     "snapkit.analysis.health.schedule": "snapkit.analysis.health.periodic_jobs",
     "snapkit.analysis.health.slots": "snapkit.analysis.health.desired_allocations",
@@ -98,6 +98,7 @@ MOVED = {
     "snapkit.restore.wording": "snapkit.restore.messages",
     "snapkit.server.days": "snapkit.emulator.served_states",
     "snapkit.snapshot.comparisons": "snapkit.snapshot.condition_operators",
+    "snapkit.snapshot.decoder": "snapkit.snapshot.nested_columns",
     "snapkit.snapshot.keys": "snapkit.snapshot.record_keys",
     "snapkit.text_files": "snapkit._internal.text_files",
     "snapkit.training.game_day.scene": "snapkit.training.game_day.history",

@@ -63,7 +63,7 @@ CHART_BARS = 20  # the largest groups, which --output draws without --limit
 @app.subcommand("overview friday.snap", "overview friday.snap --json")
 def overview(file: File, identity: Identity = None, json_: Json = False) -> None:
     """Show cluster status: jobs, nodes, recent failures, privileged tokens. Shorthand: `snapkit FILE`."""
-    from snapkit.analysis.health.cluster_health import NOT_FINE
+    from snapkit.analysis.health.job_states import NOT_FINE
     from snapkit.investigate.overview.overview import overview
 
     with opened(file, identity) as snapshot:

@@ -41,7 +41,8 @@ def triage(
     snapshots, only what happened after the first one counts.
     """
     from snapkit._internal.display.health_summary import cluster_headline
-    from snapkit.analysis.health.cluster_health import NOT_FINE, ClusterHealth, ranked
+    from snapkit.analysis.health.cluster_health import ClusterHealth, ranked
+    from snapkit.analysis.health.job_states import NOT_FINE
     from snapkit.analysis.records.packed import has_tokens
     from snapkit.investigate.triage import triage as run_triage
     from snapkit.investigate.triage.rule_files import load_rules

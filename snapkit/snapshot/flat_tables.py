@@ -23,7 +23,7 @@ from snapkit._internal.schema.task_events import with_masked_events
 from snapkit._internal.schema.types import BY_TABLE, RecordType, fields
 from snapkit.errors import RecordError
 from snapkit.snapshot.arrow_frames import to_frame
-from snapkit.snapshot.decoder import Own, Reader, Selection, dotted_columns, type_of_item
+from snapkit.snapshot.nested_columns import Own, Reader, Selection, dotted_columns, type_of_item
 from snapkit.snapshot.reservations import BEFORE_POSTSTART, ENDED, HOOKS, PHASES, phases_of
 from snapkit.snapshot.tables import TEXT
 from snapkit.snapshot.template_references import references

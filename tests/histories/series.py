@@ -14,7 +14,7 @@ from functools import cache, cached_property
 from pathlib import Path
 
 import snapkit
-from snapkit.analysis.health.cluster_health import NOT_FINE
+from snapkit.analysis.health.job_states import NOT_FINE
 from tests._internal.raftlog.servers import data_directory
 from tests.cli import run
 from tests.conftest import DATA, ORACLES

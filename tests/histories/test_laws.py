@@ -17,7 +17,7 @@ import pytest
 
 import snapkit
 from snapkit._internal.raftlog.entries import read_entries
-from snapkit.analysis.health.cluster_health import NOT_FINE, state_word
+from snapkit.analysis.health.job_states import NOT_FINE, state_word
 from snapkit.analysis.log import Log
 from tests.cli import command, environment
 from tests.histories.series import NAMES, series_named

@@ -1,50 +1,28 @@
-"""Determines the health of the nodes and jobs in a snapshot.
-
-Nomad's job status is too coarse: a job is "running" even if one of its groups has failed permanently. The rules here
-follow what Nomad's scheduler, deployment watcher, drainer and clients write into the records.
-Source: scheduler/reconciler and nomad/deploymentwatcher in Nomad; `aggregateAllocStatus` of its web UI.
-"""
+"""Collects the health of all nodes and jobs in a snapshot, and ranks the jobs."""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from snapkit._internal.display.frames import typed_frame
-from snapkit._internal.display.text import counted
-from snapkit._internal.schema.credentials import mask_credentials
-from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import HOUR
-from snapkit.analysis.health.deployments import outdated_version, rollout_health
-from snapkit.analysis.health.desired_allocations import Slot, live_slot, slots
-from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.inconsistencies import (
-    duplicate_indexes,
-    missing_registrations,
-    outside_pool,
-    unscheduled_version,
-)
-from snapkit.analysis.health.job_health import JobHealth, clock_time, reason, state_word, waiting_time
-from snapkit.analysis.health.notes import restart_note, rollback_note
+from snapkit.analysis.health.desired_allocations import live_slot
+from snapkit.analysis.health.evidence import Evidence, JobKey
+from snapkit.analysis.health.job_health import deleted_job_health, judge
+from snapkit.analysis.health.job_states import NOT_FINE, STATES, JobHealth, state_word
 from snapkit.analysis.health.periodic_jobs import is_parent, parent_health
-from snapkit.analysis.health.record_index import Evidence, JobKey
-from snapkit.analysis.health.records import Alloc, Job, Node, nanoseconds, read
+from snapkit.analysis.health.reasons import clock_time, waiting_time
+from snapkit.analysis.health.records import Alloc, Job, Node, read
 from snapkit.archive import Source
 from snapkit.snapshot import Snapshot, enter_snapshot
 
 if TYPE_CHECKING:
     import pandas as pd
 
-#: The states of a job, the worst first. `rank()` has the order of jobs.
-STATES = (
-    *("failed", "degraded", "recovering", "unknown", "waiting"),  # these need attention
-    *("deploying", "healthy", "scheduled", "finished", "scaled down", "stopped"),
-)
-NOT_FINE = STATES[:5]
-MAX_FAULTS = 5  # of a job
 SHORT_IDENTITY_TTL = HOUR  # The default is 24 hours
 
 
@@ -166,14 +144,14 @@ class ClusterHealth:
         for key, allocs in self.evidence.allocs_of.items():
             live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
             if key not in health and live:
-                health[key] = JobHealth("stopped", f"the job no longer exists, but {_still_run(live)}", _proof(live))
+                health[key] = deleted_job_health(live)
         return health
 
     def health_of(self, some_jobs: Iterable[Job]) -> dict[JobKey, JobHealth]:
         """Return the health of some jobs. A periodic or parameterized job is judged by its children among them."""
         jobs = {job.key: job for job in some_jobs}
         parents = {key: job for key, job in jobs.items() if not job.Stop and is_parent(job)}
-        health = {key: self._judge(job) for key, job in jobs.items() if key not in parents}
+        health = {key: judge(self.evidence, job) for key, job in jobs.items() if key not in parents}
         runs = defaultdict(list)
         for job in sorted(jobs.values(), key=lambda job: job.CreateIndex):
             if job.ParentID:
@@ -192,131 +170,5 @@ class ClusterHealth:
                 return True
         return False
 
-    def _judge(self, job: Job) -> JobHealth:
-        """Return the health of a job, based on its allocations."""
-        allocs = self.evidence.allocs_of.get(job.key, [])
-        groups = [group for group in job.TaskGroups or () if group.Count > 0]
-        if job.Stop or not groups:
-            return self._turned_off(job, allocs)
-        job_slots = [slot for group in groups for slot in slots(self.evidence, job, group, allocs)]
-        health = rollout_health(self.evidence, job, allocs, job_slots) or _summary(job, job_slots)
-        if health.works:
-            health = (
-                unscheduled_version(self.evidence, job, allocs)
-                or outdated_version(self.evidence, job, allocs)
-                or duplicate_indexes(job, allocs)
-                or missing_registrations(self.evidence, job, allocs)
-                or health._replace(why=reason(health.why, outside_pool(self.evidence, job, allocs)))
-            )
-        if health.state in NOT_FINE:
-            health = _with_extent(health, job, job_slots)
-        return self._masked(self._with_notes(health, job, job_slots), job)
-
-    def _turned_off(self, job: Job, allocs: Sequence[Alloc]) -> JobHealth:
-        """Return the health of a job that is stopped, or scaled to 0."""
-        state, why = ("stopped", "it was stopped") if job.Stop else ("scaled down", "its count is 0")
-        live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
-        fault = Fault(Kind.STOPPED, why, job=job.ID)
-        health = JobHealth(state, reason(why, _still_run(live)), (job.path, *_proof(live)), faults=(fault,))
-        if not job.Stop:
-            return health
-        evals = self.evidence.evals_of.get(job.key, ())
-        delayed = [waiting for waiting in evals if waiting.Status == "pending" and nanoseconds(waiting.WaitUntil)]
-        if not delayed:
-            return health
-        count = counted(len(delayed), "delayed evaluation")
-        note = Fault(Kind.OTHER, count, f"It is waiting for {count}. Nomad collects the job only after that.")
-        return health._replace(notes=(note,))
-
-    def _with_notes(self, health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobHealth:
-        running = [slot.alloc for slot in job_slots if slot.alloc is not None and slot.state == "running"]
-        rollback = rollback_note(self.evidence, job, self.evidence.allocs_of.get(job.key, ()))
-        notes = tuple(filter(None, (rollback, restart_note(self.evidence, running))))
-        if not notes or not health.works:
-            return health._replace(notes=notes)
-        why = reason(health.why, *(note.summary for note in notes))
-        if why == health.why:  # the last reason for the restarts is too long
-            why = reason(why, first_clause(notes[0].summary, ", "))
-        return health._replace(why=why, notes=notes)
-
-    def _masked(self, health: JobHealth, job: Job) -> JobHealth:
-        """Mask the credentials in the texts of a job's health, and add the job's ID to its faults."""
-
-        def mask(text: str) -> str:
-            return text and mask_credentials(text, self.snapshot.mask, free_text=True)
-
-        def shown(fault: Fault) -> Fault:
-            return fault._replace(job=job.ID, summary=mask(fault.summary), detail=mask(fault.detail))
-
-        faults, notes = tuple(map(shown, health.faults)), tuple(map(shown, health.notes))
-        return health._replace(why=mask(health.why), faults=faults, notes=notes)
-
 
 Workload = ClusterHealth  # its name in notebook cells that the explorer has generated
-
-
-def _with_extent(health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobHealth:
-    """Add how much of a job that needs attention is affected."""
-    if job.is_batch:  # work that is queued is not missing
-        missing = sum(slot.state in ("failed", "recovering") for slot in job_slots)
-    else:
-        missing = sum(not slot.works for slot in job_slots)
-    return health._replace(
-        missing=max(health.missing, missing / len(job_slots)),
-        is_down=not job.is_batch and not any(slot.may_serve for slot in job_slots),
-        faults=health.faults or (Fault(Kind.OTHER, health.why),),
-    )
-
-
-def _summary(job: Job, slots: Sequence[Slot]) -> JobHealth:
-    """Return the state of a job from its allocations."""
-    working = [slot for slot in slots if slot.works]
-    if len(working) == len(slots):
-        is_finished = job.is_batch and all(slot.state == "finished" for slot in slots)
-        return JobHealth("finished" if is_finished else "healthy", _counted(job, slots), works=True)
-    worst = min(slots, key=lambda slot: slot.rank)
-    state, why, lead = worst.state, worst.why, ""
-    if len({slot.group for slot in slots}) > 1:
-        why = f"{worst.group}: {why}"
-    if state == "starting":  # if a batch job has other allocations, some of its work is done or under way
-        state = "healthy" if job.is_batch and working else "deploying"
-    elif working or state == "degraded":
-        state = "degraded"
-        if len(slots) > 1:
-            lead = _counted(job, slots)
-    works = {"healthy": True, "deploying": None, "unknown": None}.get(state, False)
-    return JobHealth(state, reason(why, lead=lead), worst.proof, works=works, faults=_faults(slots))
-
-
-def _faults(slots: Sequence[Slot]) -> tuple[Fault, ...]:
-    """Return the different faults of some slots, the worst first."""
-    faults: dict[tuple[str, str], Fault] = {}
-    for slot in sorted(slots, key=lambda slot: slot.rank):
-        for fault in slot.faults:
-            faults.setdefault((fault.group, fault.summary), fault)
-    return tuple(faults.values())[:MAX_FAULTS]
-
-
-def _counted(job: Job, slots: Sequence[Slot]) -> str:
-    """Summarize the healthy allocations of a job: `3 of 4 run`, `runs on 3 nodes`, or `2 of 2 finished`."""
-    count = sum(slot.works for slot in slots)
-    finished = sum(slot.state == "finished" for slot in slots)
-    if finished == len(slots) == 1:
-        return "finished successfully"
-    state = ""
-    if finished:
-        state = "finished" if finished == count else "OK"
-    if job.is_system and len({slot.group for slot in slots}) == 1:  # there is one on each node
-        nodes = counted(count, "node") if count == len(slots) else f"{count:,} of {len(slots):,} nodes"
-        return f"{state or 'runs'} on {nodes}"
-    return f"{count:,} of {len(slots):,} {state or ('run' if len(slots) > 1 else 'runs')}"
-
-
-def _still_run(allocs: Sequence[Alloc]) -> str:
-    if len(allocs) == 1:
-        return "1 allocation still runs"
-    return f"{len(allocs):,} allocations still run" if allocs else ""
-
-
-def _proof(allocs: Iterable[Alloc]) -> tuple[str, ...]:
-    return tuple(f"allocs/{alloc.ID}" for alloc in allocs)

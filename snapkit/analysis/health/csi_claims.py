@@ -7,8 +7,8 @@ Source: `CSIVolume.claimWrite` in nomad/structs/csi.go, and client/allocrunner/c
 from __future__ import annotations
 
 from snapkit._internal.time_units import SECOND
+from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.record_index import Evidence
 from snapkit.analysis.health.records import Alloc, CsiVolume, Job, JobGroup, decoded
 from snapkit.analysis.health.specs import VolumeRequest
 

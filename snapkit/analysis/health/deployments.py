@@ -11,10 +11,11 @@ from snapkit._internal.display.text import listed
 from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import DAY, MINUTE
 from snapkit.analysis.health.desired_allocations import Slot, current_deployment, live_slot
+from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.exit_reasons import quoted
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.job_health import JobHealth, clock_time, reason, waiting_time
-from snapkit.analysis.health.record_index import Evidence
+from snapkit.analysis.health.job_states import JobHealth
+from snapkit.analysis.health.reasons import clock_time, reason, waiting_time
 from snapkit.analysis.health.records import Alloc, Deployment, Job, JobGroup, Rollout, decoded, nanoseconds
 from snapkit.analysis.health.tasks import failure_of, last_start, located
 

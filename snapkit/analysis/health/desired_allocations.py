@@ -12,10 +12,10 @@ from typing import NamedTuple
 from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import HOUR
 from snapkit.analysis.health.csi_claims import blocking_claim
+from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.job_health import MAX_WORDS, clock_time, reason
 from snapkit.analysis.health.placement import why_ineligible
-from snapkit.analysis.health.record_index import Evidence
+from snapkit.analysis.health.reasons import MAX_WORDS, clock_time, reason
 from snapkit.analysis.health.records import Alloc, Deployment, Eval, Job, JobGroup, Node, TaskRun, nanoseconds
 from snapkit.analysis.health.tasks import (
     failure,

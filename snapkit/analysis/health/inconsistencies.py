@@ -9,8 +9,9 @@ from snapkit._internal.display.text import counted
 from snapkit._internal.schema.codec import pack
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.constraints import is_in_pool
-from snapkit.analysis.health.job_health import JobHealth, name_or_count, reason, waiting_time
-from snapkit.analysis.health.record_index import Evidence
+from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.job_states import JobHealth
+from snapkit.analysis.health.reasons import name_or_count, reason, waiting_time
 from snapkit.analysis.health.records import Alloc, Job, JobGroup
 
 _NOMAD_SERVICE = pack("Provider") + pack("nomad")  # in a packed service

@@ -1,88 +1,168 @@
-"""Formats the reasons for a job's health: short, and with the main fact first."""
+"""Decides the state of one job, and whether it is down.
+
+Nomad's job status is too coarse: a job is "running" even if one of its groups has failed permanently. The rules here
+follow what Nomad's scheduler, deployment watcher, drainer and clients write into the records.
+Source: scheduler/reconciler and nomad/deploymentwatcher in Nomad; `aggregateAllocStatus` of its web UI.
+"""
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
-from typing import NamedTuple
+from collections.abc import Iterable, Sequence
 
-from snapkit._internal.display.dates import format_clock, format_time
-from snapkit._internal.display.text import counted, duration_text
-from snapkit._internal.shortening import shorten_words
-from snapkit._internal.time_units import HOUR, SECOND
-from snapkit.analysis.health.faults import Fault
+from snapkit._compat.modules import with_moved_names
+from snapkit._internal.display.text import counted
+from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.shortening import first_clause
+from snapkit.analysis.health.deployments import outdated_version, rollout_health
+from snapkit.analysis.health.desired_allocations import Slot, slots
+from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.analysis.health.inconsistencies import (
+    duplicate_indexes,
+    missing_registrations,
+    outside_pool,
+    unscheduled_version,
+)
+from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
+from snapkit.analysis.health.notes import restart_note, rollback_note
+from snapkit.analysis.health.reasons import reason
+from snapkit.analysis.health.records import Alloc, Job, nanoseconds
 
-MAX_WORDS = 12  # the maximum length of a reason
+__getattr__ = with_moved_names(__name__)
 
-
-class JobHealth(NamedTuple):
-    state: str  # one of `STATES` in `cluster_health.py`, such as `degraded`
-    why: str  # the reason, in at most 12 words
-    proof: tuple[str, ...] = ()  # the supporting records, such as `allocs/8f3c12ab-…`
-    type: str = ""  # service, batch, system or sysbatch
-    parent: str = ""  # the ID of its periodic or parameterized parent job, or ""
-    #: Whether its current version does its work. None: the snapshot can't tell, for example during a deployment.
-    works: bool | None = False
-    faults: tuple[Fault, ...] = ()  # why it does not work, the worst first
-    notes: tuple[Fault, ...] = ()  # restarts and rollbacks, which a job that works can have, too
-    missing: float = 0  # the share of its desired allocations that does not work
-    is_down: bool = False  # whether it should run all the time, and no allocation does
-    awaits_promotion: bool = False  # whether all its allocations run, and only healthy canaries have the new version
-
-    @property
-    def is_critical(self) -> bool:
-        """Whether it is shown in red, and raises an alert."""
-        return self.is_down or self.state == "failed"
-
-    @property
-    def detail(self) -> str:
-        """The reason in full sentences, or "" if `why` says everything."""
-        return " ".join(dict.fromkeys(fault.detail for fault in self.faults if fault.detail))
-
-    @property
-    def note(self) -> str:
-        """The notes in full sentences, or ""."""
-        return " ".join(note.detail for note in self.notes)
+MAX_FAULTS = 5  # of a job
 
 
-def state_word(state: str) -> str:
-    """Return a state for a sentence. A job can be `recovering` forever, although that sounds like progress."""
-    return "failing" if state == "recovering" else state
+def judge(evidence: Evidence, job: Job) -> JobHealth:
+    """Return the health of a job, based on its allocations."""
+    allocs = evidence.allocs_of.get(job.key, [])
+    groups = [group for group in job.TaskGroups or () if group.Count > 0]
+    if job.Stop or not groups:
+        return _turned_off(evidence, job, allocs)
+    job_slots = [slot for group in groups for slot in slots(evidence, job, group, allocs)]
+    health = rollout_health(evidence, job, allocs, job_slots) or _summary(job, job_slots)
+    if health.works:
+        health = (
+            unscheduled_version(evidence, job, allocs)
+            or outdated_version(evidence, job, allocs)
+            or duplicate_indexes(job, allocs)
+            or missing_registrations(evidence, job, allocs)
+            or health._replace(why=reason(health.why, outside_pool(evidence, job, allocs)))
+        )
+    if health.state in NOT_FINE:
+        health = _with_extent(health, job, job_slots)
+    return _masked(evidence, _with_notes(evidence, health, job, job_slots), job)
 
 
-def reason(*parts: str, lead: str = "") -> str:
-    """Join the parts of a reason with semicolons, most important first. Parts beyond the word limit are omitted.
-
-    `lead` is an optional prefix, added only if it fits.
-    """
-    first, *others = list(filter(None, "; ".join(parts).split("; "))) or [""]  # a part can be a whole reason itself
-    text = shorten_words(first, MAX_WORDS)
-    if lead and len(f"{lead} {text}".split()) > MAX_WORDS:
-        return text
-    text = "; ".join(filter(None, (lead, text)))
-    for part in others:
-        if len(f"{text} {part}".split()) > MAX_WORDS:
-            break
-        text = f"{text}; {part}"
-    return text
+def deleted_job_health(running: Sequence[Alloc]) -> JobHealth:
+    """Return the health of a job that was purged while these allocations run."""
+    return JobHealth("stopped", f"the job no longer exists, but {_still_run(running)}", _proof(running))
 
 
-def clock_time(time: int, now: int) -> str:
-    """Return a time in Unix nanoseconds such as `22:03 UTC`, with its date if that is not within a day of `now`."""
-    try:
-        moment = datetime.fromtimestamp(time / SECOND, UTC)
-    except (OverflowError, OSError, ValueError):
-        return "an unknown time"
-    # With 24 hours, a time from yesterday could be mistaken for the current time.
-    is_near = abs(time - now) < 20 * HOUR
-    return f"{format_clock(moment, seconds=False)} UTC" if is_near else f"{format_time(moment, seconds=False)} UTC"
+def _turned_off(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> JobHealth:
+    """Return the health of a job that is stopped, or scaled to 0."""
+    state, why = ("stopped", "it was stopped") if job.Stop else ("scaled down", "its count is 0")
+    live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
+    fault = Fault(Kind.STOPPED, why, job=job.ID)
+    health = JobHealth(state, reason(why, _still_run(live)), (job.path, *_proof(live)), faults=(fault,))
+    if not job.Stop:
+        return health
+    evals = evidence.evals_of.get(job.key, ())
+    delayed = [waiting for waiting in evals if waiting.Status == "pending" and nanoseconds(waiting.WaitUntil)]
+    if not delayed:
+        return health
+    count = counted(len(delayed), "delayed evaluation")
+    note = Fault(Kind.OTHER, count, f"It is waiting for {count}. Nomad collects the job only after that.")
+    return health._replace(notes=(note,))
 
 
-def waiting_time(nanoseconds: int) -> str:
-    """Return a duration such as `40 s` or `12 min`."""
-    seconds = nanoseconds // SECOND
-    return f"{seconds} s" if seconds < 120 else duration_text(timedelta(seconds=seconds))
+def _with_notes(evidence: Evidence, health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobHealth:
+    running = [slot.alloc for slot in job_slots if slot.alloc is not None and slot.state == "running"]
+    rollback = rollback_note(evidence, job, evidence.allocs_of.get(job.key, ()))
+    notes = tuple(filter(None, (rollback, restart_note(evidence, running))))
+    if not notes or not health.works:
+        return health._replace(notes=notes)
+    why = reason(health.why, *(note.summary for note in notes))
+    if why == health.why:  # the last reason for the restarts is too long
+        why = reason(why, first_clause(notes[0].summary, ", "))
+    return health._replace(why=why, notes=notes)
 
 
-def name_or_count(names: list[str], noun: str) -> str:
-    """Return a single name, or else their number, such as `3 nodes`."""
-    return names[0] if len(names) == 1 else counted(len(names), noun)
+def _masked(evidence: Evidence, health: JobHealth, job: Job) -> JobHealth:
+    """Mask the credentials in the texts of a job's health, and add the job's ID to its faults."""
+
+    def mask(text: str) -> str:
+        return text and mask_credentials(text, evidence.snapshot.mask, free_text=True)
+
+    def shown(fault: Fault) -> Fault:
+        return fault._replace(job=job.ID, summary=mask(fault.summary), detail=mask(fault.detail))
+
+    faults, notes = tuple(map(shown, health.faults)), tuple(map(shown, health.notes))
+    return health._replace(why=mask(health.why), faults=faults, notes=notes)
+
+
+def _with_extent(health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobHealth:
+    """Add how much of a job that needs attention is affected."""
+    if job.is_batch:  # work that is queued is not missing
+        missing = sum(slot.state in ("failed", "recovering") for slot in job_slots)
+    else:
+        missing = sum(not slot.works for slot in job_slots)
+    return health._replace(
+        missing=max(health.missing, missing / len(job_slots)),
+        is_down=not job.is_batch and not any(slot.may_serve for slot in job_slots),
+        faults=health.faults or (Fault(Kind.OTHER, health.why),),
+    )
+
+
+def _summary(job: Job, slots: Sequence[Slot]) -> JobHealth:
+    """Return the state of a job from its allocations."""
+    working = [slot for slot in slots if slot.works]
+    if len(working) == len(slots):
+        is_finished = job.is_batch and all(slot.state == "finished" for slot in slots)
+        return JobHealth("finished" if is_finished else "healthy", _counted(job, slots), works=True)
+    worst = min(slots, key=lambda slot: slot.rank)
+    state, why, lead = worst.state, worst.why, ""
+    if len({slot.group for slot in slots}) > 1:
+        why = f"{worst.group}: {why}"
+    if state == "starting":  # if a batch job has other allocations, some of its work is done or under way
+        state = "healthy" if job.is_batch and working else "deploying"
+    elif working or state == "degraded":
+        state = "degraded"
+        if len(slots) > 1:
+            lead = _counted(job, slots)
+    works = {"healthy": True, "deploying": None, "unknown": None}.get(state, False)
+    return JobHealth(state, reason(why, lead=lead), worst.proof, works=works, faults=_faults(slots))
+
+
+def _faults(slots: Sequence[Slot]) -> tuple[Fault, ...]:
+    """Return the different faults of some slots, the worst first."""
+    faults: dict[tuple[str, str], Fault] = {}
+    for slot in sorted(slots, key=lambda slot: slot.rank):
+        for fault in slot.faults:
+            faults.setdefault((fault.group, fault.summary), fault)
+    return tuple(faults.values())[:MAX_FAULTS]
+
+
+def _counted(job: Job, slots: Sequence[Slot]) -> str:
+    """Summarize the healthy allocations of a job: `3 of 4 run`, `runs on 3 nodes`, or `2 of 2 finished`."""
+    count = sum(slot.works for slot in slots)
+    finished = sum(slot.state == "finished" for slot in slots)
+    if finished == len(slots) == 1:
+        return "finished successfully"
+    state = ""
+    if finished:
+        state = "finished" if finished == count else "OK"
+    if job.is_system and len({slot.group for slot in slots}) == 1:  # there is one on each node
+        nodes = counted(count, "node") if count == len(slots) else f"{count:,} of {len(slots):,} nodes"
+        return f"{state or 'runs'} on {nodes}"
+    return f"{count:,} of {len(slots):,} {state or ('run' if len(slots) > 1 else 'runs')}"
+
+
+def _still_run(allocs: Sequence[Alloc]) -> str:
+    if len(allocs) == 1:
+        return "1 allocation still runs"
+    return f"{len(allocs):,} allocations still run" if allocs else ""
+
+
+def _proof(allocs: Iterable[Alloc]) -> tuple[str, ...]:
+    return tuple(f"allocs/{alloc.ID}" for alloc in allocs)

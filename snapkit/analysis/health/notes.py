@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.exit_reasons import is_check_restart, last_failure, quoted
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.job_health import clock_time
-from snapkit.analysis.health.record_index import Evidence
+from snapkit.analysis.health.reasons import clock_time
 from snapkit.analysis.health.records import Alloc, Job, TaskEvent, TaskRun
 from snapkit.analysis.health.tasks import failure_count, failure_of, located
 

@@ -17,9 +17,10 @@ from cronsim import CronSim, CronSimError
 from snapkit._internal.display.text import counted
 from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import MINUTE, SECOND
+from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.job_health import JobHealth, clock_time, reason, waiting_time
-from snapkit.analysis.health.record_index import Evidence
+from snapkit.analysis.health.job_states import JobHealth
+from snapkit.analysis.health.reasons import clock_time, reason, waiting_time
 from snapkit.analysis.health.records import NIL, Job, Periodic, decoded
 
 GRACE = MINUTE  # the time in which a new run needs no allocation yet

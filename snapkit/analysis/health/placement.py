@@ -16,8 +16,8 @@ from snapkit._internal.display.text import counted, listed
 from snapkit.analysis.health.constraints import Constraint, constraints_of, is_in_datacenter, is_in_pool, resolve, unmet
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.implicit_constraints import requirement
-from snapkit.analysis.health.job_health import name_or_count, reason
 from snapkit.analysis.health.node_requirements import lacking
+from snapkit.analysis.health.reasons import name_or_count, reason
 from snapkit.analysis.health.records import (
     NIL,
     Alloc,

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.health.exit_reasons import last_failure, quoted, restarts, root_cause, unplanned_events
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.job_health import clock_time, reason
+from snapkit.analysis.health.reasons import clock_time, reason
 from snapkit.analysis.health.records import Alloc, TaskEvent, TaskRun
 
 SLOW = 5 * MINUTE  # the time that a task's setup step may take

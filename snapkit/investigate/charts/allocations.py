@@ -9,8 +9,8 @@ import pandas as pd
 
 from snapkit._internal.display.text import counted
 from snapkit._internal.display.theme import tone_of
-from snapkit.analysis.health.cluster_health import NOT_FINE, ClusterHealth
-from snapkit.analysis.health.job_health import JobHealth
+from snapkit.analysis.health.cluster_health import ClusterHealth
+from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
 from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.analysis.health.records import Job, read
 from snapkit.archive import Source

@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from snapkit._internal.display.text import counted
 from snapkit._internal.display.theme import tone_of
-from snapkit.analysis.health.cluster_health import NOT_FINE, ClusterHealth, rank
-from snapkit.analysis.health.job_health import JobHealth
-from snapkit.analysis.health.record_index import JobKey
+from snapkit.analysis.health.cluster_health import ClusterHealth, rank
+from snapkit.analysis.health.evidence import JobKey
+from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
 from snapkit.analysis.health.records import Alloc
 
 MAX_UNHEALTHY = 40  # jobs that all get a row, whatever the limit

@@ -28,9 +28,9 @@ from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.access.possible_actors import PossibleActor, possible_actors, possible_anonymous
 from snapkit.analysis.access.scopes import MANAGEMENT, SECRET_READS, explain, required_right
-from snapkit.analysis.health.cluster_health import NOT_FINE, ClusterHealth, headline, ranked
-from snapkit.analysis.health.job_health import JobHealth
-from snapkit.analysis.health.record_index import JobKey
+from snapkit.analysis.health.cluster_health import ClusterHealth, headline, ranked
+from snapkit.analysis.health.evidence import JobKey
+from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
 from snapkit.analysis.health.tasks import exit_code
 from snapkit.errors import SnapshotError
 from snapkit.investigate.overview.health_tables import LEGACY_STATES, TONES, Tone, failed_allocs, why_failed

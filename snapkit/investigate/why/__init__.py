@@ -17,7 +17,7 @@ from snapkit._internal.parameters import as_text, normalize_arguments
 from snapkit._internal.progress import phase
 from snapkit.analysis.actions import frame_of
 from snapkit.analysis.health.cluster_health import ranked
-from snapkit.analysis.health.record_index import JobKey
+from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.log import LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import Key

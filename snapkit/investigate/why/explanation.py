@@ -15,7 +15,7 @@ from snapkit._internal.display.incident_picture import Axis, Column, Mark, State
 from snapkit._internal.display.text import counted
 from snapkit._internal.display.theme import tone_of
 from snapkit._internal.time_units import SECOND
-from snapkit.analysis.health.job_health import state_word
+from snapkit.analysis.health.job_states import state_word
 from snapkit.errors import as_sentence
 
 if TYPE_CHECKING:

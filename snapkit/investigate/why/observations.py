@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.health.desired_allocations import DRAINED, slots
+from snapkit.analysis.health.evidence import Evidence, JobKey
 from snapkit.analysis.health.exit_reasons import unplanned_events
 from snapkit.analysis.health.faults import Kind
-from snapkit.analysis.health.job_health import JobHealth
+from snapkit.analysis.health.job_states import JobHealth
 from snapkit.analysis.health.periodic_jobs import is_parent
-from snapkit.analysis.health.record_index import Evidence, JobKey
 from snapkit.analysis.health.records import Alloc, Job, JobVersion, TaskRun, decoded
 from snapkit.analysis.health.tasks import task_fault
 from snapkit.snapshot import Snapshot

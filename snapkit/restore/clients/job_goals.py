@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from typing import Any, NamedTuple, TypeAlias
 
 from snapkit.analysis.health.desired_allocations import slots
+from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.periodic_jobs import is_parent
-from snapkit.analysis.health.record_index import Evidence
 from snapkit.analysis.health.records import Alloc, Job, read
 from snapkit.client.upload_result import last_writes
 from snapkit.restore.planning.deployments import unfinished_deployments

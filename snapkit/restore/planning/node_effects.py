@@ -15,7 +15,7 @@ from typing import NamedTuple
 import msgspec
 
 from snapkit._internal.display.text import counted, key_text, listed
-from snapkit.analysis.health.record_index import Evidence
+from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.records import Alloc, Job, JobGroup, decoded
 from snapkit.findings import Finding
 from snapkit.restore.messages import CHECKS

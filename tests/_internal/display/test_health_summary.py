@@ -4,7 +4,7 @@ import pytest
 
 from snapkit._internal.display.health_summary import cluster_headline
 from snapkit.analysis.health.cluster_health import NodeHealth
-from snapkit.analysis.health.job_health import JobHealth
+from snapkit.analysis.health.job_states import JobHealth
 
 DOWN = JobHealth("failed", "", is_down=True)
 FAILED = JobHealth("failed", "")

@@ -3,8 +3,7 @@
 import pytest
 
 from snapkit._internal.display import theme
-from snapkit.analysis.health.cluster_health import NOT_FINE, STATES
-from snapkit.analysis.health.job_health import JobHealth
+from snapkit.analysis.health.job_states import NOT_FINE, STATES, JobHealth
 
 ON_PAPER = ("ink", "soft", "down", "impaired-text", "on-healthy", "change", "good", "note")
 TEXT_AND_BACKGROUND = [

@@ -12,8 +12,8 @@ import pytest
 
 import snapkit
 from snapkit._internal.schema.credentials import MASKED
-from snapkit.analysis.health.job_health import MAX_WORDS
 from snapkit.analysis.health.periodic_jobs import next_run
+from snapkit.analysis.health.reasons import MAX_WORDS
 from snapkit.analysis.health.records import Periodic
 from snapkit.investigate.overview.health_tables import failures
 from tests.support import samples

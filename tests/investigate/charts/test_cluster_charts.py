@@ -9,7 +9,8 @@ import pytest
 
 import snapkit
 from snapkit._internal.display.theme import LIGHT
-from snapkit.analysis.health.cluster_health import NOT_FINE, ClusterHealth
+from snapkit.analysis.health.cluster_health import ClusterHealth
+from snapkit.analysis.health.job_states import NOT_FINE
 from snapkit.investigate.charts.node_columns import distinguishing_parts
 from snapkit.investigate.charts.placement_rows import placement_rows
 from snapkit.investigate.charts.tokens import ActionMark, _rows

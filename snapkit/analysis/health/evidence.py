@@ -8,8 +8,8 @@ from functools import cached_property
 from typing import TypeVar
 
 from snapkit._internal.time_units import SECOND
-from snapkit.analysis.health.job_health import clock_time
 from snapkit.analysis.health.placement import Placement
+from snapkit.analysis.health.reasons import clock_time
 from snapkit.analysis.health.records import (
     Alloc,
     CsiVolume,

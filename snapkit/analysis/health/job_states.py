@@ -1,0 +1,49 @@
+"""The states of a job, and `JobHealth`, which holds a state with its reasons."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from snapkit.analysis.health.faults import Fault
+
+#: The states of a job, the worst first.
+STATES = (
+    *("failed", "degraded", "recovering", "unknown", "waiting"),  # these need attention
+    *("deploying", "healthy", "scheduled", "finished", "scaled down", "stopped"),
+)
+NOT_FINE = STATES[:5]
+
+
+class JobHealth(NamedTuple):
+    state: str  # one of `STATES`, such as `degraded`
+    why: str  # the reason, in at most 12 words
+    proof: tuple[str, ...] = ()  # the supporting records, such as `allocs/8f3c12ab-…`
+    type: str = ""  # service, batch, system or sysbatch
+    parent: str = ""  # the ID of its periodic or parameterized parent job, or ""
+    #: Whether its current version does its work. None: the snapshot can't tell, for example during a deployment.
+    works: bool | None = False
+    faults: tuple[Fault, ...] = ()  # why it does not work, the worst first
+    notes: tuple[Fault, ...] = ()  # restarts and rollbacks, which a job that works can have, too
+    missing: float = 0  # the share of its desired allocations that does not work
+    is_down: bool = False  # whether it should run all the time, and no allocation does
+    awaits_promotion: bool = False  # whether all its allocations run, and only healthy canaries have the new version
+
+    @property
+    def is_critical(self) -> bool:
+        """Whether it is shown in red, and raises an alert."""
+        return self.is_down or self.state == "failed"
+
+    @property
+    def detail(self) -> str:
+        """The reason in full sentences, or "" if `why` says everything."""
+        return " ".join(dict.fromkeys(fault.detail for fault in self.faults if fault.detail))
+
+    @property
+    def note(self) -> str:
+        """The notes in full sentences, or ""."""
+        return " ".join(note.detail for note in self.notes)
+
+
+def state_word(state: str) -> str:
+    """Return a state for a sentence. A job can be `recovering` forever, although that sounds like progress."""
+    return "failing" if state == "recovering" else state
