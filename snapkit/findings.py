@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
 from xml.etree import ElementTree as ET
@@ -79,6 +79,9 @@ class Finding:
     place: str
     message: str
     advice: str
+    # Private values for the screens. JSON, tables and stored files have only `FIELDS`.
+    job: tuple[str, str] | None = field(default=None, kw_only=True, compare=False, repr=False)  # namespace and ID
+    command: str = field(default="", kw_only=True, compare=False, repr=False)  # the command line in the advice
 
     @property
     def located(self) -> str:

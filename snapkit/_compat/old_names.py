@@ -66,7 +66,7 @@ NAMES = {
     "snapkit.jupyter.training": "snapkit.training",
     "snapkit.restore.client_probe": "snapkit.restore.clients.client_probe",
     "snapkit.restore.ghosts": "snapkit.restore.clients.dead_allocations",
-    "snapkit.restore.raised_index": "snapkit.restore.clients.raised_index",
+    "snapkit.restore.raised_index": "snapkit.restore.state.raised_index",
     "snapkit.restore.workloads": "snapkit.restore.clients.running_jobs",
     "snapkit.restore.impact": "snapkit.restore.planning.impact",
     "snapkit.restore.plan": "snapkit.restore.planning.plan",

@@ -289,7 +289,7 @@ def _require_confirmation(client: Client, typed: str) -> None:
     """Raise an error unless this confirms the cluster's ID, or is its address in a form that NOMAD_ADDR can have."""
     from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
     from snapkit.client.connection import parse_address
-    from snapkit.restore.confirmation import confirms
+    from snapkit.restore.planning.confirmation import confirms
     from snapkit.restore.planning.plan import CONFIRMATION_LENGTH
 
     with suppress(ClusterError):

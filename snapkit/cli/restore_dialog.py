@@ -10,7 +10,7 @@ import typer
 from snapkit._internal.progress import paused
 from snapkit.cli.output import echo
 from snapkit.restore.dialog import Dialog, RestartOffer, Stage
-from snapkit.restore.outcome.screen_layout import short_names
+from snapkit.restore.screens.outcome_layout import short_names
 
 #: The title of each stage, and its detail if it was left out.
 STAGES: dict[Stage, tuple[str, str]] = {

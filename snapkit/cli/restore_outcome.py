@@ -15,10 +15,10 @@ from snapkit.cli.output import echo, print_json, width
 from snapkit.errors import SnapshotError
 from snapkit.findings import by_kind
 from snapkit.restore.clients.running_jobs import OperatorStep
-from snapkit.restore.disk_commands import write_beside
 from snapkit.restore.messages import FOLLOW_STEPS, SWAP_TOKENS
-from snapkit.restore.outcome.outcome_screen import without_repeats
 from snapkit.restore.outcome.result import Outcome, findings_to_read, screen_of
+from snapkit.restore.screens.outcome_screen import without_repeats
+from snapkit.restore.sticky.disk_commands import write_beside
 
 MAX_LINES = 20  # findings of one check in an outcome
 

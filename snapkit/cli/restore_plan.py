@@ -9,10 +9,10 @@ from typing import TextIO
 
 from snapkit._internal.display.shell import shell_line
 from snapkit.cli.output import echo, prompt, width
-from snapkit.restore.disk_commands import write_beside
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import ConfirmationError, Plan, closing_lines, prompt_of
-from snapkit.restore.planning.plan_screen import has_unknown_clients, plan_screen
+from snapkit.restore.screens.plan_screen import has_unknown_clients, plan_screen
+from snapkit.restore.sticky.disk_commands import write_beside
 
 
 def print_plan(planned: Plan, backup: Sequence[str], output: Path | None, details: bool) -> None:

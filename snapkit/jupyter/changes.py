@@ -38,7 +38,7 @@ from snapkit.jupyter.change_rows import SIGNS, ActionRows, ChangeRows, LeadRows,
 from snapkit.jupyter.events import TimelineBrowser
 from snapkit.jupyter.grid import Grid, omitted_rows_note
 from snapkit.jupyter.widgets import button, choice, errors_in, field, ipywidgets, prose, set_visible, stack, strip
-from snapkit.restore.confirmation import confirms
+from snapkit.restore.planning.confirmation import confirms
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH
 from snapkit.restore.recover import recover
 from snapkit.snapshot import Snapshot, open_snapshot

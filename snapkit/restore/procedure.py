@@ -16,7 +16,7 @@ from snapkit._internal.remedies import remedy
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.findings import Finding
-from snapkit.restore.clients import client_probe, client_status, raised_index
+from snapkit.restore.clients import client_probe
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.dead_addresses import address_findings
 from snapkit.restore.clients.eligibility import restore_eligibility
@@ -28,17 +28,17 @@ from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
 from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.journal import Status
 from snapkit.restore.messages import CHECKS
-from snapkit.restore.next_steps import next_steps
-from snapkit.restore.outcome.outcome_screen import outcome_screen
+from snapkit.restore.outcome.next_steps import next_steps
+from snapkit.restore.outcome.restart_offer import may_offer, offer_of, safe_to_restart
 from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.plan import ConfirmationError, RestoreError
-from snapkit.restore.restart_offer import may_offer, offer_of, safe_to_restart
-from snapkit.restore.saved_data import data_warnings, waiting_for_data
-from snapkit.restore.state import planned_restore, rollback
+from snapkit.restore.screens.outcome_screen import outcome_screen
+from snapkit.restore.state import client_status, planned_restore, raised_index, rollback
 from snapkit.restore.state.after_restore import BLOCKED, Checked, blocked_findings, has_leader
 from snapkit.restore.state.removed_allocations import RemovedAllocations
 from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.state_check import compare_named_servers, compare_state, journal_details
+from snapkit.restore.sticky.saved_data import data_warnings, waiting_for_data
 from snapkit.snapshot import Snapshot
 
 

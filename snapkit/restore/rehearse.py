@@ -28,7 +28,7 @@ from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
 from snapkit.client.isolated_server import IsolatedServer
 from snapkit.errors import SourceError
 from snapkit.findings import Finding, findings_frame
-from snapkit.restore.job_validation import validate_jobs
+from snapkit.restore.objects.job_validation import validate_jobs
 from snapkit.restore.planning.preflight import limit_findings
 from snapkit.snapshot import Snapshot, enter_snapshot, open_snapshot
 from snapkit.snapshot.keyring import Keyring, keyring_of

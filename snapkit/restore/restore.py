@@ -16,13 +16,13 @@ from snapkit.archive import Source
 from snapkit.client.client import Client
 from snapkit.restore.journal import journal_html
 from snapkit.restore.messages import CHECKS
-from snapkit.restore.opening import begin, reopen, replacement_of
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.impact import Effect
 from snapkit.restore.planning.plan import ConfirmationError, Plan, PlanChangedError, RestoreError, plan
 from snapkit.restore.planning.preflight import preflight
 from snapkit.restore.procedure import carry_out
+from snapkit.restore.state.opening import begin, reopen, replacement_of
 from snapkit.restore.state.planned_restore import PreflightError
 from snapkit.restore.state.safety_save import SafetySaveError
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from snapkit.restore.planning.screen_layout import PlanScreen
-from snapkit.restore.screen_lines import Line
+from snapkit.restore.screens.lines import Line
+from snapkit.restore.screens.plan_layout import PlanScreen
 from snapkit.runbooks.verdict import Code, Detail, Table
 
 

@@ -18,22 +18,22 @@ from snapkit.archive import RereadableSource, age_encryption
 from snapkit.client.upload_result import is_unwritten_since
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import Finding
-from snapkit.restore.clients import raised_index
 from snapkit.restore.clients.client_probe import Probed
-from snapkit.restore.disk_commands import write_beside
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
 from snapkit.restore.messages import STOPS_NEWER_TASKS
-from snapkit.restore.opening import begin
 from snapkit.restore.options import RestoreOptions
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import ConfirmationError, plan_from
-from snapkit.restore.planning.plan_screen import expected_checks, plan_screen
 from snapkit.restore.planning.preflight_inputs import collect_inputs
-from snapkit.restore.planning.screen_layout import PlanScreen
-from snapkit.restore.planning.screen_warnings import WATCHERS
 from snapkit.restore.restore import Plan
+from snapkit.restore.screens.plan_layout import PlanScreen
+from snapkit.restore.screens.plan_screen import expected_checks, plan_screen
+from snapkit.restore.screens.plan_warnings import WATCHERS
+from snapkit.restore.state import raised_index
+from snapkit.restore.state.opening import begin
 from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.sticky.disk_commands import write_beside
 from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.practice import delete, objects_to_delete

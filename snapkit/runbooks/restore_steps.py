@@ -23,21 +23,21 @@ from snapkit.client.upload_result import origin_of, raft_index, table_indexes
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.findings import CLIENT_ASLEEP, Finding, Report
 from snapkit.restore import procedure
-from snapkit.restore.clients import client_status, raised_index
 from snapkit.restore.clients.client_probe import Probed
-from snapkit.restore.clients.client_status import probe_findings
 from snapkit.restore.clients.job_findings import JOB_CHECKS
 from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.unreachable import CLIENT_UNREACHABLE
 from snapkit.restore.journal import JournalEntry, moved_with, newest_restore, read
 from snapkit.restore.messages import CHECKS, STOPS_NEWER_TASKS
-from snapkit.restore.opening import reopen, replacement_of
 from snapkit.restore.options import TIMEOUT, RestoreOptions
 from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.impact import Effect
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, Plan
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
+from snapkit.restore.state import client_status, raised_index
 from snapkit.restore.state.after_restore import Checked, ready_nodes
+from snapkit.restore.state.client_status import probe_findings
+from snapkit.restore.state.opening import reopen, replacement_of
 from snapkit.restore.state.replacement import Replacement
 from snapkit.runbooks.job_report import JobReport, numbered
 from snapkit.runbooks.runbook import Runbook, step

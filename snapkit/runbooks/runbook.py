@@ -37,7 +37,7 @@ from snapkit.client.connection import parse_address
 from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError, SourceError, as_sentence, suggest
 from snapkit.findings import Finding, Report
-from snapkit.restore.confirmation import confirms
+from snapkit.restore.planning.confirmation import confirms
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError
 from snapkit.restore.planning.preflight_inputs import live_server_ids, oldest_release, region_servers
 from snapkit.runbooks.backups import ListedBackup, filter_by_cluster, newest_first, why_uncertain

@@ -4,7 +4,7 @@ import pytest
 
 import snapkit
 from snapkit.checks.job_settings import REJECTED, retired_settings
-from snapkit.restore.job_validation import validate_jobs
+from snapkit.restore.objects.job_validation import validate_jobs
 from snapkit.snapshot.release import parse
 from tests.cli import output_of
 from tests.reported_jobs import MILL

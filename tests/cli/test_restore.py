@@ -23,7 +23,7 @@ from snapkit.client.cluster_errors import PermissionDeniedError, RestoreUnclearE
 from snapkit.emulator.server import Faults, ServedCluster
 from snapkit.findings import Finding
 from snapkit.restore.journal import read
-from snapkit.restore.outcome.outcome_screen import without_repeats
+from snapkit.restore.screens.outcome_screen import without_repeats
 from tests.support import damage, forge
 
 from ..conftest import DATA, RAFT_DIRECTORIES, path_of

@@ -1,4 +1,4 @@
-"""Each module of ab110b6b imports by the path that it had there. `modules-ab110b6b.txt` lists those that have moved."""
+"""Each released module imports by the path that it had then. `modules-*.txt` list those that have moved."""
 
 import pickle
 import subprocess
@@ -11,7 +11,8 @@ import pytest
 import snapkit
 from snapkit._compat.moved_modules import current_path
 
-OLD_PATHS = Path(__file__).with_name("modules-ab110b6b.txt").read_text(encoding="utf-8").split()
+LISTS = sorted(Path(__file__).parent.glob("modules-*.txt"))
+OLD_PATHS = [path for file in LISTS for path in file.read_text(encoding="utf-8").split()]
 
 
 @pytest.mark.essential

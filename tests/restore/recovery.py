@@ -6,11 +6,11 @@ from types import SimpleNamespace
 import snapkit
 from snapkit.findings import Report
 from snapkit.restore import procedure
-from snapkit.restore.clients import client_status
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.running_jobs import JobWatch
 from snapkit.restore.clients.unreachable import running_elsewhere
-from snapkit.restore.next_steps import next_steps
+from snapkit.restore.outcome.next_steps import next_steps
+from snapkit.restore.state import client_status
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
 from tests.restore.mock_cluster import MockCluster

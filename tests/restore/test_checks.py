@@ -14,7 +14,7 @@ from snapkit.client.cluster_errors import ClusterError, NoLeaderError, ServerErr
 from snapkit.diff.compare import compare
 from snapkit.findings import Finding, Report
 from snapkit.restore import procedure
-from snapkit.restore.clients import client_status, job_findings, unreachable
+from snapkit.restore.clients import job_findings, unreachable
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.dead_addresses import address_findings, delete_addresses
 from snapkit.restore.clients.job_goals import JobCount
@@ -24,8 +24,8 @@ from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning import node_effects, preflight, preflight_inputs
 from snapkit.restore.planning.impact import MANAGED, Effect
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, RegionServer
-from snapkit.restore.saved_data import data_warnings
-from snapkit.restore.state import after_restore, state_check
+from snapkit.restore.state import after_restore, client_status, state_check
+from snapkit.restore.sticky.saved_data import data_warnings
 from tests.conftest import path_of
 from tests.restore.test_node_effects import BACKUP, DB, alloc, deploying, effects, job, recorded, state
 from tests.support import samples

@@ -86,7 +86,7 @@ def test_a_saved_disk_is_unpacked_before_the_repair_and_never_after_it(recovery,
     recovery.upload()
     monkeypatch.setattr(Replacement, "states", {"before": recovery.replacement.sent})
     monkeypatch.setattr(
-        "snapkit.restore.saved_data.late_disks", lambda *_: [LateDisk(("default", "db"), "new", dead, "n0")]
+        "snapkit.restore.sticky.saved_data.late_disks", lambda *_: [LateDisk(("default", "db"), "new", dead, "n0")]
     )
     unpack, repair = recovery.check()
     assert (unpack.node, repair.command) == ("n0", REPAIR)

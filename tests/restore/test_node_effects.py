@@ -8,13 +8,13 @@ from unittest import mock
 import pytest
 
 import snapkit
-from snapkit.restore.disk_commands import save_commands
 from snapkit.restore.journal import read
 from snapkit.restore.planning import impact, preflight
 from snapkit.restore.planning.node_effects import DATA_LOST, job_effects, late_disks
 from snapkit.restore.planning.node_findings import node_findings
 from snapkit.restore.planning.plan import prompt_of
 from snapkit.restore.restore import ConfirmationError, PreflightError
+from snapkit.restore.sticky.disk_commands import save_commands
 from snapkit.runbooks.verdict import StepFailedError
 from tests.conftest import ROOT
 from tests.restore.restoring import CONFIRM, THURSDAY, client_of

@@ -8,8 +8,8 @@ from snapkit.cli.restore_dialog import TerminalDialog
 from snapkit.restore import procedure
 from snapkit.restore.dialog import RestartOffer
 from snapkit.restore.messages import CHECKS
-from snapkit.restore.outcome.outcome_screen import finding_lines, outcome_screen
 from snapkit.restore.outcome.result import Outcome
+from snapkit.restore.screens.outcome_screen import finding_lines, outcome_screen
 from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
 from tests.restore.test_singleton_wait import offered
 

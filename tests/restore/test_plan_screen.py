@@ -18,13 +18,13 @@ from snapkit.checks.registry import CHECKS as FILE_CHECKS
 from snapkit.cli import restore_plan
 from snapkit.findings import Finding, Report
 from snapkit.restore import messages
-from snapkit.restore.disk_commands import HEADER, sticky_recipe, write_beside
 from snapkit.restore.planning import preflight
 from snapkit.restore.planning.impact import MANAGED, Effect, effects
 from snapkit.restore.planning.node_effects import job_effects
 from snapkit.restore.planning.node_findings import node_findings
 from snapkit.restore.planning.plan import Plan
-from snapkit.restore.planning.plan_screen import plan_screen
+from snapkit.restore.screens.plan_screen import plan_screen
+from snapkit.restore.sticky.disk_commands import HEADER, sticky_recipe, write_beside
 from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.verdict import Verdict
 from tests.containers import manual

@@ -8,7 +8,7 @@ from snapkit.client.cluster_errors import ServerError
 from snapkit.restore.clients import client_probe
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.journal import Journal
-from snapkit.restore.run_context import RestoreRun
+from snapkit.restore.state.run_context import RestoreRun
 from tests.restore.restoring import found
 
 

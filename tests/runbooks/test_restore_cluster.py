@@ -17,11 +17,11 @@ from snapkit import Client, SnapshotError
 from snapkit._internal.raftlog.continuity import RAISED_INDEX
 from snapkit.emulator.server import ServedCluster
 from snapkit.restore import procedure
-from snapkit.restore.clients import raised_index
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.job_goals import JobCount
 from snapkit.restore.clients.running_jobs import OperatorStep
 from snapkit.restore.journal import read
+from snapkit.restore.state import raised_index
 from snapkit.runbooks.verdict import StepFailedError
 from tests.conftest import path_of
 from tests.investigate.fleet.series import HERE, THERE, made

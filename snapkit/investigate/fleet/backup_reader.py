@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import astuple, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +21,7 @@ from snapkit.checks.as_backup import as_backup
 from snapkit.checks.check_input import CheckInput
 from snapkit.checks.source_pass import read_source
 from snapkit.errors import OUT_OF_MEMORY, SnapshotError
-from snapkit.findings import Finding
+from snapkit.findings import FIELDS, Finding
 from snapkit.investigate.fleet.backup import Backup, TableSize, servers_text
 from snapkit.investigate.fleet.flat_rows import FlatExtractor
 from snapkit.snapshot.extract import Extractor, Ids
@@ -225,4 +225,5 @@ def _metadata(subject: CheckInput) -> dict[str, Any]:
 
 def _encodable(finding: Finding) -> Finding:
     """Return the finding with lone surrogates, which DuckDB can't store, escaped as `\\udcff`."""
-    return Finding(*(text.encode("utf-8", "backslashreplace").decode() for text in astuple(finding)))
+    texts = [getattr(finding, name) for name in FIELDS]
+    return Finding(*(text.encode("utf-8", "backslashreplace").decode() for text in texts))

@@ -11,7 +11,7 @@ from snapkit.diff.result import Changes
 from snapkit.findings import Finding, Report, findings_frame
 from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
 from snapkit.restore.journal import Status
-from snapkit.restore.outcome.screen_layout import OutcomeScreen
+from snapkit.restore.screens.outcome_layout import OutcomeScreen
 
 
 @dataclass(frozen=True, slots=True)

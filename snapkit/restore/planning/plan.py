@@ -29,13 +29,13 @@ from snapkit.findings import Finding, Report, fragment
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, PARTICIPLES, Effect
 from snapkit.restore.planning.job_effect import JobEffect
-from snapkit.restore.planning.job_table import job_table
 from snapkit.restore.planning.node_effects import client_names
 from snapkit.restore.planning.plan_content import PlannedArchive, PlannedCluster
-from snapkit.restore.planning.plan_screen import plan_screen
 from snapkit.restore.planning.preflight import are_new_servers, predict, run_checks
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs
-from snapkit.restore.planning.screen_layout import PlanScreen
+from snapkit.restore.screens.plan_layout import PlanScreen
+from snapkit.restore.screens.plan_screen import plan_screen
+from snapkit.restore.screens.plan_table import job_table
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.cluster_identity import server_ids
 

@@ -20,9 +20,9 @@ from snapkit.restore.options import RestoreOptions
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.plan import Plan, PlanChangedError, RestoreError, plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
-from snapkit.restore.run_context import RestoreRun
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import NextStep, Replacement
+from snapkit.restore.state.run_context import RestoreRun
 from snapkit.restore.state.safety_save import details_of
 from snapkit.snapshot import Snapshot, open_snapshot
 

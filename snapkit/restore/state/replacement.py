@@ -24,7 +24,7 @@ from snapkit.errors import SnapshotError, as_sentence
 from snapkit.restore.dialog import Dialog
 from snapkit.restore.journal import JournalEntry, newest_restore
 from snapkit.restore.planning.plan import RestoreError
-from snapkit.restore.run_context import RestoreRun
+from snapkit.restore.state.run_context import RestoreRun
 from snapkit.restore.state.safety_save import SafetySave
 from snapkit.snapshot import Snapshot, open_snapshot
 

@@ -15,21 +15,21 @@ from snapkit.client.cluster_errors import ClusterError
 from snapkit.errors import SnapshotError
 from snapkit.restore.clients.client_probe import wait_for_connections
 from snapkit.restore.clients.stubs import list_allocations, should_run
-from snapkit.restore.confirmation import confirms_rollback
-from snapkit.restore.disk_commands import write_beside
 from snapkit.restore.journal import newest_restore
+from snapkit.restore.planning.confirmation import confirms_rollback
 from snapkit.restore.planning.impact import Effect, effects
 from snapkit.restore.planning.node_effects import job_effects
 from snapkit.restore.planning.plan import ConfirmationError, Plan, RestoreError, RollbackPrompt
-from snapkit.restore.planning.plan_screen import rollback_screen
 from snapkit.restore.planning.preflight import Predicted
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
-from snapkit.restore.planning.screen_layout import PlanScreen
-from snapkit.restore.run_context import RestoreRun
+from snapkit.restore.screens.plan_layout import PlanScreen
+from snapkit.restore.screens.plan_screen import rollback_screen
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import NextStep, Replacement
+from snapkit.restore.state.run_context import RestoreRun
 from snapkit.restore.state.safety_save import details_of, unused_path
 from snapkit.restore.state.state_check import compare_named_servers
+from snapkit.restore.sticky.disk_commands import write_beside
 from snapkit.snapshot import Snapshot, open_snapshot
 
 MAX_LISTED = 10  # objects named in an error message

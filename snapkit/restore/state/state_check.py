@@ -12,7 +12,6 @@ from snapkit._internal.progress import phase
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.upload_result import StateOrigin, detect_state, origin_of
 from snapkit.findings import Finding
-from snapkit.restore.clients.client_status import advice_to_restart
 from snapkit.restore.clients.last_reports import ClientWork
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.objects.selection import TABLES
@@ -21,6 +20,7 @@ from snapkit.restore.planning.node_effects import DATA_LOST, deleted_data
 from snapkit.restore.planning.preflight import limit_findings
 from snapkit.restore.planning.preflight_inputs import RegionServer, region_servers
 from snapkit.restore.state.after_restore import Checked, check_cluster
+from snapkit.restore.state.client_status import advice_to_restart
 from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.state.safety_save import SafetySave
 

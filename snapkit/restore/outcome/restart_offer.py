@@ -6,12 +6,12 @@ from collections.abc import Collection
 
 from snapkit.analysis.health.records import Job, read
 from snapkit.findings import CLIENT_ASLEEP
-from snapkit.restore.clients import client_status
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.repair import jobs_with
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.dialog import RestartOffer
+from snapkit.restore.state import client_status
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
 

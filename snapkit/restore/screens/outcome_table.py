@@ -6,12 +6,12 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from snapkit._internal.display.text import aligned, listed
-from snapkit.restore.clients import client_status
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.running_jobs import Workloads
-from snapkit.restore.outcome.screen_layout import short_names
-from snapkit.restore.outcome.step_list import StepList
-from snapkit.restore.screen_lines import Line
+from snapkit.restore.screens.lines import Line
+from snapkit.restore.screens.outcome_layout import short_names
+from snapkit.restore.screens.step_list import StepList
+from snapkit.restore.state import client_status
 from snapkit.restore.state.after_restore import Checked
 
 MAX_LISTED = 5  # names in a cell

@@ -7,9 +7,9 @@ from itertools import groupby
 
 from snapkit._internal.display.text import counted, listed
 from snapkit.restore.clients.running_jobs import OperatorStep, StepKind
-from snapkit.restore.disk_commands import NodeCommand, node_blocks
-from snapkit.restore.outcome.screen_layout import with_commands_apart
-from snapkit.restore.screen_lines import Line
+from snapkit.restore.screens.lines import Line
+from snapkit.restore.screens.outcome_layout import with_commands_apart
+from snapkit.restore.sticky.disk_commands import NodeCommand, node_blocks
 
 MAX_COMMAND = 200  # characters on the screen
 MAX_LISTED = 10  # nodes in a step

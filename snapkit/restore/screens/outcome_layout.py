@@ -9,7 +9,7 @@ from pathlib import Path
 
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import key_text, listed
-from snapkit.restore.screen_lines import Line, laid_out
+from snapkit.restore.screens.lines import Line, laid_out
 
 #: A whole command in a sentence, with the punctuation after it. One with a placeholder can't be pasted.
 _COMMAND = re.compile(r"`(?![^`]* (?:FILE|DIRECTORY)\b)((?:nomad|snapkit|echo) [^`]* [^`]*)`[.,]?")

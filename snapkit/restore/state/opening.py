@@ -12,15 +12,15 @@ from snapkit._internal.remedies import remedy
 from snapkit.archive import RereadableSource, Source
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError
-from snapkit.restore.clients.raised_index import require_raisable
-from snapkit.restore.confirmation import confirms_restore
 from snapkit.restore.journal import CHANGED_NOTHING, Journal, changed_nothing
 from snapkit.restore.options import RestoreOptions
+from snapkit.restore.planning.confirmation import confirms_restore
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError, Plan, PlanChangedError, RestoreError
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal, require_cluster_of_plan
-from snapkit.restore.run_context import RestoreRun
+from snapkit.restore.state.raised_index import require_raisable
 from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.state.rollback import require_old_state
+from snapkit.restore.state.run_context import RestoreRun
 from snapkit.restore.state.safety_save import unused_path
 from snapkit.snapshot import Snapshot
 

@@ -14,7 +14,6 @@ from collections.abc import Iterable, Iterator
 from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.remedies import remedy
 from snapkit.analysis.health.records import Alloc, read
-from snapkit.restore.clients import client_status
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.operator_steps import restart_step
@@ -28,9 +27,10 @@ from snapkit.restore.messages import (
     nomad_command,
     put_disk_command,
 )
-from snapkit.restore.saved_data import disks_to_unpack, jobs_to_put_back
+from snapkit.restore.state import client_status
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.sticky.saved_data import disks_to_unpack, jobs_to_put_back
 
 MAX_LISTED = 20  # names in one sentence
 

@@ -12,10 +12,10 @@ from snapkit.findings import MORE_FINDINGS, Finding
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.impact import MANAGED, PARTICIPLES, VOLUME_MESSAGES, Effect
 from snapkit.restore.planning.job_effect import JobEffect
-from snapkit.restore.planning.job_table import job_names
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.node_findings import NEW_SERVERS, node_findings
-from snapkit.restore.screen_lines import Line
+from snapkit.restore.screens.lines import Line
+from snapkit.restore.screens.plan_table import job_names
 
 MAX_LISTED = 5  # objects or findings in one warning
 #: Nothing can be done about it before the restore. The outcome reports it as `check.index`.

@@ -11,8 +11,8 @@ from pathlib import Path
 from snapkit._internal.display.html import plain_line, render
 from snapkit._internal.display.text import aligned
 from snapkit._internal.remedies import remedy
-from snapkit.restore.planning.job_table import JobTable
-from snapkit.restore.screen_lines import Line, laid_out
+from snapkit.restore.screens.lines import Line, laid_out
+from snapkit.restore.screens.plan_table import JobTable
 
 MAX_COMMAND_LINES = 30  # More would push the table off a terminal.
 MIN_CELL_WIDTH = 16

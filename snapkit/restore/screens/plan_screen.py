@@ -12,23 +12,23 @@ from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.remedies import remedy
 from snapkit.errors import as_sentence
 from snapkit.findings import COPY
-from snapkit.restore.disk_commands import save_commands, sticky_recipe
 from snapkit.restore.messages import SAVE_THE_DATA
 from snapkit.restore.planning.impact import Effect
 from snapkit.restore.planning.job_effect import JobEffect
-from snapkit.restore.planning.job_table import JobTable, job_names, job_table
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.node_findings import NEW_SERVERS
 from snapkit.restore.planning.plan_content import PlanContent
-from snapkit.restore.planning.screen_layout import PlanScreen
-from snapkit.restore.planning.screen_warnings import (
+from snapkit.restore.screens.lines import Line
+from snapkit.restore.screens.plan_layout import PlanScreen
+from snapkit.restore.screens.plan_table import JobTable, job_names, job_table
+from snapkit.restore.screens.plan_warnings import (
     deployment_lines,
     error_lines,
     not_shown,
     object_lines,
     warning_lines,
 )
-from snapkit.restore.screen_lines import Line
+from snapkit.restore.sticky.disk_commands import save_commands, sticky_recipe
 
 MAX_LISTED = 5  # names in a step
 MAX_IN_PROMPT = 20  # jobs that lose data

@@ -9,18 +9,18 @@ from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit.errors import as_sentence
 from snapkit.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, Finding, by_kind
-from snapkit.restore.clients import client_status, raised_index
 from snapkit.restore.clients.job_findings import STILL_RESERVED
 from snapkit.restore.clients.job_goals import JobKey
-from snapkit.restore.disk_commands import sticky_recipe
 from snapkit.restore.messages import FOLLOW_STEPS, SWAP_TOKENS
-from snapkit.restore.outcome.job_rows import job_rows
 from snapkit.restore.outcome.result import Outcome, findings_to_read
-from snapkit.restore.outcome.screen_layout import OutcomeScreen, with_commands_apart
-from snapkit.restore.outcome.step_list import StepList
-from snapkit.restore.screen_lines import Line
+from snapkit.restore.screens.lines import Line
+from snapkit.restore.screens.outcome_layout import OutcomeScreen, with_commands_apart
+from snapkit.restore.screens.outcome_table import job_rows
+from snapkit.restore.screens.step_list import StepList
+from snapkit.restore.state import client_status, raised_index
 from snapkit.restore.state.after_restore import BLOCKED, Checked
 from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.sticky.disk_commands import sticky_recipe
 
 MAX_LISTED = 10  # findings of one check, and names in a sentence
 MAX_PLACES = 20  # in one line

@@ -1,0 +1,1 @@
+"""Keeps the data of sticky disks across a restore."""
