@@ -13,6 +13,7 @@ from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.parameters import as_flag, as_list
 from snapkit._internal.shortening import shorten
+from snapkit.client.upload_result import last_writes
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.findings import Finding
 from snapkit.restore.clients.job_goals import Goals, JobKey
@@ -48,11 +49,15 @@ _ACTIONS = {
 class RecoverObjects(Runbook):
     """Recover individual objects from a backup, and change nothing else. See `Runbook` for the parameters."""
 
-    _goal = Goal(("Connect", "Choose the backup", "What is missing?", "Plan", "Recover", "Check", "Wait for the jobs"))
+    _goal = Goal(
+        ("Connect", "Choose the backup", "What is missing?", "Plan", "Recover", "Check", "Wait for the jobs"),
+        reached="The selected objects are back",
+    )
     recovery: Recovery  #: The dry run of the plan
     _objects: Sequence[str] = ()
     _overwrite = False
     _deleted: Sequence[tuple[str, ...]] = ()  # the objects of the backup that the cluster lacks
+    _rewritten: Collection[tuple[str, ...]] = ()  # the jobs that were registered since the backup
     _doubts: Sequence[str] = ()  # the reasons why this may be the wrong backup
     _renamed: Collection[tuple[str, ...]] = ()  # written objects that got new IDs, so they still look missing
     _staged: Sequence[tuple[str, ...]] | None = None  # the objects that a practice run has deleted
@@ -89,6 +94,7 @@ class RecoverObjects(Runbook):
             finished = finished_jobs(backup)
             with self.client.snapshot() as live:
                 since_backup = effects(backup, live)
+                self._rewritten = _registered_since(backup, live)
                 is_other_cluster = live.meta.cluster_id != backup.meta.cluster_id
         labels = {"goes away": "deleted", "changes": "changed"}
         changes = {(effect.table, *effect.key): effect for effect in since_backup if effect.happens in labels}
@@ -193,10 +199,12 @@ class RecoverObjects(Runbook):
     def recover(self) -> Verdict:
         """Write the objects of the plan that the cluster still lacks."""
         planned = self._writes(self.recovery)
-        writes = self._writes(self._recover(self._objects, dry_run=True))
+        dry_run = self._recover(self._objects, dry_run=True)
+        writes = self._writes(dry_run)
+        todo = self._deploy_again(dry_run)
         if not writes:
             text = "Nothing was written, because the cluster has all selected objects."
-            return self.ok(text, outcome="The cluster already had all selected objects.")
+            return self.ok(text, outcome="The cluster already had all selected objects.", todo=todo)
         if not set(writes) <= set(planned):
             self.fail("The cluster has changed since the plan. Nothing was written.", "Run the previous cell again.")
         names = listed(list(map(key_text, writes)), 10)
@@ -211,13 +219,19 @@ class RecoverObjects(Runbook):
         new_tokens = Table("New tokens. `nomad acl token info ACCESSOR` shows a secret", ("Name", "Accessor"), rows)
         if self.practice:  # the IDs are random
             new_tokens = Table(new_tokens.title, ("Name",), [row[:1] for row in rows])
-        todo = []
-        if jobs := [key_text(key[1:]) for key in writes if key[0] == "jobs"]:
-            todo.append(f"If these jobs had releases after the backup, deploy them again: {listed(jobs, 10)}.")
         if rows:
             todo.append(f"Give the new secrets of {counted(len(rows), 'token')} to their owners.")
         outcome = f"Recovered from the backup of {format_time(self.chosen.time)} UTC: {names}."
         return self.ok(f"{result.summary}.", self._record_writes(result), new_tokens, outcome=outcome, todo=todo)
+
+    def _deploy_again(self, dry_run: Recovery) -> list[str]:
+        """Return the reminder for the jobs that this run, or an earlier one, takes back to the backup."""
+        unchanged = _keys(dry_run.steps[dry_run.steps["Action"] == "same"])
+        recovered = [key for key in unchanged if key in self._rewritten]
+        jobs = sorted(key_text(key[1:]) for key in (*recovered, *self._writes(dry_run)) if key[0] == "jobs")
+        if not jobs:
+            return []
+        return [f"If these jobs had releases after the backup, deploy them again: {listed(jobs, 10)}."]
 
     def _record_writes(self, result: Recovery) -> Table:
         """Remember the objects that must not be created again, and return the table of results."""
@@ -254,6 +268,11 @@ class RecoverObjects(Runbook):
             )
         if changed:
             text += f" {changed:,} changed since, and were skipped."
+        selected = set(_keys(steps))
+        # Nomad gives a recovered token or binding rule a new ID, so the old one proves nothing.
+        others = [key_text(key) for key in self._deleted if key not in selected and key[0] not in _NEW_IDS]
+        if others:
+            text += f" NOT selected, and still deleted: {listed(others, 10)}."
         todo = f"Decide whether the changed objects should stay as they are. {_OVERWRITE}" if changed else ""
         return self.ok(text, warn=changed or hidden, outcome=text, todo=todo)
 
@@ -268,7 +287,8 @@ class RecoverObjects(Runbook):
             goals = Goals(backup)
         expected = sorted(job for job in set(jobs["Target"]) & goals.jobs.keys() if goals.jobs[job].ran)
         if not expected:
-            return self.ok("No service or system job was selected that ran at the time of the backup.")
+            text = "No service or system job was selected that ran at the time of the backup."
+            return self.ok(text, outcome="It was not checked whether any job runs.")
         skipped = set(jobs["Target"][jobs["Action"] == "skip"])
         reported = {each["ID"] for each in list_allocations(self.client)}  # Without a restore, Nomad's status is true.
         watch = JobWatch(self.client, goals, LastReports(running=reported))
@@ -287,7 +307,13 @@ class RecoverObjects(Runbook):
         is_degraded = any(count.running < count.desired for count in workloads.counts.values())
         note = "A job that is below its count ran no better at the time of the backup." if is_degraded else ""
         text = f"Running: {listed(list(described.values()), 20)}."
-        return self.ok(text, note, warn=is_degraded, outcome=text)
+        return self.ok(text, note, warn=is_degraded, outcome=f"{text} Only Nomad's status of these jobs was read.")
+
+
+def _registered_since(backup: Snapshot, live: Snapshot) -> set[tuple[str, ...]]:
+    saved = last_writes(backup, "jobs", "JobModifyIndex")
+    current = last_writes(live, "jobs", "JobModifyIndex")
+    return {("jobs", *map(str, job)) for job, index in current.items() if index != saved.get(job)}
 
 
 def _not_recovered(workloads: Workloads, jobs: Sequence[JobKey]) -> list[JobKey]:

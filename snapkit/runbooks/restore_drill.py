@@ -33,7 +33,7 @@ class RestoreDrill(Runbook):
     keeps_files = False
     _goal = Goal(
         ("Fetch the backup", "Verify", "Restore and compare", "Read the variables"),
-        reached="The drill has passed",
+        reached="The drill has passed: a temporary server restored the backup, and ran no job",
         missed="The drill is not finished",
     )
     rehearsal: Rehearsal  #: The result of the restore, after `restore()`

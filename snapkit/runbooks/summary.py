@@ -1,4 +1,4 @@
-"""Summarizes the steps of a runbook: whether the incident is over, and what is still to do."""
+"""Summarizes the steps of a runbook: what was checked, and what is still to do."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ class Goal:
     """The steps of a runbook, and how its summary begins."""
 
     steps: Sequence[str] = ()  #: The titles, in their order
-    reached: str = "The incident is over"
-    missed: str = "The incident is not over"
+    reached: str = "All steps have passed"  #: What the steps have checked, and no more
+    missed: str = "The runbook is not finished"
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -61,7 +61,7 @@ def summarize(
     if not_run:
         todo.append(f"Run the steps that did not run: {_quoted(not_run)}.")
     for verdict in verdicts.values():
-        if verdict.status != "warning":  # These are follow-ups, which don't keep the incident open.
+        if verdict.status != "warning":  # These are follow-ups, which don't keep the run open.
             todo += verdict.todo
 
     # A failed step's paragraphs and commands say how to go on. Its tables are too long to repeat.

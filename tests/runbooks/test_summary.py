@@ -10,6 +10,7 @@ import pytest
 import snapkit
 from snapkit.emulator.cluster import Faults
 from snapkit.emulator.server import ServedCluster
+from snapkit.runbooks.practice import delete
 from snapkit.runbooks.step_runner import step_failure
 from snapkit.runbooks.summary import Goal, summarize
 from snapkit.runbooks.verdict import StepFailedError, Verdict
@@ -46,15 +47,25 @@ def test_a_success_names_what_came_back_and_from_when(cluster: ServedCluster) ->
     run = run_cells("recover-objects", address=cluster.address, backup=THURSDAY, objects=VARIABLE, confirm=CONFIRM)
     summary = run.finish()
     assert (summary.status, summary.todo) == ("ok", ())
-    assert summary.text.startswith("The incident is over.")
+    assert summary.text.startswith("The selected objects are back.")
     assert VARIABLE in summary.text
     assert f"{run.chosen.time:%Y-%m-%d %H:%M}" in summary.text
+
+
+def test_each_run_names_what_is_still_deleted_and_what_to_deploy_again(cluster: ServedCluster) -> None:
+    delete(cluster, [("jobs", "shop", "web")])
+    for _ in range(2):
+        run = snapkit.RecoverObjects(address=cluster.address, backup=THURSDAY, confirm=CONFIRM)
+        run.connect(), run.choose_backup(), run.list_missing(), run.plan("jobs/shop/web"), run.recover(), run.check()
+        summary = run.finish()
+        assert VARIABLE in summary.text.partition("still deleted")[2]
+        assert summary.todo[-1].endswith("deploy them again: shop/web.")
 
 
 def test_a_run_that_stopped_halfway_is_not_ok(cluster: ServedCluster) -> None:
     summary = planned(cluster).finish()
     assert summary.status == "warning"
-    assert summary.text == "The incident is not over: 3 steps did not run. snapkit has changed nothing."
+    assert summary.text == "The runbook is not finished: 3 steps did not run. snapkit has changed nothing."
     assert summary.todo == ('Run the steps that did not run: "Recover", "Check", "Wait for the jobs".',)
 
 
@@ -67,7 +78,7 @@ def test_a_failure_names_the_cause_and_the_way_on(cluster: ServedCluster, shown:
         run.finish()
     summary = failure.value.verdict
     assert summary is shown[1]
-    assert summary.text == 'The incident is not over: "Recover" failed. snapkit has changed nothing.'
+    assert summary.text == 'The runbook is not finished: "Recover" failed. snapkit has changed nothing.'
     repeat, not_run = summary.todo
     assert f"confirm with {CONFIRM}" in repeat
     assert '"Check", "Wait for the jobs"' in not_run
@@ -96,9 +107,9 @@ def test_tasks_of_a_warning_keep_the_incident_open() -> None:
     run = snapkit.Runbook(address=closed_address(), work="/dev/null/work")
     run.run_step("Page", lambda: run.ok("Paged.", outcome="The team knows.", todo="Write the postmortem."))
     assert (run.finish().status, run.finish().todo) == ("ok", ("Write the postmortem.",))
-    assert run.finish().text.startswith("The incident is over. The team knows.")
+    assert run.finish().text.startswith("All steps have passed. The team knows.")
     run.run_step("Proxies", lambda: run.ok("One is down.", warn=True))
-    assert run.finish().text.startswith("The incident is not over")
+    assert run.finish().text.startswith("The runbook is not finished")
     assert run.finish().todo == ("Proxies: One is down.", "Write the postmortem.")
 
 
@@ -120,9 +131,9 @@ WARNING = Verdict("warning", "Odd.")
         ({"A": OK, "B": OK}, ["Copy the data."], "warning", False, 1),
     ],
 )
-def test_the_incident_is_over_only_after_all_steps_and_open_tasks(verdicts, tasks, status, is_over, todo) -> None:
+def test_the_goal_is_reached_only_after_all_steps_and_open_tasks(verdicts, tasks, status, is_over, todo) -> None:
     summary = summarize(Goal(("A", "B")), verdicts, "", tasks, practice=False)
-    assert (summary.status, summary.text.startswith("The incident is over."), len(summary.todo)) == (
+    assert (summary.status, summary.text.startswith("All steps have passed."), len(summary.todo)) == (
         status,
         is_over,
         todo,
@@ -142,8 +153,8 @@ def test_enter_at_a_confirmation_is_no_mistake(cluster: ServedCluster, shown: li
 
 def test_a_notebook_shows_only_the_answer_in_bold() -> None:
     summary = summarize(Goal(("A",)), {"A": Verdict("ok", "Done.", outcome="It is back.")}, "", (), practice=False)
-    assert summary.text == "The incident is over. It is back."
-    assert "<b>The incident is over.</b>" in summary._repr_html_()
+    assert summary.text == "All steps have passed. It is back."
+    assert "<b>All steps have passed.</b>" in summary._repr_html_()
     assert "<p>It is back.</p>" in summary._repr_html_()
 
 
@@ -204,7 +215,7 @@ def test_an_error_without_a_server_names_restore_cluster(monkeypatch: pytest.Mon
 
 def test_lost_quorum_does_not_close_another_incident(cluster: ServedCluster) -> None:
     summary = run_cells("lost-quorum", address=cluster.address).finish()
-    assert summary.text.startswith("The incident is not over")
+    assert summary.text.startswith("The runbook is not finished")
     assert "server-will-not-start" in summary.todo[0]
 
 
@@ -216,7 +227,7 @@ def test_a_restore_that_deleted_data_says_so_and_names_the_way_back(cluster: Ser
     assert "recover-objects" in repr(run.plan())
     run.restore()
     summary = run.finish()
-    assert summary.text.startswith("The incident is not over")
+    assert summary.text.startswith("The runbook is not finished")
     assert "variables default/orders" in summary.text
     assert [task for task in summary.todo if str(run.outcome.safety) in task and "undo-restore" in task]
     statuses = [status for _, step, status, _ in summary.details[-1].rows if step == "Replace the state"]
