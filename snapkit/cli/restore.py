@@ -116,6 +116,7 @@ def restore(
     from snapkit.client.client import Client
     from snapkit.restore.planning.node_effects import DATA_LOST
     from snapkit.restore.restore import Plan, apply, plan
+    from snapkit.restore.screens.plan_screen import has_unknown_clients
 
     client = Client.from_env()
     require_free(overwrite, output, inputs=[file, resume_, rollback])
@@ -169,6 +170,11 @@ def restore(
                 planned, [file, *keys], client.address, accepted, new_journal, is_saved=apply_ is not None
             )
             dialog.prompted()
+            # As in the command that a plan prints: the system jobs then return with the restart of each agent.
+            # After a raised index, this would also start the sticky jobs, before their data is back.
+            if has_unknown_clients(planned) and not raise_index:
+                options["restart_lost"] = restart_job or True
+                dialog.offers_restart = False
         with _advise_after_interrupt(new_journal, keys), _exit_on_preflight_error(), phase("Restoring"):
             outcome = apply(
                 client,

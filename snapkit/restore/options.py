@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Collection
+from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TypeAlias, TypedDict, TypeVar, cast
+from typing import Any, TypeAlias, TypedDict
 
 from snapkit.archive import Progress
 from snapkit.archive.age_encryption import Identity
@@ -64,12 +65,34 @@ class RestoreOptions(PreflightOptions, total=False):
     dialog: Dialog  # only for the command line, which shows the stages, and offers to restart jobs
 
 
-Options = TypeVar("Options", bound=PreflightOptions)
+@dataclass(frozen=True, slots=True, repr=False)  # A repr would show the secrets.
+class Options:
+    """The `RestoreOptions` of one call, with their defaults."""
 
+    identity: Identity | None = None
+    keystore: str | os.PathLike[str] | None = None
+    token_after: str | None = None
+    folder: str | os.PathLike[str] = "."
+    now: datetime | None = None
+    who: str | None = None
+    timeout: float = TIMEOUT
+    allow_changes: bool = False
+    restart_lost: bool | Collection[str] = False
+    tell: Tell | None = None
+    progress: Progress | None = None
+    servers: Collection[str] = ()
+    raise_index: bool = False
+    dialog: Dialog = field(default_factory=Dialog)
 
-def with_environment(options: Options) -> Options:
-    """Return a copy of the options in which environment variables provide the missing secrets."""
-    filled = dict(options)
-    for name, variable in (("identity", "SNAPKIT_IDENTITY"), ("token_after", "SNAPKIT_TOKEN_AFTER")):
-        filled[name] = filled.get(name) or os.environ.get(variable) or None
-    return cast("Options", filled)
+    @classmethod
+    def from_keywords(cls, keywords: PreflightOptions) -> Options:
+        """Return the options of a call. None means the default, and the environment provides missing secrets."""
+        given: dict[str, Any] = {name: value for name, value in keywords.items() if value is not None}
+        for name, variable in (("identity", "SNAPKIT_IDENTITY"), ("token_after", "SNAPKIT_TOKEN_AFTER")):
+            given[name] = given.get(name) or os.environ.get(variable) or None
+        return cls(**given)
+
+    @property
+    def named_jobs(self) -> Collection[str]:
+        """The jobs to restart whatever their type."""
+        return () if isinstance(self.restart_lost, bool) else self.restart_lost

@@ -49,14 +49,14 @@ def carry_out(replacement: Replacement, confirm: str | None = None) -> Outcome:
     for more. `confirm` confirms a rollback.
     """
     run = replacement.run
-    restart = run.options.get("restart_lost") or ()
-    named = () if restart is True else restart
+    restart = run.options.restart_lost
+    named = run.options.named_jobs
     require_known_jobs(replacement.sent, named)
 
     if replace_state(replacement, confirm) == "nothing":
         return run.outcome()
     is_unfinished = run.journal.entries[-1].step != "end"
-    raises_index = bool(run.options.get("raise_index"))
+    raises_index = run.options.raise_index
     awaits_data = is_first_outcome(replacement) and not raises_index
     with after_upload(replacement):
         checked = check_state(replacement)
@@ -142,7 +142,7 @@ def wake_clients(
     try:
         probes = client_probe.probe_clients(run.find_client(), run.journal, run.timeout, connect_timeout)
         ignoring = client_status.ignoring(probes)
-        if ignoring and (confirm_raise(ignoring) if confirm_raise else run.options.get("raise_index")):
+        if ignoring and (confirm_raise(ignoring) if confirm_raise else run.options.raise_index):
             findings = _raise_index(replacement)
             if not findings:
                 checked = compare_state(replacement)
@@ -220,7 +220,7 @@ def repair_jobs(
         return checked
     client = run.find_client()
     restore_eligibility(client, run.journal)
-    tell = run.options.get("tell") if only is None else None  # An offer has named its jobs.
+    tell = run.options.tell if only is None else None  # An offer has named its jobs.
     assert checked.workloads is not None
     newer_tasks = _newer_tasks(replacement, checked.workloads)
     repairer = Repairer(
@@ -300,7 +300,7 @@ def _steps_after_repair(
 
 def compare_servers(replacement: Replacement) -> list[Finding]:
     """Compare the servers in the option `servers` once more. `check_state()` does this too."""
-    servers = list(replacement.run.options.get("servers") or ())
+    servers = list(replacement.run.options.servers)
     with replacement.run.journal.step("compare-servers", servers=servers) as details:
         findings = list(compare_named_servers(replacement))
         details["findings"] = [str(finding) for finding in findings]

@@ -21,7 +21,7 @@ from snapkit.findings import Finding
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
 from snapkit.restore.messages import STOPS_NEWER_TASKS
-from snapkit.restore.options import RestoreOptions
+from snapkit.restore.options import Options, RestoreOptions
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import ConfirmationError, plan_from
@@ -199,7 +199,7 @@ class RestoreCluster(RestoreSteps):
                 self._has_lost_objects = True
         with (
             RereadableSource(self.chosen.source) as source,
-            collect_inputs(self.client, source, self.options(), self._current_state) as inputs,  # type: ignore[arg-type]
+            collect_inputs(self.client, source, Options.from_keywords(self.options()), self._current_state) as inputs,  # type: ignore[arg-type]
         ):
             self.planned = plan_from(inputs)
         screen = self._plan_screen()

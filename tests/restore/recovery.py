@@ -9,6 +9,7 @@ from snapkit.restore import procedure
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.running_jobs import JobWatch
 from snapkit.restore.clients.unreachable import running_elsewhere
+from snapkit.restore.options import Options
 from snapkit.restore.outcome.next_steps import next_steps
 from snapkit.restore.state import client_status
 from snapkit.restore.state.after_restore import Checked
@@ -62,7 +63,9 @@ class Recovery:
             snapkit.open(samples.archive({"jobs": jobs, "allocs": allocs, "nodes": nodes}))
         )
         plan = SimpleNamespace(has_new_servers=self.has_new_servers, live={}, archive={"index": len(allocs)})
-        run = SimpleNamespace(journal=self.journal, plan=plan, options={}, timeout=10, find_client=lambda: cluster)
+        run = SimpleNamespace(
+            journal=self.journal, plan=plan, options=Options(), timeout=10, find_client=lambda: cluster
+        )
         run.resume_command = "snapkit restore --resume j"
         run.begun = SimpleNamespace(source="/backups/night.snap")
         self.replacement = self.stack.enter_context(Replacement(run, None, backup, is_rollback=self.is_rollback))

@@ -21,6 +21,7 @@ from snapkit.restore.clients.job_goals import JobCount
 from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.messages import CHECKS
+from snapkit.restore.options import Options
 from snapkit.restore.planning import node_effects, preflight, preflight_inputs
 from snapkit.restore.planning.impact import MANAGED, Effect
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, RegionServer
@@ -50,7 +51,9 @@ def failing(error):
 
 
 def inputs_of(client=None, **fields):
-    return PreflightInputs(client or failing(ClusterError("No.")), SimpleNamespace(name="backup"), {}, NOW, **fields)
+    return PreflightInputs(
+        client or failing(ClusterError("No.")), SimpleNamespace(name="backup"), Options(), NOW, **fields
+    )
 
 
 def node(name, status="ready", **fields):
@@ -82,7 +85,7 @@ def _files(_):
     with snapkit.open(samples.archive({})) as archive:
         bare_state = b"".join(archive.chunks())
     with snapkit.open(bare_state) as backup, RereadableSource(bare_state) as source:
-        options = {"folder": "/no/such/folder"}
+        options = Options(folder="/no/such/folder")
         inputs = PreflightInputs(None, source, options, NOW, Report("backup", (wrapped,)), backup)
         return preflight.run_checks(inputs).finding_list
 
@@ -247,7 +250,7 @@ def _other_servers(_):
     replacement = mock.MagicMock(is_rollback=False, states={"sent": None})
     replacement.run.journal.last.return_value = None
     replacement.run.clients[0].address = "http://cluster"
-    replacement.run.options = {"servers": ["http://differs", "http://silent"]}
+    replacement.run.options = Options(servers=["http://differs", "http://silent"])
     with mock.patch.multiple(
         state_check,
         check_cluster=check_cluster,

@@ -8,6 +8,7 @@ from snapkit.client.cluster_errors import ServerError
 from snapkit.restore.clients import client_probe
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.journal import Journal
+from snapkit.restore.options import Options
 from snapkit.restore.state.run_context import RestoreRun
 from tests.restore.restoring import found
 
@@ -76,7 +77,7 @@ def test_the_index_shows_whether_a_killed_process_has_raised_it(runs, index, is_
 @pytest.mark.essential
 def test_the_resume_command_has_an_identity_file_but_never_a_secret_key(tmp_path):
     def command(identity):
-        run = mock.Mock(options={"identity": identity}, _given_keystore=None, **{"journal.path": "j"})
+        run = mock.Mock(options=Options(identity=identity), _given_keystore=None, **{"journal.path": "j"})
         return RestoreRun.resume_command.fget(run)
 
     (tmp_path / "key").touch()

@@ -26,7 +26,7 @@ from snapkit.archive import RereadableSource, Source
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import Finding, Report, fragment
-from snapkit.restore.options import PreflightOptions, RestoreOptions
+from snapkit.restore.options import Options, PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, PARTICIPLES, Effect
 from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.node_effects import client_names
@@ -305,7 +305,7 @@ def plan(client: Client, src: Source, **options: Unpack[PreflightOptions]) -> Pl
         SourceError: There is nothing to read.
         RestoreError: The live state or the backup can't be read, so nothing can be planned.
     """
-    with RereadableSource(src) as source, collect_inputs(client, source, options) as inputs:
+    with RereadableSource(src) as source, collect_inputs(client, source, Options.from_keywords(options)) as inputs:
         return plan_from(inputs)
 
 
@@ -331,7 +331,7 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         "server_ids": sorted(server_ids(backup.meta.servers)),
         "clients": client_names(backup),
     }
-    if keystore := inputs.options.get("keystore"):
+    if keystore := inputs.options.keystore:
         archive_facts["keystore"] = str(Path(keystore).absolute())
     live_facts: PlannedCluster = {
         "address": inputs.client.address,

@@ -24,7 +24,7 @@ from snapkit.client.client import Client
 from snapkit.client.upload_result import last_writes
 from snapkit.findings import MORE_FINDINGS, SEVERITIES, Finding, Report, Severity, by_kind
 from snapkit.restore.messages import CHECKS
-from snapkit.restore.options import PreflightOptions, RestoreOptions
+from snapkit.restore.options import Options, PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, VOLUME_MESSAGES, ChangeKind, Effect, effects
 from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.node_effects import has_ready_clients, job_effects
@@ -44,7 +44,7 @@ MAX_FINDINGS = 20  # per check
 @check_arguments(RestoreOptions)
 def preflight(client: Client, src: Source, **options: Unpack[PreflightOptions]) -> Report:
     """Find the errors that block a restore, and its side effects. Nothing is changed."""
-    with RereadableSource(src) as source, collect_inputs(client, source, options) as inputs:
+    with RereadableSource(src) as source, collect_inputs(client, source, Options.from_keywords(options)) as inputs:
         return run_checks(inputs)
 
 
@@ -74,11 +74,11 @@ def run_checks(inputs: PreflightInputs, predicted: Predicted | None = None) -> R
     is_ok = all(finding.severity != "error" for finding in verified)
     if is_ok and backup is not None and (kind := backup.archive.kind) != "archive":
         findings.append(CHECKS["preflight.not-an-archive"].finding(inputs.source.name, f"This is a {kind}."))
-    findings += [*_token(inputs), *_disk(live, Path(options.get("folder") or "."))]
+    findings += [*_token(inputs), *_disk(live, Path(options.folder))]
     on_nodes: list[Finding] = []  # Only these findings name them, so none is left out.
     if backup is not None:
         jobs = backup.table("jobs", ["Region", "Stop"])
-        findings += [*_keys(backup, live, options.get("keystore")), *_region(inputs, jobs)]
+        findings += [*_keys(backup, live, options.keystore), *_region(inputs, jobs)]
         findings += _periodic(backup, jobs, inputs.now)
         if live is not None:
             findings += [*_recovery_point(inputs, live, backup), *_clients(live, backup)]
@@ -145,7 +145,7 @@ def _token(inputs: PreflightInputs) -> Iterator[Finding]:
 def _token_after(inputs: PreflightInputs, backup: Snapshot) -> Finding:
     """Return the finding on which token works after the restore."""
     token = inputs.token
-    token_after = (inputs.options.get("token_after") or "").strip()
+    token_after = (inputs.options.token_after or "").strip()
     tokens = backup.table("acl_tokens", ["SecretID", "Type", "ExpirationTime"], reveal=True)
     valid = tokens[(tokens["Type"] == "management") & ~(tokens["ExpirationTime"] <= inputs.now)]
     accessor = str(token.get("AccessorID") or "")

@@ -19,7 +19,7 @@ from snapkit.client.cluster_errors import ClusterError, NoLeaderError, Permissio
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.findings import Finding, Report, Severity
 from snapkit.restore.messages import CHECKS
-from snapkit.restore.options import PreflightOptions, with_environment
+from snapkit.restore.options import Options
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.cluster_identity import server_ids
 from snapkit.snapshot.release import parse
@@ -44,7 +44,7 @@ class PreflightInputs:
 
     client: Client  # the client of the live cluster
     source: RereadableSource  # the file with the backup
-    options: PreflightOptions  # the options of the preflight checks
+    options: Options  # the options of the preflight checks
     now: datetime  # the reference time for ages and expiry
     verified: Report | None = None  # the report of `verify` for the oldest live server
     backup: Snapshot | None = None  # the backup; None if it can't be read
@@ -90,17 +90,16 @@ def release(build: str) -> tuple[int, ...]:
 
 @contextmanager
 def collect_inputs(
-    client: Client, source: RereadableSource, options: PreflightOptions, download: Callable[[], Snapshot] | None = None
+    client: Client, source: RereadableSource, options: Options, download: Callable[[], Snapshot] | None = None
 ) -> Iterator[PreflightInputs]:
     """Query the cluster and open the backup. Each failed request becomes a finding.
 
     `download` replaces `client.snapshot()`, for a caller that keeps the live state as a file.
     """
-    options = with_environment(options)
-    identity = options.get("identity")
-    keystore = options.get("keystore")
+    identity = options.identity
+    keystore = options.keystore
     with ExitStack() as stack:
-        inputs = PreflightInputs(client, source, options, options.get("now") or datetime.now(UTC))
+        inputs = PreflightInputs(client, source, options, options.now or datetime.now(UTC))
         is_reachable = _query_cluster(inputs)
         target = inputs.target or None
 

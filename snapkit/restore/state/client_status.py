@@ -62,7 +62,7 @@ def probe_findings(probes: Iterable[Probed]) -> Iterator[Finding]:
 def client_findings(replacement: Replacement, probes: Sequence[Probed]) -> list[Finding]:
     """Return the findings of a probe for the outcome of a restore."""
     run = replacement.run
-    if run.options.get("raise_index"):
+    if run.options.raise_index:
         return [*probe_findings(probes), *_sleeping_clients(replacement, probes)]
     if advice := advice_to_restart(replacement):  # not an error, because scripts restart the clients next
         return advice

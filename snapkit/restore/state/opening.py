@@ -13,7 +13,7 @@ from snapkit.archive import RereadableSource, Source
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError
 from snapkit.restore.journal import CHANGED_NOTHING, Journal, changed_nothing
-from snapkit.restore.options import RestoreOptions
+from snapkit.restore.options import Options, RestoreOptions
 from snapkit.restore.planning.confirmation import confirms_restore
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError, Plan, PlanChangedError, RestoreError
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal, require_cluster_of_plan
@@ -30,7 +30,7 @@ def begin(
     client: Client,
     plan: Plan,
     src: Source,
-    options: RestoreOptions,
+    keywords: RestoreOptions,
     *,
     journal: str | os.PathLike[str],
     confirm: str,
@@ -39,10 +39,11 @@ def begin(
     accept: Collection[str] = (),
 ) -> Iterator[Replacement]:
     """Begin a restore, with the arguments of `apply()`. If the block fails before the upload, its files are deleted."""
+    options = Options.from_keywords(keywords)
     if not confirms_restore(confirm, plan):
         message = f"The confirmation {confirm!r:.40} is not the beginning of the live cluster's ID. Nothing was sent."
         raise ConfirmationError(message, "", f"Type the {CONFIRMATION_LENGTH} characters that the plan shows.")
-    if options.get("raise_index"):
+    if options.raise_index:
         require_raisable(plan)
     require_cluster_of_plan(client, plan)
     with RereadableSource(src) as source:
@@ -50,7 +51,7 @@ def begin(
             raise PlanChangedError(
                 "The plan was created for a different file. Nothing was sent.", source.name, remedy("new_plan")
             )
-        with _open_journal(Path(journal), options.get("who")) as log:
+        with _open_journal(Path(journal), options.who) as log:
             is_new = not log.entries
             before: Path | None = None
             try:
@@ -70,7 +71,7 @@ def begin(
                     safety=str(before.absolute()) if before is not None else "",
                     refused_safety="yes" if skip_safety_save else "",
                     plan=plan.to_json(),
-                    **({"allow_changes": True} if options.get("allow_changes") else {}),
+                    **({"allow_changes": True} if options.allow_changes else {}),
                 )
                 with Replacement(RestoreRun(client, log, options), source) as replacement:
                     yield replacement
@@ -105,10 +106,11 @@ def _safety_save_path(journal: Journal, safety: str | os.PathLike[str] | None) -
 
 @contextmanager
 def reopen(
-    client: Client, journal: str | os.PathLike[str], options: RestoreOptions, *, rollback: bool = False
+    client: Client, journal: str | os.PathLike[str], keywords: RestoreOptions, *, rollback: bool = False
 ) -> Iterator[RestoreRun]:
     """Open the journal of a restore, on the cluster that it was written for."""
-    with Journal(journal, new=False, who=options.get("who")) as log:
+    options = Options.from_keywords(keywords)
+    with Journal(journal, new=False, who=options.who) as log:
         run = RestoreRun(client, log, options)
         run.wants_rollback = rollback or log.state == "rolling back"
         require_cluster_of_journal(run.find_client(), run.plan, log.path, run.safety)

@@ -16,7 +16,6 @@ from snapkit.archive import RereadableSource
 from snapkit.client.transfer import Saved
 from snapkit.errors import SourceError, as_sentence
 from snapkit.findings import Finding, Report
-from snapkit.restore.options import RestoreOptions
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.plan import Plan, PlanChangedError, RestoreError, plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
@@ -99,7 +98,7 @@ def _repeat_preflight(
 ) -> dict[str, Any]:
     """Raise an error if the plan has changed or has errors. Return the details of the current state."""
     with run.journal.step("preflight") as details:
-        options: RestoreOptions = {**run.options, "folder": Path(run.safety or run.journal.path).parent}
+        options = replace(run.options, folder=Path(run.safety or run.journal.path).parent)
         with collect_inputs(run.clients[0], backup, options, download) as inputs:
             current_plan = plan_from(inputs)
             assert inputs.live is not None  # otherwise there is no plan
@@ -109,7 +108,7 @@ def _repeat_preflight(
         details["autopilot"] = current_plan.live["autopilot"]
         details["errors"] = [str(finding) for finding in current_plan.errors()]
         is_same_cluster = current_plan.live["cluster_id"] == run.plan.live["cluster_id"]
-        if current_plan.id != run.plan.id and not (is_same_cluster and run.options.get("allow_changes")):
+        if current_plan.id != run.plan.id and not (is_same_cluster and run.options.allow_changes):
             raise _plan_changed(run, current_plan)
         if run.accepts:
             details["accepted"] = sorted(run.accepted)
@@ -120,7 +119,7 @@ def _repeat_preflight(
 
 def _require_planned_effects(run: RestoreRun, live: Snapshot, backup: Snapshot) -> dict[str, Any]:
     """Raise PlanChangedError if a restore would have other effects than planned. Return the live state's details."""
-    if run.options.get("allow_changes") and live.meta.cluster_id == run.plan.live["cluster_id"]:
+    if run.options.allow_changes and live.meta.cluster_id == run.plan.live["cluster_id"]:
         return details_of(live, run.journal)
     current_plan = replace(run.plan, effects=tuple(effects(live, backup)))
     if current_plan.id != run.plan.id:  # it is a hash of the effects

@@ -126,7 +126,7 @@ def raise_index(replacement: Replacement) -> None:
     }
     with run.journal.step(STEP, **facts) as details:
         client = run.find_client()
-        client.restore(copy.getbuffer(), force=True, progress=run.options.get("progress"))
+        client.restore(copy.getbuffer(), force=True, progress=run.options.progress)
         wait_for_snapshot(client, index, REPLICATION_TIMEOUT)
         details["raised_to"] = index
 
@@ -149,7 +149,7 @@ def _require_no_writes(replacement: Replacement, live: Snapshot) -> None:
     backup = replacement.sent
     if not grew_from(live, backup, replacement.index_before):
         raise RestoreError("The cluster does not have the restored state any more.")
-    if replacement.run.options.get("allow_changes"):
+    if replacement.run.options.allow_changes:
         return
     expires = backup.table("acl_tokens", ["ExpirationTime"])["ExpirationTime"]
     by_nomad: set[tuple[str, tuple[str, ...]]] = set()

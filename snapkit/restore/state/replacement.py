@@ -21,7 +21,6 @@ from snapkit.archive import RereadableSource
 from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
 from snapkit.client.upload_result import PAUSE, StateOrigin, detect_state, is_rejection, wait_for_snapshot
 from snapkit.errors import SnapshotError, as_sentence
-from snapkit.restore.dialog import Dialog
 from snapkit.restore.journal import JournalEntry, newest_restore
 from snapkit.restore.planning.plan import RestoreError
 from snapkit.restore.state.run_context import RestoreRun
@@ -46,13 +45,13 @@ class Replacement:
         self, run: RestoreRun, target: RereadableSource, opened: Snapshot | None = None, *, is_rollback: bool = False
     ) -> None:
         self.run = run
-        self.dialog = run.options.get("dialog") or Dialog()
+        self.dialog = run.options.dialog
         self.target = target
         self._opened = opened  # the target, if the caller keeps it open
         self.is_rollback = is_rollback
         self.prefix = "rollback-" if is_rollback else ""  # for step names in the journal
         self.saved = SafetySave(run.journal, is_rollback=is_rollback)
-        self._identity = None if is_rollback else run.options.get("identity")  # only the backup can be encrypted
+        self._identity = None if is_rollback else run.options.identity  # only the backup can be encrypted
         self._stack = ExitStack()
         self._saves: dict[str, Snapshot] = {}  # by SHA-256, because a save is replaced after a late write
 
@@ -80,7 +79,7 @@ class Replacement:
             client.restore(
                 self.target.source,
                 force=not self.is_rollback,  # the preflight checks have verified the backup
-                progress=options.get("progress"),
+                progress=options.progress,
                 identity=self._identity,
                 wait=0,  # `_resolve_ambiguous_upload()` does this
                 before_end=partial(self.saved.save_again, client),

@@ -16,7 +16,7 @@ from snapkit._internal.hash_chain import ChainError
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
 from snapkit.restore.journal import Journal, Status, moved_with
-from snapkit.restore.options import TIMEOUT, RestoreOptions, with_environment
+from snapkit.restore.options import Options
 from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.state.after_restore import Checked
@@ -38,7 +38,7 @@ class BegunRestore:
 class RestoreRun:
     """A restore in progress, with its open journal."""
 
-    def __init__(self, client: Client, journal: Journal, options: RestoreOptions) -> None:
+    def __init__(self, client: Client, journal: Journal, options: Options) -> None:
         line = journal.last("begin", "done")
         try:
             self.begun = msgspec.convert(line and line.about, BegunRestore)  # raises if there is no such entry
@@ -48,15 +48,17 @@ class RestoreRun:
         self.journal = journal
         self.wants_rollback = False
         self.accepts: Collection[str] = ()  # the IDs of the checks whose errors a resume accepts too
-        self._given_keystore = options.get("keystore")
-        self.options = options = with_environment(options)
+        self._given_keystore = options.keystore
         self.plan = Plan.from_json(self.begun.plan, str(journal.path))
-        options["keystore"] = options.get("keystore") or self.plan.archive.get("keystore")
-        options["allow_changes"] = options.get("allow_changes") or self.begun.allow_changes
+        self.options = replace(
+            options,
+            keystore=options.keystore or self.plan.archive.get("keystore"),
+            allow_changes=options.allow_changes or self.begun.allow_changes,
+        )
         self.safety = moved_with(journal.path, self.begun.safety)  # the current path of the safety snapshot
-        self.timeout = options.get("timeout", TIMEOUT)
+        self.timeout = options.timeout
         self.clients = [client]  # with the user's token, and with the one from the backup
-        if token_after := options.get("token_after"):
+        if token_after := options.token_after:
             self.clients.append(client.with_token(token_after))
 
     @property
@@ -70,7 +72,7 @@ class RestoreRun:
     def resume_command(self) -> str:
         """The command that resumes this restore. It reads the same snapshot, so it needs the same keys."""
         words = ["snapkit", "restore", "--resume", str(self.journal.path)]
-        identity = self.options.get("identity")
+        identity = self.options.identity
         # The option can be the secret itself, which must not be printed.
         if isinstance(identity, str | os.PathLike) and os.path.isfile(identity):  # noqa: PTH113
             words.append(f"--identity={os.fspath(identity)}")

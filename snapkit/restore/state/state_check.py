@@ -44,7 +44,7 @@ def compare_state(replacement: Replacement) -> Checked:
             may_have_newer=bool(restart_advice),
             autopilot=autopilot,
             timeout=run.timeout,
-            now=run.options.get("now"),
+            now=run.options.now,
             on_live=lambda live: origins.append(origin_of(live, states, replacement.index_before)),
         )
         if mismatch := _describe_mismatch(origins[0] if origins else "unreadable", replacement):
@@ -124,7 +124,7 @@ def compare_named_servers(replacement: Replacement) -> Iterator[Finding]:
         _, servers = region_servers(client)
         leader = client.leader()
     compared = {server.name for server in servers if server.address == leader}
-    for address in replacement.run.options.get("servers") or ():
+    for address in replacement.run.options.servers:
         name = ""
         try:
             server = client.at(address)
@@ -152,7 +152,7 @@ def _lost_writes(replacement: Replacement) -> Iterator[Finding]:
     The plan lists what the restore does to all other objects. There is no such list for a rollback.
     """
     saved = replacement.saved
-    may_differ = "again" in saved.details or replacement.run.options.get("allow_changes")
+    may_differ = "again" in saved.details or replacement.run.options.allow_changes
     if may_differ and not replacement.is_rollback:
         planned = set(replacement.run.plan.effects)
         for effect in effects(replacement.states["before"], replacement.sent):
