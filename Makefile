@@ -43,13 +43,16 @@ test: $(call with,test) ## the notebooks and the quick tests: about four minutes
 test-all: $(READY) ## all tests; it lists those that it skips for lack of Chromium or of 'make nomad'
 	$(PYTEST) $(ARGS)
 
-nomad: $(NOMAD_RELEASES:%=.nomad/%/bin/nomad) .nomad/minio/bin/minio ## real Nomad releases and MinIO, for: pytest -m nomad
+nomad: $(NOMAD_RELEASES:%=.nomad/%/bin/nomad) .nomad/minio/bin/minio .nomad/vault/bin/vault ## real Nomad releases, MinIO and Vault, for: pytest -m nomad
 
 .nomad/%/bin/nomad:
 	$(call conda_forge,.nomad/$*,nomad=$*)
 
 .nomad/minio/bin/minio:
 	$(call conda_forge,.nomad/minio,minio-server)
+
+.nomad/vault/bin/vault:
+	$(call conda_forge,.nomad/vault,vault)
 
 check: $(call with,dev) ## lint, format, types, layers
 	$(BIN)/ruff check

@@ -3,30 +3,55 @@
 from __future__ import annotations
 
 import sys
+import textwrap
 import tomllib
 from collections.abc import Callable
 from functools import partial
 from importlib.resources import files
 from pathlib import Path
 
-from snapkit._internal.remedies import advice_for, with_remedies
+from snapkit._internal.manual import manual_page
+from snapkit._internal.procedures import PROCEDURES
+from snapkit._internal.remedies import advice_for
+from snapkit.checks.registry import read_checks
 
 DOCS = Path(__file__).parent
 MARK = "<!-- docs/generate.py writes the rest of this page"
 MAX_REPEATED = 40  # characters. Longer advice stands once, and other checks refer to it
 
 
+def with_links(text: str, directory: str = "") -> str:
+    """Replace the path of each procedure with a link. `directory` leads from the page to docs/."""
+    for procedure in PROCEDURES.values():
+        target = directory + procedure.page.removeprefix("docs/")
+        text = text.replace(procedure.page, f"[{procedure.title}]({target})")
+    return text
+
+
+def procedure_sections() -> str:
+    """Return a section for each procedure, with all its conditions."""
+    lines = []
+    for procedure in PROCEDURES.values():
+        lines += ["", f"## {procedure.title}", "", procedure.purpose]
+        for number, (text, command) in enumerate(procedure.instructions(), 1):
+            lines += ["", f"{number}. {text.replace(manual_page(''), 'docs/')}"]
+            if command:
+                lines += ["", textwrap.indent(f"```text\n{command}\n```", "   ")]
+    return with_links("\n".join(lines)) + "\n"
+
+
 @advice_for("command")
 def check_tables(package: str) -> str:
     """Return a heading and a table for each section in the `checks.toml` of a package."""
     text = files(package).joinpath("checks.toml").read_text(encoding="utf-8")
+    checks = read_checks(package)
     lines = []
     first_ids: dict[str, str] = {}  # advice -> the first check that gives it
     for section in tomllib.loads(text)["section"]:
         lines += ["", f"## {section['heading']}", ""]
         lines += ["| ID | severity | finding | what to do |", "| --- | --- | --- | --- |"]
         for check in section["check"]:
-            advice = with_remedies(check["advice"])
+            advice = with_links(checks[check["id"]].advice, "../")
             first_id = first_ids.setdefault(advice, check["id"])
             if first_id != check["id"] and len(advice) > MAX_REPEATED:
                 advice = f"See `{first_id}`."
@@ -55,6 +80,7 @@ def rule_tables() -> str:
 
 #: For each page, the function that returns what follows the line with `MARK`.
 PAGES: dict[str, Callable[[], str]] = {
+    "procedures.md": procedure_sections,
     "reference/checks.md": partial(check_tables, "snapkit.checks"),
     "reference/preflight.md": partial(check_tables, "snapkit.restore"),
     "reference/triage-rules.md": rule_tables,

@@ -71,14 +71,14 @@ class Finding:
             possibly with unexpected results. `note`: informational.
         place: The location: an archive member, an offset, a record, or a table and a key.
         message: The problem, in one sentence.
-        advice: The recommended action, in one sentence.
+        advice: The recommended action, in one sentence. Empty if the facts support none.
     """
 
     check: str
     severity: Severity
     place: str
     message: str
-    advice: str
+    advice: str = ""
     # Private values for the screens. JSON, tables and stored files have only `FIELDS`.
     job: tuple[str, str] | None = field(default=None, kw_only=True, compare=False, repr=False)  # namespace and ID
     command: str = field(default="", kw_only=True, compare=False, repr=False)  # the command line in the advice

@@ -9,6 +9,7 @@ from importlib.resources import files
 from typing import TYPE_CHECKING, TypeAlias
 
 from snapkit._internal.manual import with_manual_paths
+from snapkit._internal.procedures import PROCEDURES
 from snapkit._internal.remedies import with_remedies
 from snapkit.findings import LEVELS as LEVELS
 from snapkit.findings import Finding, Severity
@@ -34,7 +35,7 @@ class Check:
     severity: Severity  # the severity of the findings
     level: str  # one of `LEVELS`, `DIRECTORY` or `REHEARSAL`
     title: str  # the problem, as a sentence
-    advice_template: str  # what to do about it, as a sentence with the names of remedies in braces
+    advice_template: str  # what to do about it, as a sentence with the names of remedies in braces. May be empty
     run: Run | None = None  # the function that yields the findings. None if the problem is found while the file is read
     #: The columns that the function reads, by table. Key fields, CreateIndex and ModifyIndex are always available.
     columns: Columns = field(default_factory=dict)
@@ -55,7 +56,10 @@ def read_checks(package: str) -> dict[str, Check]:
     checks = {}
     for section in tomllib.loads(text)["section"]:
         for row in section["check"]:
-            checks[row["id"]] = Check(row["id"], row["severity"], section["level"], row["title"], row["advice"])
+            advice = row.get("advice", "")
+            if "procedure" in row:
+                advice = f"{advice} Follow {PROCEDURES[row['procedure']].page}.".lstrip()
+            checks[row["id"]] = Check(row["id"], row["severity"], section["level"], row["title"], advice)
     return checks
 
 

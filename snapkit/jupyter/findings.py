@@ -94,6 +94,8 @@ class ReportBrowser(Browser):
             return None
         finding = self._findings[self.grid.selected]
         facts = {"Severity": finding.severity, "Place": finding.place, "Advice": finding.advice, "Check": finding.check}
+        if not finding.advice:
+            del facts["Advice"]
         title = ": ".join(part for part in (finding.place, finding.message) if part)
         return Mark(title, facts, [Examined(self.report.source, self.report.snapshot_id)])
 

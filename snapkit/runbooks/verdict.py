@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import Literal, TypeAlias
 
 from snapkit._internal.display.html import AMBER, BLUE, GREEN, RED, plain_line, render
+from snapkit._internal.procedures import Instruction
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.findings import SEVERITIES, Finding, by_kind
 
@@ -122,6 +123,16 @@ class StepFailedError(SnapshotError):
     """A runbook step failed, or a real run could not try it."""
 
     verdict: Verdict | None = None  #: The verdict, with its details
+
+
+def numbered(instructions: Iterable[Instruction]) -> list[Detail]:
+    """Return the steps of a procedure as numbered paragraphs, each followed by its commands."""
+    details: list[Detail] = []
+    for number, instruction in enumerate(instructions, 1):
+        details.append(f"{number}. {instruction.text}")
+        if instruction.command:
+            details.append(Code(instruction.command))
+    return details
 
 
 def findings_table(title: str, findings: Iterable[Finding], *, collapsed: bool = False) -> Table:

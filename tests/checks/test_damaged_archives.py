@@ -36,7 +36,7 @@ def test_each_damage_is_found_first_by_its_own_check(name: str) -> None:
     found = new_findings(name)
     assert (found[0].check if found else "") == BY_NAME[name].expects
     assert list(dict.fromkeys(finding.check for finding in found)) == FOLLOWING.get(name, [BY_NAME[name].expects])
-    assert all(finding.place and finding.message and finding.advice for finding in found)
+    assert all(finding.place and finding.message for finding in found)
 
 
 @pytest.mark.parametrize("name", [damage.name for damage in DAMAGES])

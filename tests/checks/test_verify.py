@@ -475,7 +475,7 @@ def test_each_check_is_documented(check: str) -> None:
     assert declared.level in (*LEVELS, REHEARSAL, "directory")
     assert declared.severity in ("error", "warning", "note")
     assert declared.title.endswith(".")
-    assert declared.advice.endswith((".", "`"))
+    assert not declared.advice or declared.advice.endswith((".", "`"))
 
 
 def test_each_row_of_the_documentation_is_a_check() -> None:

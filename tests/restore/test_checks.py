@@ -277,6 +277,4 @@ def test_each_check_has_an_example():
 def test_each_example_triggers_its_check(check):
     findings = [finding for finding in findings_of(EXAMPLES[check]) if finding.check == check]
     assert findings
-    assert all(
-        finding.message and finding.advice and "{" not in finding.advice.partition("`")[0] for finding in findings
-    )
+    assert all(finding.message and "{" not in finding.advice.partition("`")[0] for finding in findings)

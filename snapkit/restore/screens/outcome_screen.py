@@ -107,7 +107,7 @@ def finding_lines(findings: Iterable[Finding], names: str) -> Iterator[Line]:
             text = as_sentence(finding.located, capital=False)
             if finding.severity == "error":
                 text = f"ERROR: {text}"
-            if following is None or following.advice != finding.advice:
+            if finding.advice and (following is None or following.advice != finding.advice):
                 text += f" {as_sentence(finding.advice)}"
             line = Line(text, "item" if finding.severity == "note" else "warning")
             yield from with_commands_apart(line, names + finding.place + finding.message)

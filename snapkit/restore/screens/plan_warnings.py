@@ -101,7 +101,7 @@ def object_lines(effects: Iterable[Effect], jobs: Sequence[JobEffect], expected:
         if check.id == "preflight.volumes":
             kinds = dict.fromkeys(change.happens for change in changes)
             sentences += [f"Each {PARTICIPLES[kind]} one: {VOLUME_MESSAGES[kind]}" for kind in kinds]
-        else:
+        elif check.advice:
             sentences.append(as_sentence(check.advice))
         lines.append(Line(" ".join(sentences), "warning"))
     return lines

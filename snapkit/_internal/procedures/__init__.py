@@ -1,0 +1,30 @@
+"""The procedures that an operator carries out on a machine. Only this package has their commands and caveats.
+
+A finding names one with `reference`. A runbook or a numbered list shows its `instructions()`. After a change, run
+`python docs/generate.py`, which writes docs/procedures.md.
+"""
+
+from snapkit._internal.procedures.keys import BRING_KEYS
+from snapkit._internal.procedures.procedure import Instruction, Procedure
+from snapkit._internal.procedures.restart_agent import RESTART_AGENT
+from snapkit._internal.procedures.servers import INSTALL_PEERS, REJOIN, START_EMPTY_SERVER
+
+__all__ = [
+    "BRING_KEYS",
+    "INSTALL_PEERS",
+    "PROCEDURES",
+    "REJOIN",
+    "RESTART_AGENT",
+    "START_EMPTY_SERVER",
+    "Instruction",
+    "Procedure",
+]
+
+#: By the name that `procedure` has in a checks.toml, in the order of the manual.
+PROCEDURES = {
+    "restart_agent": RESTART_AGENT,
+    "bring_keys": BRING_KEYS,
+    "start_empty_server": START_EMPTY_SERVER,
+    "rejoin": REJOIN,
+    "install_peers": INSTALL_PEERS,
+}

@@ -1,0 +1,89 @@
+"""The procedures that change a server's Raft directory."""
+
+from snapkit._internal.procedures.keys import BRING_KEYS
+from snapkit._internal.procedures.procedure import UNKNOWN_SERVER_DIRECTORY, Condition, Procedure, Step
+from snapkit._internal.procedures.restart_agent import AVOID_DRAIN, RESTART_AGENT
+
+_ALSO_CLIENT = Condition("also_client", "the server is also a client")
+_BEHIND = Condition("behind", "a backup is newer than the last entry of these servers")
+_DISABLE_CLIENT = (
+    "set `enabled = false` in its `client` block. Otherwise it stops the tasks that the server does not know, and "
+    "deletes their data."
+)
+_ENABLE_CLIENT = f"enable the client again right after the restore, and follow {RESTART_AGENT.page}."
+_EMPTY_DIRECTORY = (
+    "mv -T <server> <server>.damaged",
+    "mkdir -m 700 <server>",
+    "chown --reference=<server>.damaged <server>",
+)
+
+START_EMPTY_SERVER = Procedure(
+    "Start an empty server",
+    "Use this to restore a backup when no server has a usable disk.",
+    (
+        Step("Restart no client before the restore. It would stop its tasks, and delete their data."),
+        Step(_DISABLE_CLIENT, condition=_ALSO_CLIENT),
+        Step(
+            "move only that aside, while Nomad is stopped:",
+            _EMPTY_DIRECTORY,
+            Condition("has_directory", "the data directory still has `server`"),
+        ),
+        Step("Start Nomad on the server."),
+        Step(
+            f"follow {BRING_KEYS.page}.",
+            condition=Condition("needs_keys", "the backup is from before Nomad 1.9, or a KMS wraps its keys"),
+        ),
+        Step("Restore the backup with the runbook restore-cluster, or with `snapkit restore`."),
+        Step(_ENABLE_CLIENT, condition=_ALSO_CLIENT),
+    ),
+    {"server": UNKNOWN_SERVER_DIRECTORY},
+)
+
+REJOIN = Procedure(
+    "Rejoin a cluster",
+    "Use this for one stopped server at a time, and only while `nomad operator raft list-peers` shows a leader among "
+    "the others. Never start a removed server on its old state.",
+    (
+        Step(
+            "remove that setting. Otherwise the server forms a new, empty cluster.",
+            condition=Condition("bootstraps", "its configuration has `bootstrap_expect = 1`"),
+        ),
+        Step(
+            "Move only the directory `server` aside. The last line keeps the gossip keys and the other servers' "
+            "addresses:",
+            (*_EMPTY_DIRECTORY, "find <server>.damaged/ -maxdepth 1 -name 'serf*' -exec cp -a -t <server> {} +"),
+        ),
+        Step("Start Nomad, and wait until the server is a voter."),
+    ),
+    {"server": UNKNOWN_SERVER_DIRECTORY},
+)
+
+_BEHIND_CLIENT = Condition("behind_client", "a backup is newer, and a server is also a client")
+
+INSTALL_PEERS = Procedure(
+    "Install peers.json",
+    "Use this if half of the servers or more are lost for good, or have new addresses. The runbook lost-quorum and "
+    "`snapkit verify --peers` write the file. `snapkit verify DIR --against BACKUP` shows whether a backup is newer "
+    "than a server's disk.",
+    (
+        AVOID_DRAIN,
+        Step("Stop Nomad on <servers>. Keep all other servers off."),
+        Step(_DISABLE_CLIENT, condition=_BEHIND_CLIENT),
+        Step(
+            "Copy the file to each, and run this there. The first line keeps the Raft log, which Nomad empties:",
+            (
+                'cp -a <server>/. <server>.before-peers-"$(date +%s)"',
+                "cp <file> <server>/raft/peers.json",
+                "chown --reference=<server>/raft <server>/raft/peers.json",
+            ),
+        ),
+        Step("Start Nomad on them. This commits every entry in the log, even of a write that was reported as failed."),
+        Step(
+            "restore the backup at once, with the runbook restore-cluster. Until then, any write or restart can make "
+            "the clients stop the newer tasks, and delete their data.",
+            condition=_BEHIND,
+        ),
+        Step(_ENABLE_CLIENT, condition=_BEHIND_CLIENT),
+    ),
+    {"server": UNKNOWN_SERVER_DIRECTORY, "servers": "the servers that the file lists", "file": "peers.json"},
+)
