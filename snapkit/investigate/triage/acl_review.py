@@ -5,26 +5,21 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from datetime import datetime
-from typing import Any
 
 import pandas as pd
 
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit._internal.schema.codec import pick, to_json, unpack
-from snapkit._internal.schema.credentials import mask_credentials
-from snapkit._internal.schema.types import BY_TABLE
+from snapkit._internal.schema.codec import pick
 from snapkit.analysis.access.acl import ANONYMOUS
-from snapkit.analysis.access.holders import field_of
 from snapkit.analysis.access.rotation import delete_command
-from snapkit.analysis.access.scopes import explain_acl
 from snapkit.analysis.actions import ActionTimes, find_actions, mask_of, names_of_tokens
-from snapkit.analysis.actions.objects import Action, capabilities_of
+from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.log import Log
-from snapkit.analysis.records.changed_fields import content_of, describe_changes
+from snapkit.analysis.records.changed_fields import content_of
 from snapkit.analysis.records.packed import Key, index_of, time_of
-from snapkit.investigate.triage.deciding_values import binding_of, permission_changes
+from snapkit.investigate.triage.acl_grants import describe_grant, masked_fields
 from snapkit.investigate.triage.lock_out import RotationRow
 from snapkit.investigate.triage.permissions import acl_of, workload_of
 from snapkit.snapshot import Snapshot
@@ -98,7 +93,7 @@ class AclReview:
 
     def _row(self, table: str, key: Key, record: bytes, when: str, why: str) -> RotationRow:
         kind = _KINDS[table]
-        own_name = self._decoded(table, record).get("Name")
+        own_name = masked_fields(table, record, self._mask).get("Name")
         name = key_text(key)
         instruction = f"Unless you know who wrote it and why, revert the change, or delete the {kind}."
         how = f"{instruction} To revert it: snapkit recover BASELINE {table}/NAME --overwrite"
@@ -110,36 +105,8 @@ class AclReview:
         label = own_name or name[:8]
         if own_name not in (None, name):
             name = f"{own_name} ({name})"
-        what = mask_credentials(self._difference(table, key, record), self._mask)
+        what = describe_grant(table, key, self._in_baseline(table, key), record, self._mask)
         return RotationRow("review", kind, name, what, when, why, how, instruction, command, label)
-
-    def _decoded(self, table: str, record: bytes) -> Any:
-        return to_json(unpack(record), BY_TABLE[table].type, self._mask)
-
-    def _difference(self, table: str, key: Key, record: bytes) -> str:
-        """Describe the access that an object grants, and how that differs from the baseline."""
-        grant = self._grant(table, key, record)
-        earlier = self._in_baseline(table, key)
-        if earlier is None:
-            return grant
-        if content_of(earlier) == content_of(record):
-            return f"{grant} (as in the first snapshot)"
-        earlier_grant = self._grant(table, key, earlier)
-        if grant == earlier_grant:
-            return f"{grant} ({describe_changes(table, earlier, record, self._mask)})"
-        if table == "acl_policies" and workload_of(earlier) == workload_of(record):
-            lost, gained = permission_changes(earlier, record)
-            if not gained:
-                return f"{_holders(key, record)} may no longer {lost}"
-            if not lost:
-                return f"{_holders(key, record)} may now also {gained}"
-            return f"{_holders(key, record)} may now {gained} (before: {lost})"
-        return f"{grant} (before: {earlier_grant})"
-
-    def _grant(self, table: str, key: Key, record: bytes) -> str:
-        if table == "acl_policies":
-            return f"{_holders(key, record)} may {capabilities_of(record, explain_acl) or 'do nothing'}"
-        return _grant_of_fields(table, self._decoded(table, record))
 
 
 def _is_way_in(table: str, key: Key, record: bytes) -> bool:
@@ -147,12 +114,6 @@ def _is_way_in(table: str, key: Key, record: bytes) -> bool:
     if table == "acl_policies":
         return key == (ANONYMOUS,) or bool(workload_of(record)) or acl_of(record).allow_operator("snapshot-save")
     return table in ("acl_auth_methods", "acl_binding_rules")
-
-
-def _holders(key: Key, policy: bytes) -> str:
-    if key == (ANONYMOUS,):
-        return "everybody, even without a token,"
-    return workload_of(policy) or "its tokens"
 
 
 def _restored(table: str, states: Sequence[Snapshot]) -> Iterator[Action]:
@@ -178,22 +139,3 @@ def _has_expired(write: Action, now: datetime | None) -> bool:
         return False
     expires = time_of(pick(write.after, {"ExpirationTime": None}), "ExpirationTime")
     return expires is not None and expires <= pd.to_datetime(now, utc=True).value
-
-
-def _grant_of_fields(table: str, record: dict[str, Any]) -> str:
-    """Describe the access that an ACL object other than a policy grants."""
-    if table == "acl_auth_methods":
-        config = field_of(record, "Config", dict)
-        issuer = config.get("OIDCDiscoveryURL") or config.get("JWKSURL") or "its own public keys"
-        return f"{record.get('Type')} logins, verified with {issuer}"
-    if table == "acl_binding_rules":
-        return binding_of(record)
-    if record.get("Type") == "management":
-        return "management token"
-    grants = []
-    for field in ("Policies", "Roles"):
-        links = field_of(record, field, list)
-        names = [(link.get("Name") or link.get("ID")) if isinstance(link, dict) else link for link in links]
-        if names:
-            grants.append(f"{field.lower()} {', '.join(map(str, names))}")
-    return "; ".join(grants)

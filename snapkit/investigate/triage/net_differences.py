@@ -1,0 +1,265 @@
+"""Lists each object that differs from a baseline in a way that gives access or runs code.
+
+It is a checklist, and no ranking: a planted node looks like a new one, and a poisoned image like a release. It has no
+tokens, which a lock-out deletes, and no variables.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from snapkit._internal.display.html import plain_line
+from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.schema.codec import as_list, maps, pick
+from snapkit._internal.schema.credentials import mask_credentials
+from snapkit.analysis.access.acl import split_name
+from snapkit.analysis.access.rules import DENY
+from snapkit.analysis.records.changed_fields import changes_of, describe_change, noun
+from snapkit.analysis.records.node_fields import is_configured
+from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.analysis.records.packed import Key, Records, differing, index_of, is_dead, job_of, json_of
+from snapkit.investigate.triage.acl_grants import describe_grant
+from snapkit.investigate.triage.job_differences import MAX_PARTS, changed_job_reason, new_job_reason
+from snapkit.investigate.triage.permissions import acl_of, gained
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.ids import job_of_run
+
+#: A heartbeat changes the ModifyIndex of a node, and a new allocation can change that of a job.
+_INDEX_FIELDS = {"nodes": "CreateIndex", "jobs": "JobModifyIndex"}
+_BINDING = ("AuthMethod", "Selector", "BindType", "BindName")
+_DESCRIPTIVE = ("Description", "Meta", "Quota")  # of a namespace
+
+
+class NetDifference(NamedTuple):
+    """An object that gives access or runs code, and is not as in the baseline."""
+
+    table: str
+    key: Key
+    name: str
+    is_new: bool
+    reason: str  # without secrets
+    raft_index: int  # of its last change; for a node, of its registration
+
+    @property
+    def kind(self) -> str:
+        return noun(self.table)
+
+    @property
+    def path(self) -> str:
+        """The object as commands take it, such as `jobs/shop/web`."""
+        return f"{self.table}/{self.name}"
+
+    @property
+    def id(self) -> str:
+        """The name under which a person accepts this version of the object."""
+        return f"{self.path}@{self.raft_index}"
+
+
+def net_differences(baseline: Snapshot, current: Snapshot) -> list[NetDifference]:
+    """Return the differences. Nodes are first, because a node gets the new secrets of each job that it runs.
+
+    Raises:
+        SnapshotError: The snapshots are from different clusters, or a record can't be read.
+    """
+    require_one_cluster([baseline, current])
+    return list(_Comparison(baseline, current).differences())
+
+
+class _Comparison:
+    """The method for a table returns the reason to list an object, or "" if there is none."""
+
+    def __init__(self, baseline: Snapshot, current: Snapshot) -> None:
+        self._baseline = baseline
+        self._current = current
+        self._mask = current.mask
+
+    def differences(self) -> Iterator[NetDifference]:
+        reasons = {
+            "nodes": self._node,
+            "acl_auth_methods": self._auth_method,
+            "acl_binding_rules": self._binding_rule,
+            "acl_roles": self._role,
+            "acl_policies": self._policy,
+            "namespaces": self._namespace,
+            "jobs": self._job,
+        }
+        for table, reason_of in reasons.items():
+            rows = []
+            for key, before, after in differing(self._baseline.records(table), self._current.records(table)):
+                reason = self._deleted(table, key, before) if after is None else reason_of(key, before, after)
+                if reason:
+                    rows.append(self._row(table, key, after or before, reason, is_new=before is None))
+            yield from sorted(rows, key=lambda row: (not row.is_new, row.name))
+
+    def _row(self, table: str, key: Key, record: bytes | None, reason: str, *, is_new: bool) -> NetDifference:
+        name = key_text(key)
+        if table in ("nodes", "acl_roles"):
+            name = str(json_of(table, record).get("Name") or name)
+        index = index_of(record, _INDEX_FIELDS.get(table, "ModifyIndex"))
+        return NetDifference(table, key, self._shown(name), is_new, self._shown(reason), index)
+
+    def _shown(self, text: str) -> str:
+        return plain_line(mask_credentials(text, self._mask))
+
+    # -- nodes
+
+    def _node(self, key: Key, before: bytes | None, after: bytes) -> str:
+        node = json_of("nodes", after)
+        if before is None:
+            parts = [f"new, at {node.get('HTTPAddr') or 'an unknown address'}"]
+        else:
+            parts = list(self._node_changes(before, after))
+        if not parts:
+            return ""
+        jobs = sorted(self._jobs_by_node.get(key_text(key).encode(errors="replace"), ()))
+        state = f"runs {listed(jobs, MAX_PARTS) or 'no job'}"
+        if node.get("Status") != "ready":
+            state = f"is {node.get('Status')}"
+        return f"{listed(parts, MAX_PARTS)}; {state}"
+
+    def _node_changes(self, before: bytes, after: bytes) -> Iterator[str]:
+        was, now = json_of("nodes", before), json_of("nodes", after)
+        if was.get("SecretID") != now.get("SecretID"):
+            yield "registered with another secret"
+        if was.get("HTTPAddr") != now.get("HTTPAddr"):
+            yield f"address {was.get('HTTPAddr')} → {now.get('HTTPAddr')}"
+        for change in filter(is_configured, changes_of("nodes", before, after)):
+            is_new_default = change.change == "added" and change.path.startswith('Meta["connect.')  # of an upgrade
+            if not is_new_default:
+                yield describe_change(change, self._mask)
+
+    @cached_property
+    def _jobs_by_node(self) -> Mapping[bytes, set[str]]:
+        jobs = defaultdict(set)
+        for record in self._current.records("allocs").values():
+            fields = pick(record, dict.fromkeys(("Namespace", "JobID", "NodeID", "ClientStatus")))
+            node = fields.get(b"NodeID")
+            if isinstance(node, bytes) and fields.get(b"ClientStatus") in (b"pending", b"running"):
+                namespace, job = job_of(fields)
+                jobs[node].add(f"{namespace}/{job_of_run(job)}")
+        return jobs
+
+    # -- ACL objects
+
+    def _grant(self, table: str, key: Key, before: bytes | None, after: bytes) -> str:
+        grant = describe_grant(table, key, before, after, self._mask)
+        return f"new: {grant or 'grants nothing'}" if before is None else grant
+
+    def _auth_method(self, key: Key, before: bytes | None, after: bytes) -> str:
+        if before is not None and not changes_of("acl_auth_methods", before, after):
+            return ""
+        return self._grant("acl_auth_methods", key, before, after)
+
+    def _binding_rule(self, key: Key, before: bytes | None, after: bytes) -> str:
+        rule = json_of("acl_binding_rules", after)
+        for known in _objects(self._baseline, "acl_binding_rules"):  # A recovered rule has a new ID.
+            if all(known.get(field) == rule.get(field) for field in _BINDING):
+                return ""
+        return self._grant("acl_binding_rules", key, before, after)
+
+    def _role(self, key: Key, before: bytes | None, after: bytes) -> str:
+        role = json_of("acl_roles", after)
+        # Binding rules refer to the name, and a recovered role has a new ID.
+        known = next((each for each in self._baseline_roles if each.get("Name") == role.get("Name")), None)
+        if known is None:
+            return self._grant("acl_roles", key, before, after)
+        was, now = _policy_names(known), _policy_names(role)
+        policies = self._baseline.records("acl_policies")
+        parts = [f"now also has the policy {name}" for name in sorted(now - was)]
+        for name in sorted(was - now):
+            if denied := _denied(bytes(policies.get((name,), b"")) or None):
+                parts.append(f"lost the policy {name}, which denied {listed(sorted(denied), MAX_PARTS)}")
+        return listed(parts, MAX_PARTS)
+
+    @cached_property
+    def _baseline_roles(self) -> list[dict[str, Any]]:
+        return list(_objects(self._baseline, "acl_roles"))
+
+    def _policy(self, key: Key, before: bytes | None, after: bytes) -> str:
+        if before is None:
+            return self._grant("acl_policies", key, None, after)
+        changed = {change.path.partition(".")[0] for change in changes_of("acl_policies", before, after)}
+        was, now = acl_of(before), acl_of(after)
+        if "JobACL" in changed:
+            return self._grant("acl_policies", key, before, after)
+        parts = []
+        # Rules that snapkit can't read seem to grant nothing.
+        may_be_unreadable = "Rules" in changed and not any(grants.by_name for grants in now.grants.values())
+        if gained(was, now) or may_be_unreadable:
+            parts.append(self._grant("acl_policies", key, before, after))
+        if lifted := _denied(before) - _denied(after):
+            parts.append(f"no longer denies {listed(sorted(lifted), MAX_PARTS)}")
+        return "; ".join(parts)
+
+    def _deleted(self, table: str, key: Key, before: bytes | None) -> str:
+        """Return the `deny` rules that a deletion lifts. No other deletion gives access."""
+        if table != "acl_policies" or not (denied := _denied(before)):
+            return ""
+        names = {str(rule.get("BindName")) for rule in _objects(self._current, "acl_binding_rules")}
+        for role in _objects(self._current, "acl_roles"):
+            names |= _policy_names(role)
+        for token in _objects(self._current, "acl_tokens"):
+            names.update(map(str, as_list(token.get("Policies"))))
+        if key_text(key) not in names:
+            return ""
+        return f"deleted, so it no longer denies {listed(sorted(denied), MAX_PARTS)}"
+
+    # -- namespaces and jobs
+
+    def _namespace(self, key: Key, before: bytes | None, after: bytes) -> str:
+        if before is None:
+            jobs = sorted({job_of_run(job) for namespace, job in self._current_jobs if (namespace,) == key})
+            return f"new, holds {listed(jobs, MAX_PARTS) or 'no job'}"
+        changes = [each for each in changes_of("namespaces", before, after) if not each.path.startswith(_DESCRIPTIVE)]
+        return listed([describe_change(change, self._mask) for change in changes], MAX_PARTS)
+
+    def _job(self, _key: Key, before: bytes | None, after: bytes) -> str:
+        if is_dead(after):
+            return ""
+        if before is None:
+            return "" if self._is_run_of_known_job(after) else new_job_reason(after, self._mask)
+        if index_of(before, "JobModifyIndex") == index_of(after, "JobModifyIndex") > 0:
+            return ""  # An upgrade of Nomad fills in defaults.
+        changes = changed_job_reason(before, after, self._mask)
+        if is_dead(before):
+            return f"started again, {changes}" if changes else "started again"
+        return changes
+
+    def _is_run_of_known_job(self, run: bytes) -> bool:
+        """Whether a job has the tasks of its parent. A run goes on after its parent is reverted or stopped."""
+        fields = json_of("jobs", run)
+        key = (str(fields.get("Namespace")), str(fields.get("ParentID") or ""))
+        for jobs in (self._baseline_jobs, self._current_jobs):
+            parent = bytes(jobs.get(key, b""))
+            if parent and not is_dead(parent) and not changed_job_reason(parent, run, self._mask, only_groups=True):
+                return True
+        return False
+
+    @cached_property
+    def _baseline_jobs(self) -> Records:
+        return self._baseline.records("jobs")
+
+    @cached_property
+    def _current_jobs(self) -> Records:
+        return self._current.records("jobs")
+
+
+def _objects(snapshot: Snapshot, table: str) -> Iterator[dict[str, Any]]:
+    return (json_of(table, bytes(record)) for record in snapshot.records(table).values())
+
+
+def _policy_names(role: Mapping[str, Any]) -> set[str]:
+    return {str(link.get("Name")) for link in maps(role, "Policies")}
+
+
+def _denied(policy: bytes | None) -> set[str]:
+    """Return what a packed policy denies, such as `namespace finance`. That overrides the other policies of a token."""
+    denied = set()
+    for scope, grants in acl_of(policy).grants.items():
+        for rule, capabilities in grants.by_name.items():
+            if DENY in capabilities:
+                denied.add(f"{scope} {key_text(filter(None, split_name(rule)))}")
+    return denied
