@@ -78,7 +78,7 @@ class Finding:
     severity: Severity
     place: str
     message: str
-    advice: str = ""
+    advice: str
     # Private values for the screens. JSON, tables and stored files have only `FIELDS`.
     job: tuple[str, str] | None = field(default=None, kw_only=True, compare=False, repr=False)  # namespace and ID
     command: str = field(default="", kw_only=True, compare=False, repr=False)  # the command line in the advice
