@@ -40,6 +40,7 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.analysis.sizes import duplication as duplication
     from snapkit.analysis.sizes import growth as growth
     from snapkit.analysis.sizes import sizes as sizes
+    from snapkit.analysis.starting.working_jobs import start_obstacles as start_obstacles
     from snapkit.analysis.timeline import timeline as timeline
     from snapkit.archive import Limits as Limits
     from snapkit.checks import verify as verify
@@ -132,6 +133,7 @@ _LAZY = {
     "growth_chart": ("snapkit.investigate.charts.frames", "growth_chart"),
     "handout": ("snapkit.investigate.report.handout", "handout"),
     "health": ("snapkit.analysis.health.cluster_health", "health"),
+    "start_obstacles": ("snapkit.analysis.starting.working_jobs", "start_obstacles"),
     "history": ("snapkit.diff.history", "history"),
     "leaks": ("snapkit.investigate.redact.leaks", "leaks"),
     "open": ("snapkit.snapshot", "open_snapshot"),

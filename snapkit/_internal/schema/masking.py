@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
+from itertools import pairwise
 
 from snapkit._internal.schema.credentials import MASKED, Mask, mask_credentials, names_credential
 from snapkit._internal.schema.types import ANY, Type
@@ -88,17 +89,28 @@ def paths_read(
     Only actions count, which are between the delimiters. Other text is the content of a file, where `secret "…"` can be
     the secret itself.
     """
+    for words in template_actions(template, left, right):
+        yield from literal_calls(words, functions)
+
+
+def literal_calls(words: list[str], functions: Collection[str]) -> Iterator[tuple[str, str]]:
+    """Yield each of the functions that an action calls with a literal path, and that path."""
+    for function, argument in pairwise(words):
+        if function in functions and (path := _PATH.fullmatch(argument)):
+            yield function, path[1]
+
+
+def template_actions(template: str, left: str, right: str) -> Iterator[list[str]]:
+    """Yield the tokens of each action of a template. A string or a comment is one token."""
     tokens = re.compile(f"{re.escape(right)}|{_TEMPLATE_TOKEN}")
     position = 0
     while (start := template.find(left, position)) >= 0:
-        reads, previous = [], ""
+        words = []
         for token in tokens.finditer(template, start + len(left)):
             if token[0] == right:
                 break
-            if previous in functions and (path := _PATH.fullmatch(token[0])):
-                reads.append((previous, path[1]))
-            previous = token[0]
+            words.append(token[0])
         else:
             return  # the action has no end
-        yield from reads
+        yield words
         position = token.end()

@@ -18,7 +18,8 @@ from snapkit.analysis.access.rules import parse_rules
 from snapkit.analysis.health.records import Job, decoded
 from snapkit.analysis.health.specs import Task
 from snapkit.errors import SnapshotError
-from snapkit.snapshot.template_references import references
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.template_references import references, unconditional_variables
 
 _COMPUTED_PATH = re.compile(r"nomadVar\w*\s*(?:[($.]|-?}})")  # `nomadVar (printf …)`, `nomadVar $path`, `… | nomadVar`
 _ALL_ITEMS = re.compile(
@@ -78,12 +79,30 @@ def variables_read(job: Job, messages: Iterable[str] = ()) -> Iterator[Read]:
             if not text or _COMPUTED_PATH.search(text):  # without text, the template is in a file
                 yield from (Read(group, task.Name, *key, "required", text) for key in reported)
                 yield from (Read(group, task.Name, *key, "possible", text) for key in own if key not in reported)
-        for secret in task.Secrets or ():
-            if secret.Provider == "nomad":
-                namespace = str((secret.Config or {}).get("namespace") or job.Namespace)
-                yield Read(group, task.Name, namespace, secret.Path, "required")
+        yield from _secret_blocks(job, group, task)
         if has_token(task):
             yield from (Read(group, task.Name, *key, "possible") for key in own)
+
+
+def certain_reads(job: Job, group: str, task: Task) -> Iterator[Read]:
+    """Yield the variables of this region that a task reads at every start. Even an optional one needs permission."""
+    for template in task.Templates or ():
+        for function, name in unconditional_variables(template.EmbeddedTmpl, template.LeftDelim, template.RightDelim):
+            path, _, scope = name.partition("@")
+            namespace, _, region = scope.partition(".")
+            if region in ("", job.Region):
+                kind = "required" if function == "nomadVar" else "optional"
+                yield Read(group, task.Name, namespace or job.Namespace, path.strip("/"), kind)
+    for read in _secret_blocks(job, group, task):
+        if "${" not in read.namespace + read.path:
+            yield read
+
+
+def _secret_blocks(job: Job, group: str, task: Task) -> Iterator[Read]:
+    for secret in task.Secrets or ():
+        if secret.Provider == "nomad":
+            namespace = str((secret.Config or {}).get("namespace") or job.Namespace)
+            yield Read(group, task.Name, namespace, secret.Path.strip("/"), "required")
 
 
 def _kind(template: str, name: str) -> str:
@@ -136,6 +155,14 @@ class AttachedTasks(msgspec.Struct, gc=False):
 class Policy(msgspec.Struct, gc=False):
     Rules: str = ""
     JobACL: AttachedTasks | None = None
+
+
+def workload_policies(snapshot: Snapshot) -> dict[tuple[str, ...], Buffer | None] | None:
+    """Return the policies that are attached to workloads. None if ACLs are disabled."""
+    if not snapshot.records("acl_tokens"):
+        return None
+    policies = snapshot.records("acl_policies")
+    return {key: record for key, record in policies.items() if (decoded(record, Policy) or Policy()).JobACL}
 
 
 def rules_for(packed: Buffer | None, job: Job, group: str, task: str) -> str | None:

@@ -86,6 +86,7 @@ class Job(msgspec.Struct, gc=False):
     ParameterizedJob: msgspec.Raw = NIL
     Constraints: msgspec.Raw = NIL
     TaskGroups: list[JobGroup] | None = None
+    Region: str = ""
 
     @property
     def key(self) -> tuple[str, str]:
@@ -386,6 +387,10 @@ class Deployment(msgspec.Struct, gc=False):
         groups = decoded(self.TaskGroups, dict[str, Rollout | None]) or {}
         return [group for group in groups.values() if group is not None]
 
+    def is_promoted(self, group: str) -> bool:
+        rollout = (decoded(self.TaskGroups, dict[str, Rollout | None]) or {}).get(group)
+        return rollout is not None and rollout.Promoted
+
     @property
     def total(self) -> int:
         """The desired number of allocations."""
@@ -535,6 +540,10 @@ class Node(msgspec.Struct, gc=False):
     @property
     def resources(self) -> _NodeResources:
         return decoded(self.NodeResources, NodeResources) or NodeResources()
+
+    @property
+    def addresses(self) -> list[NodeAddress]:
+        return [address for network in self.resources.NodeNetworks or () for address in network.Addresses or ()]
 
     @property
     def host_volumes(self) -> dict[str, HostVolume]:

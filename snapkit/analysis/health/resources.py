@@ -110,7 +110,7 @@ def capacity(node: Node, resource: str) -> int:
     """Return how much of a resource a node offers to allocations. An unknown amount is unlimited."""
     kind, _, name = resource.partition(" ")
     if kind == PORT:
-        return 0 if _is_reserved(node, int(name)) else 1
+        return 0 if is_reserved(node, int(name)) else 1
     if kind == DEVICE:
         return node.resources.count(name) or UNLIMITED  # a node without any lacks equipment
     if resource == ALLOCATIONS:
@@ -128,12 +128,17 @@ def _cores(node: Node) -> set[int]:
     return set(_list(node.NodeResources, "Cpu", "ReservableCpuCores"))
 
 
-def _is_reserved(node: Node, port: int) -> bool:
-    """Whether the configuration of a node keeps a port from allocations, as in `22,8000-8100`."""
-    texts = [str(_field(node.ReservedResources, "Networks", "ReservedHostPorts"))]
-    for network in node.resources.NodeNetworks or ():
-        texts += [address.ReservedPorts for address in network.Addresses or ()]
-    for first, last in re.findall(r"(\d{1,5})(?:-(\d{1,5}))?", ",".join(texts)):
+def is_reserved(node: Node, port: int, host_network: str = "") -> bool:
+    """Whether the configuration of a node keeps a port from allocations: in one host network, or else in any."""
+    if _has_port(str(_field(node.ReservedResources, "Networks", "ReservedHostPorts")), port):
+        return True
+    addresses = [each for each in node.addresses if host_network in ("", each.Alias)]
+    return any(_has_port(each.ReservedPorts, port) for each in addresses)
+
+
+def _has_port(ranges: str, port: int) -> bool:
+    """Whether a list such as `22,8000-8100` includes a port."""
+    for first, last in re.findall(r"(\d{1,5})(?:-(\d{1,5}))?", ranges):
         if int(first) <= port <= int(last or first):
             return True
     return False

@@ -17,7 +17,6 @@ import msgspec
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import Buffer
 from snapkit.analysis.access.task_reads import (
-    Policy,
     Read,
     has_token,
     may_read,
@@ -25,6 +24,7 @@ from snapkit.analysis.access.task_reads import (
     rules_for,
     tasks_of,
     variables_read,
+    workload_policies,
 )
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.faults import Kind
@@ -100,15 +100,7 @@ class InputComparison:
 
     @cached_property
     def _policies(self) -> dict[tuple[str, ...], Buffer | None] | None:
-        """The policies of the last snapshot that are attached to workloads. None if ACLs are disabled."""
-        snapshot = self._outage.evidence.snapshot
-        if not snapshot.records("acl_tokens"):
-            return None
-        policies: dict[tuple[str, ...], Buffer | None] = {}
-        for key, record in snapshot.records("acl_policies").items():
-            if (decoded(record, Policy) or Policy()).JobACL:
-                policies[key] = record
-        return policies
+        return workload_policies(self._outage.evidence.snapshot)
 
     def _record(self, key: tuple[str, ...]) -> Buffer | None:
         return self._outage.evidence.snapshot.records("variables").get(key)

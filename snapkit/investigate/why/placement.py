@@ -14,6 +14,7 @@ from typing import NamedTuple
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
+from snapkit.analysis.health.feasibility import Check
 from snapkit.analysis.health.node_requirements import HOST_VOLUME, WRITABLE
 from snapkit.analysis.health.records import HostVolume, Job, JobGroup, Node, decoded
 from snapkit.analysis.health.resources import capacity
@@ -21,7 +22,7 @@ from snapkit.investigate.why.capacity import Taker
 from snapkit.investigate.why.job_fields import PLACEMENT, paths_in, replaces_allocations
 from snapkit.investigate.why.nodes import EVACUATIONS, NodeChange, differing, properties
 from snapkit.investigate.why.outage import Outage
-from snapkit.investigate.why.scheduler_checks import Check, Obstacle, Obstacles
+from snapkit.investigate.why.scheduler_checks import Obstacle, Obstacles
 from snapkit.investigate.why.series import JobEdit
 from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 

@@ -1,0 +1,69 @@
+"""Repeats the checks of the scheduler that don't depend on what else runs on a node.
+
+Source: scheduler/feasible/stack.go in Nomad.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import IntEnum, auto
+from typing import NamedTuple
+
+from snapkit.analysis.health.constraints import constraints_of, is_in_datacenter, is_in_pool
+from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.node_requirements import lacking
+from snapkit.analysis.health.records import Job, JobGroup, Node
+
+
+class Check(IntEnum):
+    """The kinds of checks, in the scheduler's order."""
+
+    CONSTRAINT = auto()
+    EQUIPMENT = auto()
+    DISTINCT = auto()
+    RESOURCE = auto()
+
+
+class Need(NamedTuple):
+    """Something that a task group needs of a node."""
+
+    check: Check
+    name: str  # without a value, such as `meta.rack` or `host volume data`
+    text: str  # continues `it needs`, such as `meta.rack=r1`. It is not masked
+
+
+class Feasibility:
+    """What one task group needs of a node. `evidence` has its volumes."""
+
+    def __init__(self, evidence: Evidence, job: Job, group: JobGroup) -> None:
+        self._evidence = evidence
+        self.job = job
+        self.group = group
+        self.constraints = constraints_of(job, group)
+
+    def unmet(self, node: Node, *, with_csi_plugins: bool = True) -> Iterator[Need]:
+        """Yield the needs that a node does not meet. Those that are quick to check come first."""
+        job = self.job
+        if not is_in_pool(job, node):
+            yield Need(Check.CONSTRAINT, "node.pool", f"the node pool {job.NodePool}")
+        if not is_in_datacenter(job, node):
+            yield Need(Check.CONSTRAINT, "node.datacenter", f"the datacenter {' or '.join(job.Datacenters or ())}")
+        for constraint in self.constraints:
+            if not constraint.fits(node):
+                text = f"the {constraint}" if constraint.driver else str(constraint)
+                yield Need(Check.CONSTRAINT, constraint.attribute, text)
+        host_volumes = self._evidence.placement.host_volumes.get(job.Namespace, {})
+        for name in lacking(self.group, node, host_volumes):
+            yield _equipment(name)
+        for request in self.group.volumes:
+            if request.Type != "csi":
+                continue
+            volume = self._evidence.csi_volumes.get((job.Namespace, request.first_source))
+            if volume is None:
+                yield _equipment(f"CSI volume {request.Source}")
+            elif with_csi_plugins and not node.has_healthy_plugin(volume.PluginID):
+                yield _equipment(f"CSI plugin {volume.PluginID}")
+
+
+def _equipment(name: str) -> Need:
+    return Need(Check.EQUIPMENT, name, f"the {name}")

@@ -1,0 +1,188 @@
+"""Finds the certain obstacles of a job on a set of nodes.
+
+A job without an obstacle can still fail to start. Free capacity and the eligibility of nodes are not checked, because
+both change by themselves, and neither are conditional reads in templates.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from enum import StrEnum
+from functools import cached_property
+from itertools import chain
+from typing import NamedTuple
+
+from snapkit._internal.schema.codec import Buffer
+from snapkit._internal.schema.credentials import mask_credentials
+from snapkit.analysis.access.task_reads import certain_reads, has_token, may_read, workload_policies
+from snapkit.analysis.health.constraints import Constraint, resolve
+from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.feasibility import Check, Feasibility, Need
+from snapkit.analysis.health.records import Job, JobGroup, Node, decoded
+from snapkit.analysis.health.resources import CORES, PORT, UNITS, capacity, is_reserved
+from snapkit.analysis.health.specs import Task
+
+
+class ObstacleKind(StrEnum):
+    NO_NODE = "no-node"  # no node has its pool, datacenter, constraints and volumes
+    TOO_FEW = "too-few-nodes"  # distinct_hosts or distinct_property allows only some of its allocations
+    TOO_LARGE = "too-large"  # it is larger than any matching node, or its port is reserved there
+    NO_VARIABLE = "no-variable"
+    NO_PERMISSION = "no-permission"
+
+
+class Obstacle(NamedTuple):
+    """Why a task group would not start. Its texts are masked like the snapshot."""
+
+    kind: ObstacleKind
+    reason: str  # such as `no node has the host volume data`
+    need: str  # continues `needs`, such as `the host volume data`
+
+
+class StartCheck:
+    """Checks the jobs of a snapshot against its own nodes, or against `nodes`. Each node counts, whatever its state."""
+
+    def __init__(self, evidence: Evidence, nodes: Iterable[Node] | None = None) -> None:
+        self._evidence = evidence
+        self._has_own_nodes = nodes is None
+        self._nodes = list(evidence.nodes.values() if nodes is None else nodes)
+        # Many task groups need the same.
+        self._fitting: dict[Hashable, list[Node]] = {}
+        self._placements: dict[Hashable, Obstacle | None] = {}
+
+    def version_to_start(self, job: Job, group: JobGroup) -> tuple[Job, JobGroup]:
+        """Return the version with which Nomad replaces an allocation: until canaries are promoted, the old one."""
+        if not (decoded(group.Update, dict) or {}).get("Canary"):
+            return job, group
+        deployment = self._evidence.deployments.get(job.key)
+        if deployment and deployment.JobVersion == job.Version and deployment.is_promoted(group.Name):
+            return job, group
+        allocs = self._evidence.allocs_of.get(job.key, ())
+        live = [alloc for alloc in allocs if alloc.is_live and alloc.TaskGroup == group.Name]
+        if not live:
+            return job, group
+        oldest = min(live, key=lambda alloc: alloc.version)
+        old: Job = decoded(oldest.Job, Job) or job
+        return old, old.group(group.Name) or group
+
+    def fitting_nodes(self, job: Job, group: JobGroup) -> list[Node]:
+        """Return the nodes that could take one allocation of a task group if they were empty."""
+        demand = _Demand(self._evidence, job, group, has_own_nodes=self._has_own_nodes)
+        if demand.key not in self._fitting:
+            self._fitting[demand.key] = list(filter(demand.fits, self._nodes))
+        return self._fitting[demand.key]
+
+    def obstacles(self, job: Job, group: JobGroup, count: int, likely: Iterable[Node] = ()) -> list[Obstacle]:
+        """Return what keeps `count` allocations from running at once. To save time, `likely` nodes are tried first."""
+        demand = _Demand(self._evidence, job, group, has_own_nodes=self._has_own_nodes)
+        wanted = 1 if job.is_system else count
+        key = demand.key, wanted
+        if key not in self._placements:
+            self._placements[key] = self._placement(demand, wanted, likely)
+        found = dict.fromkeys([self._placements[key], *self._variables(job, group)])
+        return [Obstacle(each.kind, self._masked(each.reason), self._masked(each.need)) for each in found if each]
+
+    def _masked(self, text: str) -> str:
+        return mask_credentials(text, self._evidence.snapshot.mask, free_text=True)
+
+    # -- nodes
+
+    def _placement(self, demand: _Demand, wanted: int, likely: Iterable[Node]) -> Obstacle | None:
+        # For each distinct_hosts and distinct_property, its values on the nodes that fit.
+        values: dict[Constraint, set[str | None]] = {each: set() for each in demand.distinct}
+        room: dict[Constraint, int] = {}
+        for node in filter(demand.fits, chain(likely, self._nodes)):
+            for constraint, seen in values.items():
+                seen.add(node.ID if constraint.operand == "distinct_hosts" else resolve(constraint.left, node))
+                room[constraint] = len(seen) * constraint.distinct_limit
+            if min(room.values(), default=wanted) >= wanted:
+                return None
+        if not room:
+            return self._no_node(demand)
+        tightest = min(room, key=lambda constraint: room[constraint])
+        rule = tightest.operand if tightest.operand == "distinct_hosts" else f"{tightest.operand} {tightest.attribute}"
+        reason = f"only {room[tightest]:,} of {wanted:,} would: {rule}"
+        return Obstacle(ObstacleKind.TOO_FEW, reason, f"more nodes for {rule}")
+
+    def _no_node(self, demand: _Demand) -> Obstacle:
+        """Name a need that no node meets, or else what the nodes lack that pass the most checks."""
+        needs = sorted({next(demand.unmet(node)) for node in self._nodes})
+        if not needs:
+            return Obstacle(ObstacleKind.NO_NODE, "there is no node", "a node")
+        last_check = needs[-1].check
+        kind = ObstacleKind.TOO_LARGE if last_check == Check.RESOURCE else ObstacleKind.NO_NODE
+        needs_of_closest = [need for need in needs if need.check == last_check]
+        for need in needs_of_closest:
+            if len(needs) == 1 or all(need in demand.unmet(node) for node in self._nodes):
+                return Obstacle(kind, f"no node has {need.text}", need.text)
+        text = " and ".join(need.text for need in needs_of_closest)
+        subject = "no node" if needs_of_closest == needs else "no matching node"
+        return Obstacle(kind, f"{subject} has {text}", text)
+
+    # -- variables
+
+    @cached_property
+    def _policies(self) -> dict[tuple[str, ...], Buffer | None] | None:
+        return workload_policies(self._evidence.snapshot)
+
+    def _variables(self, job: Job, group: JobGroup) -> Iterator[Obstacle]:
+        tasks = group.tasks
+        for task in tasks:
+            if task.hook in ("poststart", "poststop"):  # the main tasks start without it
+                continue
+            for read in certain_reads(job, group.Name, task):
+                name = read.path if read.namespace == job.Namespace else f"{read.path}@{read.namespace}"
+                is_missing = self._evidence.variable_created(*read.key) is None
+                if is_missing and read.kind == "required" and not _has_possible_writer(task, tasks):
+                    reason = f"its variable {name} does not exist"
+                    yield Obstacle(ObstacleKind.NO_VARIABLE, reason, f"the variable {name}")
+                elif self._policies is not None and not may_read(job, read, self._policies.values()):
+                    reason = f"it may not read the variable {name}"
+                    yield Obstacle(ObstacleKind.NO_PERMISSION, reason, f"permission to read {name}")
+
+
+def _has_possible_writer(reader: Task, tasks: Sequence[Task]) -> bool:
+    """Whether another task could write a variable before the reader starts, or while it waits."""
+    for task in tasks:
+        if task is reader or task.Kind:  # Nomad adds the tasks that have a kind, such as Connect's proxies
+            continue
+        if task.hook == "prestart" or (task.hook == reader.hook and has_token(task)):
+            return True
+    return False
+
+
+class _Demand:
+    """What one allocation of a task group needs of an empty node."""
+
+    def __init__(self, evidence: Evidence, job: Job, group: JobGroup, *, has_own_nodes: bool) -> None:
+        self._feasibility = Feasibility(evidence, job, group)
+        self._has_own_nodes = has_own_nodes
+        self._sizes = {name: amount for name, amount in evidence.resources.ask(group).items() if name in UNITS}
+        self._ports = [port for network in group.networks for port in network.ReservedPorts or ()]
+        self.distinct = [each for each in self._feasibility.constraints if each.distinct_limit]
+
+    @cached_property
+    def key(self) -> Hashable:
+        """Task groups with the same key fit on the same nodes."""
+        job, group = self._feasibility.job, self._feasibility.group
+        scope = job.Namespace, job.NodePool, tuple(job.Datacenters or ())
+        of_tasks = repr([(task.resources.Devices, task.Secrets) for task in group.tasks])
+        equipment = bytes(group.Volumes), bytes(group.Networks), of_tasks
+        return scope, tuple(self._feasibility.constraints), equipment, tuple(self._sizes.items())
+
+    def fits(self, node: Node) -> bool:
+        return next(self.unmet(node), None) is None
+
+    def unmet(self, node: Node) -> Iterator[Need]:
+        # A CSI plugin is a job itself. It starts on a new node, and returns to one after its maintenance.
+        yield from self._feasibility.unmet(node, with_csi_plugins=self._has_own_nodes and node.is_eligible)
+        for constraint in self.distinct:
+            if constraint.operand == "distinct_property" and resolve(constraint.left, node) is None:
+                yield Need(Check.DISTINCT, constraint.operand, constraint.attribute)
+        for resource, amount in self._sizes.items():
+            if amount > capacity(node, resource):
+                unit = resource if resource == CORES else f"{UNITS[resource]} of {resource}"
+                yield Need(Check.RESOURCE, resource, f"{amount:,} {unit}")
+        for port in self._ports:
+            if is_reserved(node, port.Value, resolve(port.HostNetwork, node) or "default"):
+                yield Need(Check.RESOURCE, f"{PORT} {port.Value}", f"port {port.Value} unreserved")

@@ -1,0 +1,121 @@
+"""Lists the jobs that work now, but would not start again."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
+from typing import TYPE_CHECKING, NamedTuple
+
+from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.display.text import counted
+from snapkit.analysis.health.cluster_health import ClusterHealth
+from snapkit.analysis.health.constraints import is_in_datacenter, is_in_pool
+from snapkit.analysis.health.desired_allocations import live_slot
+from snapkit.analysis.health.evidence import Evidence, JobKey
+from snapkit.analysis.health.job_states import NOT_FINE
+from snapkit.analysis.health.periodic_jobs import is_parent
+from snapkit.analysis.health.records import Job, JobGroup, Periodic, decoded, read
+from snapkit.analysis.starting.obstacles import Obstacle, ObstacleKind, StartCheck
+from snapkit.archive import Source
+from snapkit.snapshot import Snapshot, enter_snapshot
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+
+class JobAtRisk(NamedTuple):
+    """A job that works now, but would not start again."""
+
+    key: JobKey
+    obstacles: list[tuple[str, Obstacle]]  # each with the name of its task group
+
+    @property
+    def reason(self) -> str:
+        return "; ".join(dict.fromkeys(obstacle.reason for _, obstacle in self.obstacles))
+
+
+def start_obstacles(snapshot: Source | Snapshot) -> pd.DataFrame:
+    """Return the jobs that work now, but would not start again, with one row for each obstacle.
+
+    Example::
+
+        snapkit.start_obstacles("backup.snap").Why
+
+    Only certain obstacles are listed, so a job without a row can still fail to start.
+
+    Args:
+        snapshot: Anything that `open()` accepts, or an open Snapshot (which stays open).
+
+    Returns:
+        Index Namespace, ID; Group, Kind (no-node, too-few-nodes, too-large, no-variable or no-permission), Why (all
+        str).
+
+    Raises:
+        SnapshotError: The snapshot can't be opened, or a record can't be decoded.
+    """
+    with ExitStack() as stack:
+        jobs = jobs_at_risk(ClusterHealth(enter_snapshot(stack, snapshot)))
+    rows = [(*job.key, group, each.kind.value, each.reason) for job in jobs for group, each in job.obstacles]
+    columns = dict.fromkeys(("Namespace", "ID", "Group", "Kind", "Why"), "str")
+    return typed_frame(columns, rows).set_index(["Namespace", "ID"])
+
+
+def risk_headline(count: int) -> str:
+    return f"{counted(count, 'job')} {'works' if count == 1 else 'work'} now, but would not start again"
+
+
+def jobs_at_risk(cluster: ClusterHealth, jobs: Sequence[Job] | None = None) -> list[JobAtRisk]:
+    """Return the jobs that work and have an obstacle, by name. `jobs` selects some, with the runs of parent jobs."""
+    if jobs is None:
+        jobs = read(cluster.snapshot, "jobs", Job)
+    check = StartCheck(cluster.evidence)
+    runs = defaultdict(list)
+    for job in jobs:
+        runs[job.Namespace, job.ParentID].append(job)
+    found = []
+    for job in filter(_starts_again, jobs):
+        obstacles = list(_obstacles(check, cluster.evidence, job))
+        if not obstacles:
+            continue
+        is_failing = is_parent(job) and cluster.health_of([job, *runs[job.key]])[job.key].state in NOT_FINE
+        if not is_failing:
+            found.append(JobAtRisk(job.key, obstacles))
+    return sorted(found, key=lambda each: each.key)
+
+
+def _starts_again(job: Job) -> bool:
+    """Whether a job is meant to run all the time, or to launch runs."""
+    periodic: Periodic | None = decoded(job.Periodic, Periodic)
+    if job.Stop or job.ParentID or (periodic is not None and not periodic.Enabled):
+        return False
+    return is_parent(job) or not job.is_batch
+
+
+def _obstacles(check: StartCheck, evidence: Evidence, job: Job) -> Iterator[tuple[str, Obstacle]]:
+    find = _of_next_run if is_parent(job) else _of_running_group
+    for group in job.TaskGroups or ():
+        if group.Count > 0:
+            for obstacle in find(check, evidence, job, group):
+                yield group.Name, obstacle
+
+
+def _of_next_run(check: StartCheck, evidence: Evidence, job: Job, group: JobGroup) -> list[Obstacle]:
+    obstacles = check.obstacles(job, group, 1)  # the allocations of a run can take turns
+    if not obstacles or any(is_in_pool(job, node) and is_in_datacenter(job, node) for node in evidence.nodes.values()):
+        return obstacles
+    # An autoscaler can keep a pool empty between runs.
+    return [each for each in obstacles if each.kind != ObstacleKind.NO_NODE]
+
+
+def _of_running_group(check: StartCheck, evidence: Evidence, job: Job, group: JobGroup) -> list[Obstacle]:
+    allocs = [alloc for alloc in evidence.allocs_of.get(job.key, ()) if alloc.TaskGroup == group.Name]
+    running = [alloc for alloc in allocs if alloc.is_live and alloc.ClientStatus == "running"]
+    nodes = [evidence.nodes[alloc.NodeID] for alloc in running if alloc.NodeID in evidence.nodes]
+    if not nodes:
+        return []
+    job, group = check.version_to_start(job, group)
+    obstacles = check.obstacles(job, group, min(len(nodes), group.Count), likely=nodes)
+    if obstacles and any(live_slot(evidence, alloc).works for alloc in running):
+        return obstacles
+    return []
