@@ -12,7 +12,7 @@ from snapkit.runbooks.verdict import Code, Detail, Table
 
 def screen_details(screen: PlanScreen, commands_file: Path | None) -> Iterator[Detail]:
     """Yield all but the title and the decision. Without a file, the commands are shown."""
-    yield from _details([*screen.errors, *screen.preface])
+    yield from _details([*screen.errors, *screen.preface, *screen.losses])
     yield Table("Jobs", screen.table.columns, screen.table.rows, always_open=True)
     yield from _details(screen.rest)
     yield from screen.table.footnotes
@@ -28,6 +28,6 @@ def _details(lines: Iterable[Line]) -> Iterator[Detail]:
         if kind == "command":
             yield Code(text)
         elif kind == "warning":
-            yield f"Warning: {text}"
+            yield f"! {text}"
         else:
             yield text

@@ -21,7 +21,7 @@ from snapkit.restore import messages
 from snapkit.restore.planning import preflight
 from snapkit.restore.planning.impact import MANAGED, Effect, effects
 from snapkit.restore.planning.node_effects import job_effects
-from snapkit.restore.planning.node_findings import node_findings
+from snapkit.restore.planning.node_findings import JOB_CHECKS, node_findings
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.screens.plan_screen import plan_screen
 from snapkit.restore.sticky.disk_commands import HEADER, sticky_recipe, write_beside
@@ -30,6 +30,7 @@ from snapkit.runbooks.verdict import Verdict
 from tests.containers import manual
 from tests.restore.test_node_effects import BACKUP, DB, WRITTEN, alloc, job, of_check, state
 from tests.support import samples
+from tests.support.shells import paste
 
 pytestmark = pytest.mark.essential
 
@@ -83,14 +84,44 @@ def test_each_job_has_one_row_and_lost_data_comes_first(busy):
     assert plan_screen(busy).table.rows == [
         ("!", "db", "1 x v1", "1 x v0", "until data is back", "DELETED: sticky disk on two"),
         ("!", "search", "1 x v1", "1 x v0", "until data is back", "DELETED: sticky disk on two"),
+        ("!", "promo", "1 x v0", "DELETED", "for good", "logs, definition"),
         ("!", "ingress", "1 x v1", "1 x v0", "ALL NODES, until agent one restarts", "logs"),
         ("~", "api", "1 x v1", "1 x v0", "until restarted", "logs"),
-        ("-", "promo", "1 x v0", "deleted", "for good", "logs, definition"),
     ]
     *_, decision, confirmation = busy.to_text().splitlines()
-    assert decision == "Plan: 5 jobs stop (1 for good), 2 sticky disks are DELETED unless saved."
+    assert decision == "Plan: 5 jobs stop (1 for good), 2 sticky disks are DELETED unless saved. It DELETES 1 job."
     assert confirmation.startswith("To confirm, type cccccccc")
     assert all("ALL NODES, until agent one restarts" in display for display in displays(busy))
+
+
+def test_deleted_and_overwritten_objects_are_marked_and_stand_above_the_jobs(busy):
+    changes = [
+        Effect("namespaces", ("old",), "comes back", "", 1, ""),
+        Effect("variables", ("shop", "stock"), "changes", "", 1, ""),
+        Effect("variables", ("shop", "orders"), "goes away", "", 1, ""),
+    ]
+    plan = plan_with(busy.jobs, changes)
+    loss = "variables: 1 DELETED (shop/orders), 1 OVERWRITTEN (shop/stock)."
+    assert plan_screen(plan).losses == [(loss, "warning")]
+    for display in displays(plan):
+        assert display.index(loss) < display.index("ingress") < display.index("namespaces: 1 restored")
+    assert plan_screen(plan_with(changes=changes[:2])).losses
+
+
+@pytest.mark.parametrize("count", [2, 6])
+def test_the_printed_commands_stop_the_writers_of_the_deleted_disks(count):
+    names = [f"db {number}!$(id)" for number in range(count)]
+    plan = released(job("api"), *(job(name, sticky=True) for name in names))
+    stops = re.findall(r"^ *nomad job stop .*", plan.to_text(details=True), re.M)
+    pasted = paste("\n".join(['nomad() { echo "$5"; }', *stops]))
+    assert pasted.stdout.splitlines() == names
+
+
+def test_an_allocation_that_has_ended_in_the_restored_state_does_not_keep_running():
+    old, new = job("web"), job("web", Version=1)
+    plan = plan_of(state([alloc("old", old)]), state([alloc("old", old, runs=False), alloc("new", new)]))
+    assert rows(plan)["web"][2:5] == ("1 x v0", "1 x v1", "until restarted")
+    assert plan.jobs[0].kept == 0
 
 
 def test_the_jobs_are_stored_outside_the_id_and_an_older_plan_shows_its_findings(busy):
@@ -101,7 +132,7 @@ def test_the_jobs_are_stored_outside_the_id_and_an_older_plan_shows_its_findings
     assert older.id == busy.id
     text = older.to_text()
     assert all(finding.place in text for finding in node_findings(busy.jobs))
-    assert "jobs: 1 deleted (default/promo)" in text
+    assert "! jobs: 1 DELETED (default/promo)" in text
     assert "DELETES" in plan_screen(older).decision
 
 
@@ -110,7 +141,7 @@ def test_a_database_that_goes_down_has_a_row_although_its_job_is_unchanged():
     table = rows(plan)
     assert table["orders-db"][2:4] == ("1 on node-2", "1 on node-1")
     assert table["orders-db"][5] == "CSI volume orders: stale claim"
-    assert table["uploads"][5] == "host volume uploads (c), definition"
+    assert table["uploads"][5] == "host volume uploads (a), definition"
     assert {name for name, row in table.items() if "STARTS AGAIN" in row[4]} == {"legacy-db", "scratch", "mail"}
     assert all(messages.FREE_CSI_VOLUME[:30] in display for display in displays(plan))
 
@@ -148,7 +179,7 @@ def test_jobs_with_the_same_consequences_share_a_row_and_no_kind_of_loss_is_fold
     many = []
     for number in range(40):
         many += [msgspec.structs.replace(each, id=f"{each.id}-{number:02}") for each in busy.jobs]
-    assert len(plan_with(many).to_text().split()) < 170
+    assert len(plan_with(many).to_text().split()) < 180
     plan = plan_with([*many, *recorded("csi").jobs, *recorded("disconnected").jobs])
     assert rows(plan)["db-00 and 79 more"][4] == "DELETED: 80 sticky disks"
     for loss in ("MAY RUN TWICE", "stale CSI claim", "host volume", "Nomad forgets this volume", "definition"):
@@ -163,7 +194,9 @@ REWORDED = {"archive.mode": "chmod 600 /b/night.snap", "preflight.new-servers": 
 @pytest.mark.parametrize("severity", ["warning", "error"])
 def test_every_warning_of_every_check_reaches_the_screen(busy, severity):
     checks = [*FILE_CHECKS, *messages.CHECKS, "preflight.of-a-later-version"]
-    checks.remove("preflight.watchers")
+    if severity == "warning":  # The table shows the values from which these derive.
+        checks = [check for check in checks if check not in (*JOB_CHECKS, "preflight.jobs")]
+    checks = [check for check in checks if check not in ("preflight.watchers", "preflight.data-lost")]
     findings = [Finding(check, severity, "a place", f"Found {check} here.", f"Fix {check} now.") for check in checks]
     for display in displays(plan_with(busy.jobs, busy.effects, findings)):
         for check in checks:
@@ -206,7 +239,8 @@ def test_recover_is_printed_only_if_it_reverts_all_that_the_restore_would(busy):
 
 def test_a_narrow_terminal_wraps_cells_and_sentences_but_no_command(busy):
     screen = plan_screen(busy)
-    narrow = screen.lines(width=72)
+    assert not any("tar " in line for line in screen.lines(width=72)), "they would push the table off the screen"
+    narrow = screen.lines(width=72, all_commands=True)
     assert sorted(" ".join(narrow).split()) == sorted(" ".join(screen.lines()).split())
     assert set(screen.commands) <= set(narrow)
     assert max(len(line) for line in narrow if line not in screen.commands) <= 72

@@ -102,6 +102,7 @@ class _Prediction:
         # A client forgets what the servers have collected, and then reports a stop as usual.
         remembered = [alloc for alloc in dead if alloc.ID in now.allocs_by_id]
         collected = {alloc.ID for alloc in dead if alloc.ID not in now.allocs_by_id and _is_sticky(alloc)}
+        stopping = [alloc for alloc in running if not _still_runs(alloc, restored) and not _is_cut_off(alloc, now)]
         disks = tuple(self._disks(key))
         state = _state(self._live_jobs.get(key), running)
         return JobEffect(
@@ -112,7 +113,7 @@ class _Prediction:
             definition=self._definitions.get(key),
             running=_summary(running, now),
             restored=_summary(wanted, restored),
-            stopping=_summary([alloc for alloc in removed if alloc.is_live and not _is_cut_off(alloc, now)], now),
+            stopping=_summary(stopping, now),
             disconnected=_summary([alloc for alloc in removed if _is_cut_off(alloc, now)], now),
             finished=_summary([alloc for alloc in removed if not alloc.is_live], now),
             dead=_summary(dead, restored),

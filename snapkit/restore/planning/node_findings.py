@@ -20,6 +20,11 @@ from snapkit.restore.planning.job_effect import JobEffect, RestartReason, Sticky
 from snapkit.restore.planning.node_effects import DATA_LOST, MAX_LISTED, job_place
 
 NEW_SERVERS = "preflight.new-servers"
+#: The checks whose findings derive from the effects on the jobs, as the plan's table does.
+JOB_CHECKS = (
+    *(DATA_LOST, "preflight.allocs-stop", "preflight.allocs-deleted", "preflight.allocs-ghost"),
+    *("preflight.needs-agent-restart", "preflight.csi-claim", "preflight.deployment"),
+)
 WHAT_STOPS = "Tasks that were started since the backup will stop, and their directories will be deleted."
 DISCONNECTED = (
     "These clients are disconnected, and Nomad will no longer list these allocations. So that none runs twice, "

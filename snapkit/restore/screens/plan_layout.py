@@ -14,7 +14,8 @@ from snapkit._internal.remedies import remedy
 from snapkit.restore.screens.lines import Line, laid_out
 from snapkit.restore.screens.plan_table import JobTable
 
-MAX_COMMAND_LINES = 30  # More would push the table off a terminal.
+MAX_COMMANDS = 800  # characters. More would push the table off a terminal.
+MAX_COMMAND_LINES = 30  # in text for a file or a pipe
 MIN_CELL_WIDTH = 16
 GAP = 2  # between columns
 
@@ -26,6 +27,7 @@ class PlanScreen:
     title: str
     preface: Sequence[Line]
     errors: Sequence[Line]
+    losses: Sequence[Line]  # the objects without a row that are deleted or overwritten
     table: JobTable
     rest: Sequence[Line]  # the jobs and objects without a row
     warnings: Sequence[Line]
@@ -37,7 +39,7 @@ class PlanScreen:
 
     @property
     def has_long_commands(self) -> bool:
-        return len(self.commands) > MAX_COMMAND_LINES
+        return sum(map(len, self.commands)) > MAX_COMMANDS
 
     def lines(self, *, file: Path | None = None, all_commands: bool = False, width: int = 0) -> list[str]:
         """Return the screen as text.
@@ -48,12 +50,13 @@ class PlanScreen:
             width: Wrap sentences and cells at this column. Commands are never wrapped.
         """
         paragraphs = [
-            [self.title, *laid_out(self.preface, width)],
+            [*laid_out([Line(self.title), *self.preface], width)],
             [*laid_out(self.errors, width)],
+            [*laid_out(self.losses, width)],
             [*self._table_lines(width), *laid_out(self.rest, width)],
             [*laid_out(map(Line, self.table.footnotes), width)],
             [*laid_out(self.warnings, width)],
-            [*laid_out(self.steps, width), *self._command_lines(file, all_commands)],
+            [*laid_out(self.steps, width), *self._command_lines(file, all_commands, width)],
             [*laid_out([*self.alternative, Line(self.decision)], width)],
         ]
         lines = []
@@ -76,12 +79,13 @@ class PlanScreen:
         for line in aligned(_fitted(rows, width) if width else rows, gap=GAP):
             yield line.rstrip()
 
-    def _command_lines(self, file: Path | None, all_commands: bool) -> list[str]:
+    def _command_lines(self, file: Path | None, all_commands: bool, width: int) -> list[str]:
         if not self.commands:
             return []
         if file is not None:
             return [f"The commands are in {file}"]
-        if self.has_long_commands and not all_commands:
+        are_long = self.has_long_commands if width else len(self.commands) > MAX_COMMAND_LINES
+        if are_long and not all_commands:
             return [remedy("disk_commands")]
         return ["", *self.commands]
 

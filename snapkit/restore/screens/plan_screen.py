@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -12,7 +13,7 @@ from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.remedies import remedy
 from snapkit.errors import as_sentence
 from snapkit.findings import COPY
-from snapkit.restore.messages import SAVE_THE_DATA
+from snapkit.restore.messages import SAVE_THE_DATA, nomad_command
 from snapkit.restore.planning.impact import Effect
 from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.node_effects import DATA_LOST
@@ -39,6 +40,10 @@ _EXPECTED_IF_EMPTY = (
 )
 #: `recover` brings the objects of these tables back as they were. Tokens and roles would get new secrets and IDs.
 _RECOVERED_UNCHANGED = ("jobs", "variables", "namespaces", "node_pools", "acl_policies")
+#: Nomad's defaults, in client/gc.go. A snapshot has neither these settings nor the usage.
+_COLLECTED_AT_ONCE = (
+    "A client above a GC limit, such as 80% of its disk, deletes the data of stopped tasks: there, also save it before."
+)
 #: The errors that stop a restore, but not `recover`.
 _ONLY_OF_RESTORE = (DATA_LOST, "preflight.token-lost", "preflight.disk")
 
@@ -65,8 +70,8 @@ def plan_screen(
     findings += not_shown(plan.report.finding_list, plan.jobs, plan.effects)
     findings = [finding for finding in findings if finding.check not in expected]
 
-    commands = save_commands(plan.jobs)
-    steps = list(_steps(plan.jobs, "A rollback does not bring deleted disks back. First:"))
+    commands = _commands(plan.jobs)
+    steps = list(_steps(plan.jobs, "A rollback does not bring deleted disks back.", "Restore."))
     if has_unknown_clients(plan):
         steps += _steps_on_new_servers(plan)
     if any(job.possible_disks for job in plan.jobs):
@@ -75,9 +80,14 @@ def plan_screen(
         title=_title(plan, name),
         preface=list(_preface(plan)),
         errors=list(error_lines(blocking)),
+        losses=objects.losses,
         table=table,
-        rest=_rest(plan.jobs, table, objects, every_job),
-        warnings=[*_warnings(plan.jobs, objects), *warning_lines(findings, backup[0] if location else "")],
+        rest=_rest(plan.jobs, table, objects.others, every_job),
+        warnings=[
+            *deployment_lines(plan.jobs),
+            *objects.warnings,
+            *warning_lines(findings, backup[0] if location else ""),
+        ],
         steps=steps,
         commands=commands,
         alternative=list(_alternative(plan, backup if location else (), is_large=table.is_folded)),
@@ -100,11 +110,12 @@ def rollback_screen(
         title=f"Roll back {address} to {when}just before the restore",
         preface=preface,
         errors=(),
+        losses=objects.losses,
         table=table,
-        rest=_rest(jobs, table, objects, can_unfold=False),
-        warnings=_warnings(jobs, objects),
-        steps=list(_steps(jobs, "First, in another terminal:")),
-        commands=save_commands(jobs),
+        rest=_rest(jobs, table, objects.others, can_unfold=False),
+        warnings=[*deployment_lines(jobs), *objects.warnings],
+        steps=list(_steps(jobs, "Do steps 1 and 2 in another terminal.", "Roll back.")),
+        commands=_commands(jobs),
         alternative=(),
         decision=f"Rollback: {_consequences(jobs, effects)}",
         data_loss=_data_loss(jobs),
@@ -145,7 +156,7 @@ def _title(plan: PlanContent, name: str) -> str:
 
 def _preface(plan: PlanContent) -> Iterator[Line]:
     if _is_empty_cluster(plan):
-        yield Line("They get its cluster ID, clients, ACLs and keys.")
+        yield Line("The servers get the backup's cluster ID, clients, ACLs and keys.")
     else:
         yield Line("All newer writes are reverted, ACL tokens included.")
     if has_unknown_clients(plan) and any(job.now != "unknown" for job in plan.jobs):
@@ -177,11 +188,7 @@ def _rest(
     if table.is_folded and can_unfold:
         sentences.append(remedy("every_job"))
     lines = [Line(" ".join(sentences), "item")] if sentences else []
-    return lines + [line for line in objects if line.kind != "warning"]
-
-
-def _warnings(jobs: Sequence[JobEffect], objects: Sequence[Line]) -> list[Line]:
-    return [*deployment_lines(jobs), *(line for line in objects if line.kind == "warning")]
+    return [*lines, *objects]
 
 
 def _subject(count: int, noun: str, verb: str) -> str:
@@ -197,7 +204,7 @@ def _numbered(steps: Sequence[str]) -> list[Line]:
     return [Line(f"{number}. {step}", "item") for number, step in enumerate(steps, 1)]
 
 
-def _steps(jobs: Sequence[JobEffect], heading: str) -> Iterator[Line]:
+def _steps(jobs: Sequence[JobEffect], heading: str, upload: str) -> Iterator[Line]:
     """Yield what to do before the upload, for the effects that are certain."""
     names = job_names(jobs)
     nodes: set[str] = set()
@@ -205,19 +212,44 @@ def _steps(jobs: Sequence[JobEffect], heading: str) -> Iterator[Line]:
         # The restart for a CSI claim is in a footnote.
         if job.agent_restart and job.agent_restart.reason != "csi-claim" and not job.may_be_replaced:
             nodes.update(job.agent_restart.nodes)
-    steps = []
     if nodes:
-        steps.append(f"Check that you can restart the agents of {_few(sorted(nodes), 'node')}.")
+        yield Line(f"Check that you can restart the agents of {_few(sorted(nodes), 'node')}.")
     writers = [names[job.key] for job in jobs if job.disks]
     if not writers:
-        yield from map(Line, steps)
         return
-    steps.append(f"Stop the writes to {_few(writers, 'job')}.")
-    save = f"Save {counted(sum(len(job.disks) for job in jobs), 'disk')}."
+    yield Line(heading)
+    yield from _stop_step(_few(writers, "job"), _stop_commands(jobs))
+    save = f"2. Save {counted(sum(len(job.disks) for job in jobs), 'disk')}."
     if any(job.waits_for_data for job in jobs):
         save += f" {remedy('restart_no_job_yet')}"
-    yield Line(heading)
-    yield from _numbered([*steps, save])
+    yield Line(save, "item")
+    yield Line(f"3. {upload}", "item")
+
+
+def _stop_step(writers: str, commands: Sequence[str]) -> Iterator[Line]:
+    if not commands:
+        yield Line(f"1. Check that the tasks of {writers} have ended.", "item")
+        return
+    step = f"1. Stop the writes to {writers}, and let the tasks end. {_COLLECTED_AT_ONCE}"
+    if len(commands) > MAX_LISTED:
+        yield Line(f"{step} The commands begin with these stops.", "item")
+        return
+    yield Line(step, "item")
+    for command in commands:
+        yield Line(command, "command")
+
+
+def _stop_commands(jobs: Sequence[JobEffect]) -> list[str]:
+    writers = [job for job in jobs if job.disks and job.running]
+    return [nomad_command("job stop", job.id, namespace=job.namespace, detach=True) for job in writers]
+
+
+def _commands(jobs: Sequence[JobEffect]) -> list[str]:
+    """Return the commands that are too long for a step."""
+    stops = _stop_commands(jobs)
+    if len(stops) > MAX_LISTED:
+        return [*stops, "", *save_commands(jobs)]
+    return save_commands(jobs)
 
 
 def _steps_on_new_servers(plan: PlanContent) -> Iterator[Line]:
@@ -263,9 +295,10 @@ def _decision(plan: PlanContent) -> str:
         return f"{plan.summary}. {_data_loss_of_findings(plan)}".strip()
     if not has_unknown_clients(plan):
         return _consequences(plan.jobs, plan.effects)
-    sentences = []
+    restored = sum(job.definition == "comes back" for job in plan.jobs)
+    sentences = [f"{_subject(restored, 'job', 'come')} back."] if restored else []
     if any(job.running or job.disks for job in plan.jobs):  # The servers have jobs of their own.
-        sentences.append(_consequences(plan.jobs, plan.effects))
+        sentences.insert(0, _consequences(plan.jobs, plan.effects))
     if possible := sum(len(job.possible_disks) for job in plan.jobs):
         sentences.append(f"{counted(possible, 'sticky disk')} may be DELETED unless saved.")
     sentences.append("Jobs stopped since start again. Newer tasks will stop, and new jobs vanish: collect their files.")
@@ -290,11 +323,20 @@ def _consequences(jobs: Sequence[JobEffect], effects: Sequence[Effect]) -> str:
         parts.append(f"{counted(disks, 'sticky disk')} {'is' if disks == 1 else 'are'} DELETED unless saved")
 
     text = f"{', '.join(parts)}."
+    if deleted := _deleted(effects):
+        text += f" It DELETES {deleted}."
     if volumes := sum(effect.table in ("csi_volumes", "host_volumes") for effect in effects):
         return f"{text} Check the storage of {counted(volumes, 'volume')} first."
     if any(job.disks or job.possible_disks or job.may_lack_disk for job in jobs):
         return text
     return f"{text} No sticky disk is deleted."
+
+
+def _deleted(effects: Sequence[Effect]) -> str:
+    """Return `1 job and 8 variables`, or ""."""
+    counts = Counter(effect.table for effect in effects if effect.happens == "goes away")
+    nouns = {"jobs": "job", "variables": "variable"}
+    return " and ".join(counted(counts[table], noun) for table, noun in nouns.items() if counts[table])
 
 
 def _data_loss(jobs: Sequence[JobEffect]) -> str:

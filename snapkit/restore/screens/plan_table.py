@@ -1,4 +1,4 @@
-"""Builds the table of a plan, with a row for each affected job. Jobs that lose data come first."""
+"""Builds the table of a plan, with a row for each affected job. What is destroyed comes first."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from snapkit.restore.planning.node_findings import DISCONNECTED, LOST_NODES
 
 MAX_ROWS = 25  # Above this, jobs with the same consequences share a row.
 MAX_NAMES = 3  # in a cell
-MARKS = "!~+-"  # needs the operator, changes, comes back, goes away
+MARKS = "!~+-"  # loses something or needs the operator, changes, comes back, stops
 _CSI_NOTE = f"If it stays down, {FREE_CSI_VOLUME}."
 _BATCH_NOTE = "A batch job may have finished its work. snapkit restarts it only if you name it."
 _VOLUME_NOUNS = {"csi_volumes": "CSI volume", "host_volumes": "host volume"}
@@ -99,8 +99,13 @@ def _risks_data(job: JobEffect) -> bool:
     return any((job.disks, job.possible_disks, job.may_lack_disk, job.csi_claims, job.disconnected))
 
 
+def _is_deleted(job: JobEffect) -> bool:
+    return job.definition == "goes away"
+
+
 def _mark(job: JobEffect) -> str:
-    if _risks_data(job) or job.deployment or (job.agent_restart and not job.may_be_replaced):
+    needs_operator = job.deployment or (job.agent_restart and not job.may_be_replaced)
+    if _risks_data(job) or _is_deleted(job) or needs_operator:
         return "!"
     if job.ends or job.after == "absent":
         return "-"
@@ -110,7 +115,15 @@ def _mark(job: JobEffect) -> str:
 
 
 def _urgency(job: JobEffect) -> tuple[object, ...]:
-    reasons = job.disks, job.possible_disks, _risks_data(job), job.volumes, job.is_affected
+    reasons = (
+        job.disks,
+        _is_deleted(job),
+        job.possible_disks,
+        _risks_data(job),
+        _mark(job) == "!",
+        job.volumes,
+        job.is_affected,
+    )
     return [not reason for reason in reasons], MARKS.find(_mark(job)), job.key
 
 
@@ -123,6 +136,8 @@ def _now(job: JobEffect) -> str:
 def _after(job: JobEffect) -> str:
     if job.after == "running":
         return _allocations(job.restored, job)
+    if _is_deleted(job):
+        return "DELETED"
     return "deleted" if job.after == "absent" else job.after
 
 
@@ -167,9 +182,9 @@ def _downtime(job: JobEffect) -> Iterator[_Phrase]:
 
 def _downtime_in_place(job: JobEffect) -> Iterator[_Phrase]:
     restart = job.agent_restart
-    if job.kept:
-        yield _Phrase(f"{job.dead.count:,} of {job.dead.count + job.kept:,}", "partly")
-    elif job.type == "system" and job.running:
+    if 0 < job.kept < job.restored.count:
+        yield _Phrase(f"{job.restored.count - job.kept:,} of {job.restored.count:,}", "partly")
+    elif job.type == "system" and job.running and not job.kept:
         yield _Phrase("ALL NODES")
 
     if job.is_batch:
@@ -245,6 +260,6 @@ def _other_data(job: JobEffect) -> list[_Phrase]:
     loses_logs = any((job.stopping, job.disconnected, job.finished, job.dead, job.may_be_replaced))
     if loses_logs and not (phrases or job.disks or job.possible_disks):
         phrases.append(_Phrase("logs"))
-    if job.definition == "goes away":
+    if _is_deleted(job):
         phrases.append(_Phrase("definition"))
     return list(dict.fromkeys(phrases))

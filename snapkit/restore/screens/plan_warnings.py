@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import counted, key_text, listed
+from snapkit.checks.registry import Check
 from snapkit.errors import as_sentence
 from snapkit.findings import MORE_FINDINGS, Finding
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.impact import MANAGED, PARTICIPLES, VOLUME_MESSAGES, Effect
 from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.node_effects import DATA_LOST
-from snapkit.restore.planning.node_findings import NEW_SERVERS, node_findings
+from snapkit.restore.planning.node_findings import JOB_CHECKS, NEW_SERVERS
 from snapkit.restore.screens.lines import Line
 from snapkit.restore.screens.plan_table import job_names
 
@@ -24,15 +26,13 @@ WATCHERS = "preflight.watchers"
 
 def not_shown(findings: Iterable[Finding], jobs: Sequence[JobEffect], effects: Iterable[Effect]) -> list[Finding]:
     """Return the warnings and the losses of data that neither the table nor `object_lines()` show."""
-    shown = {(finding.check, finding.place) for finding in node_findings(jobs)}
-    for effect in effects:
-        check = MANAGED.get(effect.table, "")
-        shown |= {(check, effect.place + effect.label), (check, MORE_FINDINGS)}
+    shown = {WATCHERS, NEW_SERVERS, *(MANAGED.get(effect.table) for effect in effects)}
+    if jobs:  # Plans of earlier versions have only the findings.
+        shown.update(JOB_CHECKS)
     remaining = []
     for finding in findings:
         is_warning = finding.severity == "warning" or finding.check == DATA_LOST
-        is_elsewhere = finding.check in (WATCHERS, NEW_SERVERS) or (finding.check, finding.place) in shown
-        if is_warning and not is_elsewhere:
+        if is_warning and finding.check not in shown:
             remaining.append(finding)
     # Those about the cluster come before those about the file.
     return sorted(remaining, key=lambda finding: not finding.check.startswith("preflight."))
@@ -78,8 +78,15 @@ def deployment_lines(jobs: Sequence[JobEffect]) -> Iterator[Line]:
         yield Line(f"The table has {counted(len(others), 'more job')} with such a deployment.", "warning")
 
 
-def object_lines(effects: Iterable[Effect], jobs: Sequence[JobEffect], expected: Collection[str] = ()) -> list[Line]:
-    """Return a line for each table with changes that no row has. It is a warning if the table's check is one."""
+class ObjectLines(NamedTuple):
+    """A line for each table with changes that no job's row has."""
+
+    losses: list[Line]
+    warnings: list[Line]
+    others: list[Line]
+
+
+def object_lines(effects: Iterable[Effect], jobs: Sequence[JobEffect], expected: Collection[str] = ()) -> ObjectLines:
     in_rows: set[tuple[str, tuple[str, ...]]] = set()
     for job in jobs:
         in_rows.add(("jobs", job.key))
@@ -89,34 +96,54 @@ def object_lines(effects: Iterable[Effect], jobs: Sequence[JobEffect], expected:
         if effect.has_finding and (effect.table, effect.key) not in in_rows:
             by_table[effect.table].append(effect)
 
-    lines = []
+    lines = ObjectLines([], [], [])
     for table, changes in by_table.items():
         check = CHECKS[MANAGED.get(table, "preflight.others")]
         if check.id in expected:
             continue
-        if check.severity != "warning":
-            lines.append(Line(f"{table}: {_changes(changes, 1 if len(changes) > MAX_LISTED else MAX_LISTED)}", "item"))
-            continue
-        sentences = [f"{table}: {_changes(changes, MAX_LISTED)}."]
-        if check.id == "preflight.volumes":
-            kinds = dict.fromkeys(change.happens for change in changes)
-            sentences += [f"Each {PARTICIPLES[kind]} one: {VOLUME_MESSAGES[kind]}" for kind in kinds]
-        elif check.advice:
-            sentences.append(as_sentence(check.advice))
-        lines.append(Line(" ".join(sentences), "warning"))
+        if any(map(_is_loss, changes)):
+            lines.losses.append(_object_warning(check, changes))
+        elif check.severity == "warning":
+            lines.warnings.append(_object_warning(check, changes))
+        else:
+            most = 1 if len(changes) > MAX_LISTED else MAX_LISTED
+            lines.others.append(Line(f"{table}: {_changes(changes, most)}", "item"))
     return lines
 
 
+def _is_loss(effect: Effect) -> bool:
+    if effect.table == "variables":  # Its value is data, so a change destroys it too.
+        return effect.happens != "comes back"
+    return effect.happens == "goes away" and effect.table != "scaling_policies"  # These are parts of jobs.
+
+
+def _object_warning(check: Check, changes: Sequence[Effect]) -> Line:
+    sentences = [f"{changes[0].table}: {_changes(changes, MAX_LISTED)}."]
+    if check.id == "preflight.volumes":
+        kinds = dict.fromkeys(change.happens for change in changes)
+        sentences += [f"Each {PARTICIPLES[kind]} one: {VOLUME_MESSAGES[kind]}" for kind in kinds]
+    elif check.severity == "warning" and check.advice:
+        sentences.append(as_sentence(check.advice))
+    return Line(" ".join(sentences), "warning")
+
+
 def _changes(effects: Sequence[Effect], most: int) -> str:
-    """Return `8 deleted (a, b and 6 more), 1 changed (c)`."""
+    """Return `8 DELETED (a, b and 6 more), 1 changed (c)`."""
     parts = []
-    for happens, participle in PARTICIPLES.items():
-        names = [_name(effect) for effect in effects if effect.happens == happens]
+    for happens in ("goes away", "changes", "comes back"):
+        group = [effect for effect in effects if effect.happens == happens]
+        names = [_name(effect) for effect in group]
         if any(names):
-            parts.append(f"{len(names):,} {participle} ({listed(names, most)})")
+            parts.append(f"{len(names):,} {_participle(group[0])} ({listed(names, most)})")
         elif names:  # a table with a single record, which has no key
-            parts.append(participle)
+            parts.append(_participle(group[0]))
     return ", ".join(parts)
+
+
+def _participle(effect: Effect) -> str:
+    if not _is_loss(effect):
+        return PARTICIPLES[effect.happens]
+    return "DELETED" if effect.happens == "goes away" else "OVERWRITTEN"
 
 
 def _name(effect: Effect) -> str:
