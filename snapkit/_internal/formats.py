@@ -58,6 +58,7 @@ CASE = Format("case")  # the notes about an incident
 #: upload, and so would leave nodes ineligible.
 JOURNAL = Format("journal", 2, {1: lambda line: line})
 TIMELINE = Format("timeline")  # the attempts of a runbook's steps
+LOCK_OUT = Format("lock-out")  # the progress of a lock-out
 PLAN = Format("plan")  # the plan of a restore
 #: The backups in the store of `investigate/fleet/`. Before version 1, the store was a directory of Parquet files:
 #: `store_migration.py` there converts them. Version 1 has the same tables, but masks other values: see `old_masks.py`.
