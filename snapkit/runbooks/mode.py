@@ -9,7 +9,17 @@ from collections.abc import Collection, Iterable
 from snapkit.errors import SnapshotError
 
 #: Parameters that make sense in a practice run on the sample. To pass any other to papermill means a real run.
-_PRACTICE_PARAMETERS = {"leaked", "message", "objects", "overwrite", "practice", "timeout", "token_name", "work"}
+_PRACTICE_PARAMETERS = {
+    "accepted",
+    "leaked",
+    "message",
+    "objects",
+    "overwrite",
+    "practice",
+    "timeout",
+    "token_name",
+    "work",
+}
 #: Parameters of steps that a practice run ignores. To set one means a real run.
 REAL_PARAMETERS = ("allow_plaintext", "max_age_hours", "nomad", "others", "release", "save_to", "servers")
 

@@ -277,6 +277,9 @@ class Runbook(StepRunner):
             clear_cell()  # The input may be a secret that was meant for another prompt.
             message = f"{question} The confirmation does not match, so nothing was written."
             raise ConfirmationError(message, "", f"If this is the right cluster, confirm with {expected}.")
+        self._record_confirmation(method, question)
+
+    def _record_confirmation(self, method: str, question: str) -> None:
         confirmed = f"{whoami()} confirmed {method}"
         clock = self._clock()
         self._confirmations.append(f"{confirmed} at {clock} UTC.")
@@ -326,6 +329,10 @@ class Runbook(StepRunner):
                 self.fail("A real run needs the parameter `backup`.", "Set it to a file, a directory or a URL.")
             source = str(sample())
             self._replacements[source] = "sample.snap"
+        return self._list_source(source)
+
+    def _list_source(self, source: str) -> list[ListedBackup]:
+        """Return the backups in a source. If they are encrypted, prompt for the identity."""
         try:
             return newest_first(source, self.identity, self._note_other_files)
         except IdentityMissingError:
