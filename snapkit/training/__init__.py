@@ -1,7 +1,7 @@
 """A course with six exercises that check their answers. It needs no cluster.
 
-In a notebook, `exercise(3)` is the third exercise. Its `check("a", answer)` checks an answer, and its `hint("a")` gives
-the next hint. `course()` shows the progress. `snapkit lab --training` creates a private copy of the course.
+In a notebook, `exercise("broken-backups")` is an exercise. Its `check("a", answer)` checks an answer, and its
+`hint("a")` gives the next hint. `course()` shows the progress. `snapkit lab --training` creates a private copy.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from snapkit.errors import SnapshotError
 from snapkit.training.demo import RestoreLesson, demo_client
 from snapkit.training.exercise_files import KINDS
 from snapkit.training.exercises import PLANS
+from snapkit.training.first_edition import FIRST_EDITION
 from snapkit.training.learner import here, is_copy
 from snapkit.training.month import write_month
 from snapkit.training.results import Course, group
@@ -31,16 +32,21 @@ __all__ = [
 ]
 
 
-def exercise(number: int) -> Exercise:
-    """Return an exercise of the course, from 1 to 6. This also writes its files."""
-    if number not in PLANS:
-        raise SnapshotError(f"There is no exercise {number!r:.20}.", "", f"Choose a number from 1 to {len(PLANS)}.")
+def exercise(number: int | str) -> Exercise:
+    """Return an exercise of the course by its name, such as `"the-drill"`. This also writes its files.
+
+    A number from 1 to 6 selects an exercise of the notebooks up to snapkit 0.8.0.
+    """
+    by_name = {plan.key: plan for plan in PLANS.values()}
+    plan = by_name.get(number) if isinstance(number, str) else FIRST_EDITION.get(number)
+    if plan is None:
+        raise SnapshotError(f"There is no exercise {number!r:.20}.", "", f"Choose one of: {', '.join(by_name)}.")
     kind = Exercise
-    if number in (5, 6):  # importing the embedded cluster takes a while
+    if plan.number in (5, 6):  # importing the embedded cluster takes a while
         from snapkit.training.live import Drill, OneJob
 
-        kind = OneJob if number == 5 else Drill
-    return kind(PLANS[number], here())
+        kind = OneJob if plan.number == 5 else Drill
+    return kind(plan, here())
 
 
 def course() -> Course:

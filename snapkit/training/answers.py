@@ -6,12 +6,14 @@ An answer can be a string, a number, a list, a DataFrame and so on. An unexpecte
 from __future__ import annotations
 
 import math
+import re
 import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import date, datetime, timedelta
 from itertools import islice
 from pathlib import PurePath
-from typing import Any, TypeAlias
+from types import MappingProxyType
+from typing import Any, NamedTuple, TypeAlias
 
 #: All accepted spellings of one name, such as `shop/web` and `web`.
 Name: TypeAlias = frozenset[str]
@@ -29,12 +31,44 @@ KIND_ALIASES = {
     "checksum mismatch": "wrong sums",
     "corrupt record": "spoilt record",
 }
+UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+SHORT_ID = 8  # the length of an ID in Nomad's output
+#: The word before an object's name in snapkit's output.
+NOUNS = {"jobs": "job", "nodes": "node", "variables": "variable", "acl_tokens": "token", "acl_policies": "policy"}
+#: The word before a number in the output of Nomad or snapkit, as in `v3` and `Exit Code: 1`.
+NUMBER_LABEL = re.compile(r"^(version|v|exit code|code):? ?")
+
+
+class Solution(NamedTuple):
+    """The solution of a question."""
+
+    letter: str
+    expected_answer: Expected
+    mistakes: Mapping[str, Expected] = MappingProxyType({})  # wrong answers, by the names of their replies
 
 
 def name(*parts: object, alone: bool = False) -> Name:
     """Return the accepted spellings of a name: its parts, joined by slashes. `alone` also accepts the last part."""
     joined = "/".join(_normal(str(part)) for part in parts)
-    return frozenset({joined, _normal(str(parts[-1]))} if alone else {joined})
+    spellings = {joined}
+    if alone:
+        spellings.add(_normal(str(parts[-1])))
+    if UUID.fullmatch(joined):
+        spellings.update(_normal(joined[:length]) for length in range(SHORT_ID, len(joined)))
+    return frozenset(spellings)
+
+
+def record_name(table: str, key: Sequence[object], label: str = "") -> Name:
+    """Return the spellings of an object that Nomad and snapkit print. `label` is the name of a node or a token."""
+    keys = name(*key, alone=True)
+    bare = set(keys)
+    if label:
+        bare.add(_normal(label))
+        bare.update(_normal(f"{label} ({each})") for each in keys)
+    spellings = set(bare)
+    for prefix in (f"{table}/", f"{table} ", f"{NOUNS.get(table, table)} "):
+        spellings.update(prefix + each for each in bare)
+    return frozenset(spellings)
 
 
 def is_unanswered(answer: Any) -> bool:
@@ -100,7 +134,8 @@ def interpretations(answer: Any) -> list[frozenset[str]]:
     """Return each interpretation of an answer as names. `("shop", "web")` is two names, or one name with two parts."""
     single = text_of(answer)
     if single is not None:  # may be a list separated by commas or whitespace, such as the output of a command
-        return [frozenset({single}), _names(single.split(",")), _names(single.replace(",", " ").split())]
+        text = answer if isinstance(answer, str) else single
+        return [_names([text]), _names(re.split("[,\n]", text)), _names(text.replace(",", " ").split())]
     result = [_names(items_of(answer))]
     if isinstance(answer, Mapping):
         result.append(_names(islice(answer.values(), MAX_ITEMS)))
@@ -119,7 +154,8 @@ def _joined(item: Any) -> str:
     """Return an item as a name. The parts of a key are joined by slashes. Empty if it is not a name."""
     single = text_of(item)
     if single is not None:
-        return single
+        is_one_path = single.endswith(".snap") and single.count(".snap") == 1
+        return PurePath(single).name if is_one_path else single
     parts = [text_of(part) for part in items_of(item)]
     if None not in parts:
         return "/".join(part for part in parts if part is not None)
@@ -209,7 +245,7 @@ def judge_number(answer: Any, expected_answer: float) -> Feedback:
     text = texts.pop() if len(texts) == 1 else None
     if text is None:
         return "This is not a single number."
-    number = number_of(text)
+    number = number_of(NUMBER_LABEL.sub("", text))
     if number is None:
         return "This is not a number."
     if abs(number - expected_answer) <= 1e-9 * max(1.0, abs(expected_answer)):
@@ -250,7 +286,7 @@ def judge_mapping(answer: Any, expected_answer: Mapping[str, str]) -> Feedback:
         return "This is not a dict. Map each file name to its kind of damage."
     answered = {}
     for key, value in islice(answer.items(), MAX_ITEMS):
-        file, kind = text_of(key), text_of(value)
+        file, kind = _joined(key), text_of(value)
         if file and kind and kind != "...":
             answered[f"{file.removesuffix('.snap')}.snap"] = KIND_ALIASES.get(kind, kind)
     if not answered:

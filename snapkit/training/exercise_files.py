@@ -25,13 +25,15 @@ from snapkit.archive import META, STATE, SUMS
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.edit import Edits, Record, edited
 
+DAYS = ("monday", "tuesday", "wednesday", "thursday", "friday")
+
 
 @cache
 def stories() -> dict[str, Any]:
     """Return the events of the stories by name.
 
-    `slip` and `disaster` are lists of requests to Nomad's API: method, path, query and body. `night` and `morning` are
-    chapters for `continue_story()`. `envelope` is the AccessorID of a token.
+    `slip`, `busy day` and `disaster` are lists of requests to Nomad's API: method, path, query and body. `night` and
+    `morning` are chapters for `continue_story()`. `envelope` is the AccessorID of a token.
     """
     text = files(__package__).joinpath("incident.txt").read_text(encoding="ascii")
     document: dict[str, Any] = json.loads(zlib.decompress(base64.b85decode("".join(text.split()))))
@@ -128,7 +130,7 @@ def _damaged_state(snapshot: Snapshot, kind: str) -> bytes:
 
 
 def continue_story(data: bytes, chapter: str) -> bytes:
-    """Return a snapshot after the events of a chapter, for exercise 4."""
+    """Return a snapshot after the events of a chapter, for exercise 4 of the first edition."""
     events = stories()[chapter]
     edits = Edits()
     for table, record in events["put"]:
@@ -150,13 +152,23 @@ def without_last_records(data: bytes) -> bytes:
         return with_state(snapshot, snapshot.header + b"".join(records[: len(records) * 7 // 10]))
 
 
-def material(number: int, data: Path) -> dict[str, bytes]:
-    """Return the files of an exercise by name. `data` is the directory with the snapshots of the project."""
+def week_of(data: Path, first_edition: bool) -> Path:
+    """Return the directory with the backups of the shop's cluster."""
+    return data / ("v2.0.5" if first_edition else "nightly/intrusion")
 
-    def read(day: str) -> bytes:
-        return (data / "v2.0.5" / f"{day}.snap").read_bytes()
+
+def material(number: int, data: Path, first_edition: bool = True) -> dict[str, bytes]:
+    """Return the files of an exercise by name. `data` is the directory with the snapshots of the project."""
+    week = week_of(data, first_edition)
+
+    def read(day: str, folder: Path = week) -> bytes:
+        return (folder / f"{day}.snap").read_bytes()
 
     match number:
+        case 2 if not first_edition:
+            return {f"{day}.snap": read(day, data / "nightly/outage") for day in DAYS}
+        case 4 if not first_edition:
+            return {f"{day}.snap": read(day) for day in ("tuesday", "wednesday", "thursday")}
         case 1 | 2:
             return {"backup.snap": read("tuesday")}
         case 3:
@@ -169,12 +181,11 @@ def material(number: int, data: Path) -> dict[str, bytes]:
         case 5:
             return {"last-night.snap": read("thursday")}
         case 6:
-            days = ("monday", "tuesday", "wednesday", "thursday")
             emergency_token = stories()["envelope"]
             return {
-                **{f"{day}.snap": read(day) for day in days},
+                **{f"{day}.snap": read(day) for day in DAYS[:-1]},
                 "friday.snap": without_last_records(read("friday")),
-                "envelope.txt": _secret(data / "v2.0.5" / "thursday.snap", emergency_token).encode() + b"\n",
+                "envelope.txt": _secret(week / "thursday.snap", emergency_token).encode() + b"\n",
             }
     return {}
 

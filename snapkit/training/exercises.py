@@ -9,30 +9,24 @@ from __future__ import annotations
 
 import hashlib
 import tomllib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from importlib.resources import files
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 import snapkit
 from snapkit._internal.schema.codec import unpack
 from snapkit._internal.schema.types import BY_BYTE
 from snapkit.errors import SnapshotError
 from snapkit.restore.planning.impact import Effect
-from snapkit.training.answers import Expected, Feedback, Name, judge_answer, name
-from snapkit.training.exercise_files import shelf
+from snapkit.snapshot import Snapshot
+from snapkit.training.answers import Feedback, Name, Solution, judge_answer, name, record_name
+from snapkit.training.exercise_files import DAYS, shelf
 from snapkit.training.learner import ExerciseContent, Question
 
-WEB = ("shop", "web")
-
-
-class Solution(NamedTuple):
-    """The solution of a question."""
-
-    letter: str
-    expected_answer: Expected
-    mistakes: Mapping[str, Expected] = MappingProxyType({})  # wrong answers, by the names of their replies
+if TYPE_CHECKING:
+    import pandas as pd
 
 
 def _what_a_snapshot_is(exercise: Any) -> Iterator[Solution]:
@@ -56,28 +50,34 @@ def _what_a_snapshot_is(exercise: Any) -> Iterator[Solution]:
     yield Solution("e", [name(unpack(packed)[b"Key"].decode())])
 
 
-def _read_one(exercise: Any) -> Iterator[Solution]:
-    snapshot = snapkit.open(exercise.folder / "backup.snap")
-    allocs = snapshot.table("allocs", ["ClientStatus", "DesiredStatus"])
-    desired = float((allocs["DesiredStatus"] == "run").sum())
-    # a: How many allocations are running?
-    yield Solution("a", float((allocs["ClientStatus"] == "running").sum()), {"all": len(allocs), "meant": desired})
-    # b: With which exit code did the failed task end?
-    yield Solution("b", float(snapshot.table("task_states").query("Failed")["LastExitCode"].max()))
-    # c: Which client gets no new allocations?
-    nodes = snapshot.nodes
-    ineligible = nodes["Name"][nodes["SchedulingEligibility"] == "ineligible"]
-    yield Solution("c", [name(id) | name(node) for id, node in ineligible.items()])
-    # d: How many allocations of front should run?
-    counts = {group["Name"]: group["Count"] for group in snapshot.get("jobs", *WEB)["TaskGroups"]}
-    monday = snapshot.get("job_versions", *WEB, 0)["TaskGroups"][0]["Count"]
-    yield Solution("d", counts["front"], {"both": sum(counts.values()), "monday": monday})
-    # e: Which table has the most bytes?
-    largest = snapshot.tables.sort_values("Bytes").reset_index().iloc[-1]
-    yield Solution("e", [name(largest["Table"]) | name(largest["Type"])])
-    # f: Which job did somebody scale for black friday?
-    scaled = dict.fromkeys(snapshot.search("black friday")["Key"])
-    yield Solution("f", [_record("jobs", key) for key in scaled])
+def _why_is_it_down(exercise: Any) -> Iterator[Solution]:
+    backups = {day: snapkit.open(exercise.folder / f"{day}.snap") for day in DAYS}
+    monday, friday = backups["monday"], backups["friday"]
+    health = snapkit.health(friday)
+    down = [record_name("jobs", key) for key in health.query("Down").index]
+    stopped = [record_name("jobs", key) for key in health.query("State == 'stopped'").index]
+    # a: Which jobs are down?
+    yield Solution("a", down, {"stopped": down + stopped})
+    # b: With which exit code does storefront end?
+    failed = friday.table("task_states").query("Failed and JobID == 'storefront'")
+    yield Solution("b", float(failed["LastExitCode"].max()))
+    # c: Which other job probably explains that?
+    yield Solution("c", stopped)
+    # d: Which changed object is the cause for checkout?
+    [policy] = _changed_keys(monday, friday, "acl_policies")
+    drained = friday.nodes.query("SchedulingEligibility == 'ineligible'")
+    nodes = [record_name("nodes", [node_id], label) for node_id, label in drained["Name"].items()]
+    yield Solution("d", [record_name("acl_policies", policy)], {"trigger": nodes})
+    # e: On which node was the trigger?
+    yield Solution("e", nodes)
+    # f: Which is the newest backup with the working version of that object?
+    working = [day for day in DAYS if not _changed_keys(monday, backups[day], "acl_policies")]
+    later = [_file(f"{day}.snap") for day in DAYS if day not in working]
+    yield Solution("f", [_file(f"{working[-1]}.snap")], {"changed": [frozenset().union(*later)]})
+
+
+def _changed_keys(before: Snapshot, after: Snapshot, table: str) -> list[tuple[str, ...]]:
+    return list(snapkit.compare(before, after, tables=[table]).objects["Key"])
 
 
 def _damaged_backups(exercise: Any) -> Iterator[Solution]:
@@ -103,51 +103,46 @@ def _file(file: str) -> Name:
 
 
 def _the_intruder(exercise: Any) -> Iterator[Solution]:
-    evening, night, morning = (
-        snapkit.open(exercise.folder / f"{time}.snap") for time in ("evening", "night", "morning")
-    )
-    changed = list(snapkit.compare(evening, night, tables=["jobs"]).objects["Key"])
-    # a: Which jobs did somebody register in the night?
-    yield Solution("a", [_record("jobs", key) for key in changed])
-    # b: Which token was used to register the other jobs?
-    known = set(evening.jobs["NomadTokenID"])
-    [intruder] = {night.get("jobs", *key)["NomadTokenID"] for key in changed} - known
-    mistake = frozenset().union(*map(name, [*known, *evening.acl_tokens["Name"][list(known)]]))
-    yield Solution("b", [name(intruder) | name(night.acl_tokens["Name"][intruder])], {"known": [mistake]})
-    # c: Which policy gave this token excessive permissions?
-    yield Solution("c", [name(policy) for policy in night.get("acl_tokens", intruder)["Policies"]])
-    # d: Which task was added to the job web?
-    tasks = _tasks(night.get("jobs", *WEB, reveal=True))
-    [added_task] = tasks.keys() - _tasks(evening.get("jobs", *WEB))
-    yield Solution("d", [name(added_task)])
-    # e: To which host did this task send data?
-    [address] = tasks[added_task]["Env"].values()
-    yield Solution("e", [name(address) | name(address.rpartition(":")[0])])  # with or without its port
-    # f: Which version of web still has the task?
-    versions = [key for key in morning.job_versions.index if key[:2] == WEB]
-    [infected] = [key[2] for key in versions if added_task in _tasks(morning.get("job_versions", *key))]
-    yield Solution("f", float(infected), {"current": morning.get("jobs", *WEB)["Version"]})
+    tuesday, wednesday, thursday = (snapkit.open(exercise.folder / f"{day}.snap") for day in DAYS[1:4])
+    # a: Which job did the intruder run?
+    [key] = wednesday.jobs.index.difference(thursday.jobs.index)
+    yield Solution("a", [record_name("jobs", key)])
+    # b: Which token registered it?
+    job = wednesday.get("jobs", *key, reveal=True)
+    used_token = _token_names(wednesday.acl_tokens.loc[[job["NomadTokenID"]]])
+    yield Solution("b", used_token)
+    # c: To which host did the job connect?
+    [address] = job["TaskGroups"][0]["Tasks"][0]["Env"].values()
+    host, _, _ = address.rpartition(":")
+    yield Solution("c", [name(address) | name(host)])
+    # d: Which policy was a second way in?
+    [policy] = _changed_keys(tuesday, wednesday, "acl_policies")
+    yield Solution("d", [record_name("acl_policies", policy)])
+    # e: Which of today's tokens must be replaced?
+    management = _token_names(thursday.acl_tokens.query("Type == 'management'"))
+    yield Solution("e", _token_names(thursday.acl_tokens), {"deleted": used_token, "management": management})
+    # f: When do you store the new password?
+    too_early = {choice: [name(choice)] for choice in ("at once", "after the lock-out")}
+    yield Solution("f", [name("after the check")], too_early)
 
 
-def _tasks(job: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
-    return {task["Name"]: task for group in job["TaskGroups"] for task in group["Tasks"]}
+def _token_names(tokens: pd.DataFrame) -> list[Name]:
+    return [record_name("acl_tokens", [accessor], label) for accessor, label in tokens["Name"].items()]
 
 
 def _one_job_back(exercise: Any) -> Iterator[Solution]:
     effects = exercise.effects()
     # a: Which two objects are missing?
-    yield Solution("a", [_object(effect) for effect in effects if effect.happens == "comes back"])
-    # b: What would you lose in a restore?
-    yield Solution("b", [_object(effect) for effect in effects if effect.happens != "comes back"])
+    yield Solution("a", [object_name(effect) for effect in effects if effect.happens == "comes back"])
+    # b: Which objects would a restore delete?
+    deleted = [object_name(effect) for effect in effects if effect.happens == "goes away"]
+    undone = [object_name(effect) for effect in effects if effect.happens != "comes back"]
+    yield Solution("b", deleted, {"reverted": undone})
 
 
-def _object(effect: Effect) -> Name:
-    return _record(effect.table, effect.key) | name(effect.name or effect.key[-1])
-
-
-def _record(table: str, key: Sequence[object]) -> Name:
-    """Return the accepted names of a record: its key, with or without the table before it, or the end of its key."""
-    return name(*key, alone=True) | name(table, *key)
+def object_name(effect: Effect) -> Name:
+    """Return the accepted spellings of an object in a plan."""
+    return record_name(effect.table, effect.key, effect.name)
 
 
 def _the_drill(exercise: Any) -> Iterator[Solution]:
@@ -156,10 +151,10 @@ def _the_drill(exercise: Any) -> Iterator[Solution]:
     yield Solution("a", [_file(exercise.backup_name)], mistakes)
     # c: Which tokens stopped working?
     ended = [each for each in exercise.effects() if each.table == "acl_tokens" and each.happens == "goes away"]
-    yield Solution("c", [name(token.key[0]) | name(token.name) for token in ended])
+    yield Solution("c", [object_name(token) for token in ended])
 
 
-SOLUTIONS = (_what_a_snapshot_is, _read_one, _damaged_backups, _the_intruder, _one_job_back, _the_drill)
+SOLUTIONS = (_what_a_snapshot_is, _why_is_it_down, _damaged_backups, _the_intruder, _one_job_back, _the_drill)
 
 
 def judge(exercise: Any, letter: str, answer: Any) -> Feedback:
@@ -168,7 +163,7 @@ def judge(exercise: Any, letter: str, answer: Any) -> Feedback:
     question = plan.questions[letter]
     if question.of_state:
         return str(exercise.judge_state())
-    solution = next(each for each in SOLUTIONS[plan.number - 1](exercise) if each.letter == letter)
+    solution = next(each for each in plan.solutions(exercise) if each.letter == letter)
     feedback = judge_answer(answer, solution.expected_answer, question.what)
     if feedback:
         for mistake, expected_answer in solution.mistakes.items():
@@ -177,11 +172,17 @@ def judge(exercise: Any, letter: str, answer: Any) -> Feedback:
     return feedback
 
 
+def read_content(file: str) -> dict[int, dict[str, Any]]:
+    """Return the fields of `ExerciseContent` in a TOML file of this package, by the number of the exercise."""
+    document = tomllib.loads(files(__package__).joinpath(file).read_text(encoding="utf-8"))
+    for content in document.values():
+        content["questions"] = {letter: Question(**each) for letter, each in content["questions"].items()}
+    return {int(number): content for number, content in document.items()}
+
+
 def _contents() -> Iterator[ExerciseContent]:
-    document = tomllib.loads(files(__package__).joinpath("exercises.toml").read_text(encoding="utf-8"))
-    for number, content in document.items():
-        questions = {letter: Question(**each) for letter, each in content.pop("questions").items()}
-        yield ExerciseContent(int(number), questions=questions, **content)
+    for number, content in read_content("exercises.toml").items():
+        yield ExerciseContent(number, solutions=SOLUTIONS[number - 1], **content)
 
 
 #: The content of each exercise, by its number.

@@ -9,7 +9,7 @@ from __future__ import annotations
 import atexit
 import json
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -23,6 +23,7 @@ from snapkit._internal.display.dates import format_for_file_name
 from snapkit._internal.display.html import AMBER, GREEN, escaped, label
 from snapkit._internal.files import atomic, lock, temporary_folder
 from snapkit.errors import SnapshotError, SourceError
+from snapkit.training.answers import Solution
 from snapkit.training.exercise_files import material
 
 PROGRESS = "progress.json"
@@ -71,6 +72,13 @@ class ExerciseContent:
     minutes: int  # the estimated duration
     questions: Mapping[str, Question]  # by letter
     ending: str = ""  # shown when all questions are answered
+    key: str = field(kw_only=True)  # names its progress, and the directory of its files
+    solutions: Callable[[Any], Iterator[Solution]] = field(kw_only=True)  # computes them for an `Exercise`
+
+    @property
+    def is_first_edition(self) -> bool:
+        """Whether it is from `first_edition.py`."""
+        return self.key == str(self.number)
 
 
 # -- the directory and the progress of a learner
@@ -82,7 +90,7 @@ class CourseFolder:
     It is `private` if it is the current user's own copy, and not a temporary one or another learner's.
     """
 
-    # The progress has an entry for each started exercise, keyed by `str(number)`. An entry has `begun` (a time) and
+    # The progress has an entry for each started exercise, under its key. An entry has `begun` (a time) and
     # `questions`. For each letter, these have `tries`, `hints`, `solved` (a time) and the correct `answer`. The drill
     # also has a `clock`.
 
@@ -119,7 +127,7 @@ class CourseFolder:
             file.write(f"{json.dumps(document, indent=1)}\n".encode())
 
     @contextmanager
-    def entry(self, number: int) -> Iterator[dict[str, Any]]:
+    def entry(self, key: str) -> Iterator[dict[str, Any]]:
         """Open the entry of an exercise to change it. If it can't be written, as on a full disk, the change is lost.
 
         Meanwhile a private copy is locked, because each notebook has its own process.
@@ -131,13 +139,13 @@ class CourseFolder:
                     stack.callback(os.close, handle)
                     lock(handle, timeout=10)
             exercises = self.progress()
-            yield exercises.setdefault(str(number), {"begun": now().isoformat(), "questions": {}})
+            yield exercises.setdefault(key, {"begun": now().isoformat(), "questions": {}})
             with suppress(SnapshotError, OSError):
                 self.write(exercises)
 
     def questions(self, plan: ExerciseContent) -> dict[str, dict[str, Any]]:
         """Return the progress of each question of an exercise, by letter."""
-        stored = self.progress().get(str(plan.number), {}).get("questions", {})
+        stored = self.progress().get(plan.key, {}).get("questions", {})
         return {letter: stored.get(letter, {}) for letter in plan.questions}
 
     def is_solved(self, plan: ExerciseContent) -> bool:
@@ -175,11 +183,11 @@ def _temporary_folder() -> CourseFolder:
     return CourseFolder(folder.enter_context(temporary_folder()), private=False)
 
 
-def write_files(folder: Path, number: int) -> Path:
+def write_files(folder: Path, plan: ExerciseContent) -> Path:
     """Write the files of an exercise below a directory, and return their directory. Existing files are kept."""
-    target = folder / FILES / str(number)
+    target = folder / FILES / plan.key
     target.mkdir(parents=True, exist_ok=True)
-    for name, content in files_of(number).items():
+    for name, content in files_of(plan.number, plan.is_first_edition).items():
         if not (target / name).exists():
             with atomic(target / name) as file:
                 file.write(content)
@@ -187,6 +195,6 @@ def write_files(folder: Path, number: int) -> Path:
 
 
 @cache
-def files_of(number: int) -> Mapping[str, bytes]:
+def files_of(number: int, first_edition: bool = True) -> Mapping[str, bytes]:
     """Return the content of each file of an exercise, by its name."""
-    return material(number, shared("data"))
+    return material(number, shared("data"), first_edition)

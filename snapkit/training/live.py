@@ -26,8 +26,8 @@ from snapkit.restore.planning.impact import Effect, effects
 from snapkit.snapshot import Snapshot
 from snapkit.training.answers import Feedback
 from snapkit.training.drill_timer import DrillTimer, parse_time
-from snapkit.training.exercise_files import stories
-from snapkit.training.learner import now
+from snapkit.training.exercise_files import DAYS, stories, week_of
+from snapkit.training.learner import CourseFolder, ExerciseContent, now
 from snapkit.training.tutor import Exercise
 
 LEADERLESS = 6.0  # seconds without a leader, after the first restore of the drill
@@ -125,7 +125,10 @@ class OneJob(LiveExercise):
     """Exercise 5: some objects were deleted, and others have changed since the backup."""
 
     backup_name = "last-night.snap"
-    story = "slip"
+
+    def __init__(self, plan: ExerciseContent, place: CourseFolder) -> None:
+        super().__init__(plan, place)
+        self.story = "slip" if plan.is_first_edition else "busy day"
 
     def lost(self) -> list[Key]:
         """Return the objects of the backup that the initial state lacks."""
@@ -217,7 +220,7 @@ class Drill(LiveExercise):
     @property
     def state_before_story(self) -> Path:
         """The state of Friday. The learner has only a damaged backup of it."""
-        return shared("data") / "v2.0.5" / "friday.snap"
+        return week_of(shared("data"), self.plan.is_first_edition) / "friday.snap"
 
     def start(self) -> None:
         """Start the cluster and the clock. Each call resets the exercise."""
@@ -234,7 +237,7 @@ class Drill(LiveExercise):
     @cached_property
     def clock(self) -> DrillTimer:
         """The clock. It survives a kernel restart."""
-        stored = self.place.progress().get(str(self.plan.number), {}).get("clock", {})
+        stored = self.place.progress().get(self.plan.key, {}).get("clock", {})
         return DrillTimer(*(parse_time(stored.get(name)) for name in ("begun", "ended")))
 
     def _set_clock(self, begun: datetime, ended: datetime | None) -> None:
@@ -248,7 +251,7 @@ class Drill(LiveExercise):
             self._set_clock(self.clock.begun, now())
 
     def backups(self) -> list[Path]:
-        return [self.folder / f"{day}.snap" for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
+        return [self.folder / f"{day}.snap" for day in DAYS]
 
     def judge_state(self) -> Feedback:
         """Check that the correct backup was restored, and that the previous state was saved first."""

@@ -15,6 +15,7 @@ from snapkit._internal.display.text import counted
 from snapkit._internal.files import atomic
 from snapkit.errors import SnapshotError
 from snapkit.training.exercises import PLANS
+from snapkit.training.first_edition import plans_of
 from snapkit.training.learner import (
     NOT_KEPT,
     CourseFolder,
@@ -54,7 +55,7 @@ def group(folder: str | os.PathLike[str] = "..") -> pd.DataFrame:
 def _progress_of(course_folder: CourseFolder) -> dict[str, str]:
     """Return the number of solved questions in each exercise, and the unsolved question with the most tries."""
     row, stuck = {}, [(0, "")]  # the tries for a question, and their text, such as `2b, 5 tries`
-    for number, plan in PLANS.items():
+    for number, plan in plans_of(course_folder).items():
         questions = course_folder.questions(plan)
         solved = sum(bool(question.get("solved")) for question in questions.values())
         row[f"{number}"] = f"{solved} of {len(questions)}"
@@ -84,7 +85,7 @@ class Course:
 
     def _rows(self) -> Iterator[tuple[ExerciseContent, dict[str, Any]]]:
         """Yield each exercise with its row of the table."""
-        return ((plan, _row(plan, self._place)) for plan in PLANS.values())
+        return ((plan, _row(plan, self._place)) for plan in plans_of(self._place).values())
 
     def __repr__(self) -> str:
         return str(self.table.to_string())
@@ -109,11 +110,13 @@ class Course:
 
     def save_and_link(self) -> tuple[tuple[str, str], ...]:
         """Return the title and file of the next exercise, and of the summary page. This also writes the page."""
-        done = [number for number, plan in PLANS.items() if self._place.is_solved(plan)]
+        plans = plans_of(self._place)
+        done = [number for number, plan in plans.items() if self._place.is_solved(plan)]
         after = max(done, default=FIRST_EXERCISE)
         # First those after the last one that is done, then those that were skipped.
-        later = sorted(PLANS.keys() - done, key=lambda number: (number < after, number))
-        links = [(f"Next: {number}. {PLANS[number].title}", PLANS[number].notebook) for number in later[:1]]
+        left = [number for number in plans if number >= FIRST_EXERCISE and number not in done]
+        later = sorted(left, key=lambda number: (number < after, number))
+        links = [(f"Next: {number}. {plans[number].title}", plans[number].notebook) for number in later[:1]]
         if done and self._place.private:
             with suppress(SnapshotError, OSError):  # as on a full disk
                 with atomic(self._place.folder / PAGE, overwrite=True) as file:
@@ -152,7 +155,7 @@ def _row(plan: ExerciseContent, course_folder: CourseFolder) -> dict[str, Any]:
     if len(solved) == len(questions):
         state = "done"
         with suppress(KeyError, TypeError, ValueError):
-            begun = course_folder.progress()[str(plan.number)]["begun"]
+            begun = course_folder.progress()[plan.key]["begun"]
             took = datetime.fromisoformat(max(solved)) - datetime.fromisoformat(begun)
     return {
         "Title": plan.title,

@@ -12,6 +12,7 @@ from snapkit._internal.bundled import IN_LAB, copy_shared, notebook_for_this_pyt
 from snapkit._internal.files import atomic
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.training.exercises import PLANS
+from snapkit.training.first_edition import FIRST_EDITION, plans_of
 from snapkit.training.learner import FILES, NOT_KEPT, PROGRESS, CourseFolder, is_copy, write_files
 
 FIRST_PAGE = "00-start-here.ipynb"
@@ -25,14 +26,16 @@ def prepare_training(folder: str | os.PathLike[str]) -> Path:
     folder = Path(folder)
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        for name in sorted(path.name for path in (shared("notebooks") / "training").glob("*.ipynb")):
+        plans = plans_of(CourseFolder(folder)).values()
+        missing = [PLANS[plan.number].notebook for plan in plans if not (folder / plan.notebook).exists()]
+        for name in (FIRST_PAGE, *missing, GAME_DAY):
             if not (folder / name).exists():
                 with atomic(folder / name) as file:
                     file.write(_original(folder / name))
         if not _is_in_lab(folder):
             copy_shared(folder / REFERENCE, course_link="../..")
-        for number in PLANS:
-            write_files(folder, number)
+        for plan in plans:
+            write_files(folder, plan)
         if not (folder / PROGRESS).exists():
             CourseFolder(folder).write({})
     except OSError as error:
@@ -85,10 +88,14 @@ def _move_to_old(folder: Path, numbers: tuple[int, ...], with_other_pages: bool)
     """Move the changed files of some exercises to a new directory in `old/`, and clear their progress."""
     course = CourseFolder(folder)
     entries = course.progress()
-    names = [PLANS[number].notebook for number in numbers] + ([FIRST_PAGE, GAME_DAY] if with_other_pages else [])
+    plans = [edition[number] for edition in (PLANS, FIRST_EDITION) for number in numbers]
+    keys = [plan.key for plan in plans]
+    names = {plan.notebook for plan in plans}
+    if with_other_pages:
+        names |= {FIRST_PAGE, GAME_DAY}
     paths = [folder / name for name in names if _is_changed(folder / name)]
-    paths += [folder / FILES / str(number) for number in numbers if (folder / FILES / str(number)).exists()]
-    begun = [number for number in numbers if entries.get(str(number))]
+    paths += [folder / FILES / key for key in keys if (folder / FILES / key).exists()]
+    begun = [key for key in keys if entries.get(key)]
     if not paths and not begun:
         return None
     old_folder = folder / OLD / f"{datetime.now(UTC):%Y%m%dT%H%M%S.%fZ}"
@@ -98,9 +105,12 @@ def _move_to_old(folder: Path, numbers: tuple[int, ...], with_other_pages: bool)
         target = old_folder / path.relative_to(folder)
         target.parent.mkdir(parents=True, exist_ok=True)
         path.rename(target)
-    course.write({key: entry for key, entry in entries.items() if key not in {str(number) for number in numbers}})
+    course.write({key: entry for key, entry in entries.items() if key not in keys})
     return old_folder
 
 
 def _is_changed(path: Path) -> bool:
-    return path.exists() and path.read_bytes() != _original(path)
+    if not path.exists():
+        return False
+    has_original = (shared("notebooks") / "training" / path.name).exists()
+    return not has_original or path.read_bytes() != _original(path)

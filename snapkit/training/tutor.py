@@ -48,13 +48,13 @@ class Exercise:
     def __init__(self, plan: ExerciseContent, place: CourseFolder) -> None:
         self.plan = plan
         self.place = place
-        self.folder = write_files(place.folder, plan.number)  # the learner may write there too
+        self.folder = write_files(place.folder, plan)  # the learner may write there too
         self._last_hint: dict[str, int] = {}
         with self._entry():
             pass  # records the start time
 
     def _entry(self) -> AbstractContextManager[dict[str, Any]]:
-        return self.place.entry(self.plan.number)
+        return self.place.entry(self.plan.key)
 
     def check(self, question: str, answer: Any = ...) -> Reply:
         """Check an answer. You can try as often as you like. A wrong answer raises no error."""
@@ -133,7 +133,8 @@ class Exercise:
     def _repr_html_(self) -> str:
         cells = [(escaped(letter), escaped(title), coloured(state)) for letter, title, state in self._states()]
         parts = [f"<p><b>Goal:</b> {escaped(self.plan.goal)} <b>Time:</b> about {self.plan.minutes} minutes.</p>"]
-        if files := sorted(path.name for path in self.folder.iterdir() if path.name in files_of(self.plan.number)):
+        given = files_of(self.plan.number, self.plan.is_first_edition)
+        if files := [name for name in given if (self.folder / name).exists()]:
             parts.append(f"<p><b>Files:</b> {escaped(', '.join(files))}</p>")
         questions = table(cells, ["", "Question", "State"])  # the notebook asks them again below
         parts.append(f"<details><summary>Your answers so far</summary>{questions}</details>")

@@ -30,21 +30,21 @@ def write(page: Any, cell: Any, code: str) -> Any:
 
 
 def test_a_learner_solves_an_exercise(lab: Lab, browser: Any, course: str) -> None:
-    with lab.page(browser, f"{course}/02-read-one.ipynb") as page:
+    with lab.page(browser, f"{course}/02-why-is-it-down.ipynb") as page:
         run_all(page)
         panel = page.locator(PANEL)
         outputs = panel.locator(".jp-OutputArea-output")
         expect(outputs.get_by_text("Not yet.")).to_have_count(6)
-        expect(outputs.get_by_text("Answer the questions of a colleague on call")).to_be_visible()
+        expect(outputs.get_by_text("Find out from five backups")).to_be_visible()
         first = panel.locator(".jp-CodeCell").filter(has_text='exercise.check("a", ...)')
         number = first.evaluate("cell => [...document.querySelectorAll('.jp-CodeCell')].indexOf(cell)")
         cell = page.locator(".jp-CodeCell").nth(number)
         expect(write(page, cell, 'exercise.hint("a")')).to_contain_text("Hint 1 of 2:")
         expect(write(page, cell, 'exercise.hint("a")')).to_contain_text("Hint 2 of 2:")
-        wrong = write(page, cell, 'exercise.check("a", len(backup.allocs))')
-        expect(wrong).to_contain_text("✗ Not yet. Those are all allocations.")
-        right = write(page, cell, 'exercise.check("a", (backup.allocs["ClientStatus"] == "running").sum())')
-        expect(right).to_contain_text("✔ Correct. ClientStatus is the actual state")
+        wrong = write(page, cell, 'exercise.check("a", ["checkout", "blog"])')
+        expect(wrong).to_contain_text("✗ Not yet. 1 of your answers is correct")
+        right = write(page, cell, 'exercise.check("a", snapkit.health(friday).query("Down"))')
+        expect(right).to_contain_text("✔ Correct. Nomad's own Status")
         for theme in THEMES:
             use_theme(page, theme)
             assert faint(outputs) == []
@@ -78,7 +78,7 @@ def test_the_clock_ticks_and_the_end_leads_on(lab: Lab, browser: Any, course: st
         # The solution has a test of its own. Here, the three answers count as given.
         answers = "for letter in 'abc': drill._count_try(letter, 'found')\ntraining.course()"
         shown = write(page, page.locator(".jp-CodeCell").last, answers)
-        expect(shown.get_by_role("link", name="Next: 1. What a snapshot is")).to_be_visible()
+        expect(shown.get_by_role("link", name=re.compile("Next: 2. Why is it down"))).to_be_visible()
         shown.get_by_role("link", name="Open your course summary").click()
         home = page.frame_locator("iframe")
         expect(home.get_by_role("heading", name="6. The restore drill")).to_be_visible()

@@ -48,6 +48,11 @@ RESULTS = {
     "ab110b6b/04-restore-runbook": {"outcome.status": "restored"},
     "ab110b6b/05-forensics": {"len(snaps)": 5, "len(focus.places) > 0": True, "os.path.exists(report)": True},
     "ab110b6b/08-why-is-it-down": {"len(health) > 0": True, "len(answer.changes) > 0": True},
+    "c201ed13/02-explore-state": {"len(answer)": 2},
+    "c201ed13/04-restore": {"outcome.status": "restored"},
+    "c201ed13/05-forensics": {"len(focus.places) > 0": True, "len(rotate) > 0": True},
+    "c201ed13/07-who-did-it": {"len(suspect.places) > 0": True, "len(rotate) > 0": True},
+    "c201ed13/08-why-is-it-down": {"len(answer.changes) > 0": True},
 }
 PARAMETERS = {"06-fleet": {"backups": "../data/v2.0.5/[tw]*.snap"}}  # its sample takes long to write
 

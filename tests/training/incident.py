@@ -1,7 +1,7 @@
 """Writes the story of exercises 4 to 6. Learners do not look here.
 
-`python -m tests.training.incident` writes it in compressed form to the place where the course reads it. In exercise 4,
-an intruder has the token `shop deployer`, whose policy permits too much:
+`python -m tests.training.incident` writes it in compressed form to the place where the course reads it. In exercise 4
+of the first edition, an intruder has the token `shop deployer`, whose policy permits too much:
 
 - `evening`: Tuesday's state.
 - `night`: Somebody on call starts `train` again, which is harmless. The intruder registers the job `invoice-sync` in
@@ -62,6 +62,13 @@ SLIP: list[list[Any]] = [
         {"Namespace": "payments", "Path": "psp/limits", "Items": {"daily": "5000"}},
     ],
 ]
+NEWSLETTER = {
+    "ID": "newsletter",
+    "Namespace": "shop",
+    "Type": "service",
+    "TaskGroups": [{"Name": "mail", "Tasks": [{"Name": "send", "Driver": "docker", "Config": {"image": "mail:1.0"}}]}],
+}
+BUSY_DAY = [*SLIP, ["PUT", "/v1/jobs", {"namespace": "shop"}, {"Job": NEWSLETTER}]]
 #: Exercise 6, based on Friday's state: somebody ran a script for a test cluster against the real one.
 DISASTER: list[list[Any]] = [
     ["PUT", "/v1/acl/token", {}, {"Name": "drill", "Type": "management"}],
@@ -318,6 +325,7 @@ def story() -> dict[str, Any]:
     morning.write("job_summaries", "job_summary", summaries[WEB], 154)
     return {
         "slip": SLIP,
+        "busy day": BUSY_DAY,
         "disaster": DISASTER,
         "envelope": BREAK_GLASS,
         "night": night.document(147 - 1, NIGHT + 9 * SECOND),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import runpy
+import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import pairwise
@@ -22,6 +23,7 @@ from snapkit.training.exercises import PLANS
 from snapkit.training.learner import is_copy
 from snapkit.training.tutor import Exercise, Reply
 
+from ..cli import run
 from ..conftest import ROOT, path_of
 from . import incident
 
@@ -72,6 +74,81 @@ def test_the_solution_passes_every_check(copy: Path, number: int) -> None:
     assert training.course().table["State"][number] == "done"
 
 
+@pytest.mark.parametrize("number", PLANS)
+def test_the_answers_in_a_released_notebook_stay_correct(copy, number):
+    with listening() as told:
+        runpy.run_path(str(ROOT / "tests" / "released" / "course-c201ed13" / f"exercise_{number}.py"))
+    assert [str(verdict) for verdict in told.values() if not verdict.ok] == []
+    assert training.course().table["State"][number] == "done"
+
+
+def test_a_released_copy_keeps_its_exercise_until_a_reset(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("files/2").mkdir(parents=True)
+    Path("02-read-one.ipynb").write_text("my work")
+    entry = {"questions": {"a": {"tries": 1, "solved": "2026-12-01T10:00:00+00:00", "answer": "14"}}}
+    Path("progress.json").write_text(json.dumps({"version": 1, "exercises": {"2": entry}}))
+
+    training.prepare_training(tmp_path)
+    assert list(training.course().table.loc[2, ["Title", "Right"]]) == ["Read one", 1]
+    assert [path.name for path in tmp_path.glob("02-*")] == ["02-read-one.ipynb"]
+
+    done = training.reset_training(tmp_path, 2)
+    assert list(training.course().table.loc[2, ["Title", "Right"]]) == ["Why is it down?", 0]
+    assert [path.name for path in tmp_path.glob("02-*")] == ["02-why-is-it-down.ipynb"]
+    assert (done.place / "02-read-one.ipynb").read_text() == "my work"
+
+
+def test_answers_are_accepted_as_nomad_and_snapkit_print_them(copy):
+    outage = training.exercise("why-is-it-down")
+    with snapkit.open(outage.folder / "friday.snap") as friday:
+        drained, other = friday.nodes.sort_values("Name").index
+    for answer in (drained, drained[:8], f"nodes/{drained[:8]}", "nodes/worker-1", f"worker-1 ({drained[:8]})"):
+        assert outage.check("e", answer), answer
+    assert not outage.check("e", other[:8])
+    assert not outage.check("e", drained[:2])
+    assert outage.check("b", "Exit Code: 1")
+    assert outage.check("d", "acl_policies/checkout-db")
+    assert outage.check("f", str(outage.folder / "monday.snap"))
+    assert not outage.check("f", "files/friday.snap files/monday.snap")
+
+    intruder = training.exercise("the-intruder")
+    assert intruder.check("b", "b11d19dc")
+    assert intruder.check("e", "Bootstrap Token\nbreak glass\nshop deployer\npager\nintern\n")
+    assert training.exercise(4).check("f", "v3")
+
+
+def test_a_tempting_answer_gets_its_own_reply(copy):
+    with listening():
+        for key, letter, answer, mistake in [
+            ("why-is-it-down", "a", "checkout search storefront catalog", "stopped"),
+            ("why-is-it-down", "d", "worker-1", "trigger"),
+            ("why-is-it-down", "f", "wednesday", "changed"),
+            ("the-intruder", "e", "svc-backup", "deleted"),
+            ("the-intruder", "e", ["Bootstrap Token", "break glass"], "management"),
+            ("the-intruder", "f", "at once", "at once"),
+            ("one-job-back", "b", "newsletter, night shift, psp/limits, ops-read", "reverted"),
+        ]:
+            exercise = training.exercise(key)
+            assert exercise.check(letter, answer).message == exercise.plan.questions[letter].mistakes[mistake]
+
+
+@pytest.mark.slow
+def test_the_closing_advice_of_exercise_3_rejects_each_bad_file(copy, tmp_path):
+    exercise = training.exercise("broken-backups")
+    closing = nbformat.read(copy / exercise.plan.notebook, 4).cells[-1].source
+    verify, check = (line.split()[1:-1] for line in closing.splitlines() if line.startswith("snapkit "))
+    accepted = []
+    for file, kind in exercise_files.shelf().items():
+        backups = tmp_path / file.removesuffix(".snap") / "shop"
+        backups.mkdir(parents=True)
+        shutil.copy(path_of("nightly/intrusion/monday"), backups)
+        newest = shutil.copy(exercise.folder / file, backups)
+        if run(*verify, newest).status == 0 and run(*check, backups, "--now", "2026-11-11T06:00Z").status == 0:
+            accepted.append(kind)
+    assert accepted == ["whole"]
+
+
 def test_without_a_solution_no_check_passes() -> None:
     """The notebooks are run against these stored outputs."""
     for plan in PLANS.values():
@@ -102,13 +179,13 @@ def test_a_copy_has_the_other_notebooks_and_each_link_leads_to_a_file(copy: Path
 
 
 def test_the_trainer_s_answers_are_correct(copy: Path) -> None:
-    text = (ROOT / "tests" / "training" / "solutions" / "README.md").read_text(encoding="utf-8")
+    text = (ROOT / "docs" / "reference" / "course-answers.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| (\d)(\w) \| (.+) \|$", text, re.M)
     answered = [(int(number), letter) for number, letter, _ in rows]
     done = [(3, "c"), (5, "c"), (6, "b")]
     assert sorted([*answered, *done]) == [(plan.number, letter) for plan in PLANS.values() for letter in plan.questions]
     with listening() as told:
-        exercises = {number: training.exercise(number) for number in PLANS}
+        exercises = {number: training.exercise(plan.key) for number, plan in PLANS.items()}
         for number, letter, answer in rows:
             exercises[int(number)].check(letter, answer)
             assert told[letter].ok, (number, letter, told[letter])
@@ -131,6 +208,8 @@ PLANTED = [
     "night shift",
     "psp/limits",
     "contractor",
+    "metrics-agent",
+    "checkout-db",
     incident.DEPLOYER,
 ]
 
@@ -156,7 +235,7 @@ def test_the_files_are_always_the_same(tmp_path: Path) -> None:
         training.prepare_training(folder)
     one, two = ({p.relative_to(f): p.read_bytes() for p in (f / "files").rglob("*.*")} for f in folders)
     assert one == two
-    assert len(one) == 1 + 1 + 10 + 3 + 1 + 6
+    assert len(one) == 1 + 5 + 10 + 3 + 1 + 6
     assert {path.stat().st_mode & 0o777 for path in (tmp_path / "one" / "files").rglob("*.*")} == {0o600}
 
 
@@ -176,7 +255,7 @@ FOUND = {
 
 
 def test_each_file_of_exercise_3_has_its_own_kind_of_damage(copy: Path) -> None:
-    exercise = training.exercise(3)
+    exercise = training.exercise("broken-backups")
     assert sorted(exercise_files.shelf().values()) == sorted(FOUND) == sorted(training.KINDS)
     assert list(exercise_files.shelf().values()) != list(training.KINDS), "their order tells nothing"
     for file, kind in exercise_files.shelf().items():

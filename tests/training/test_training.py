@@ -38,7 +38,7 @@ from snapkit.training.answers import (
     written,
 )
 from snapkit.training.exercises import PLANS
-from snapkit.training.learner import PROGRESS, CourseFolder
+from snapkit.training.learner import PROGRESS
 from snapkit.training.tutor import Exercise
 from tests.cli import failed, run
 from tests.conftest import path_of
@@ -245,7 +245,7 @@ ODD: list[Callable[[], Any]] = [
 
 @pytest.mark.parametrize("number", [1, 2, 3, 4])
 def test_unusual_answers_are_refused_without_an_exception(here: Path, number: int) -> None:
-    exercise = training.exercise(number)
+    exercise = training.exercise(PLANS[number].key)
     for letter in exercise.plan.questions:
         for make in ODD if number == 3 else ODD[:4]:
             verdict = exercise.check(letter, make())
@@ -273,7 +273,7 @@ def test_an_unknown_question_or_exercise_is_an_error(here: Path) -> None:
     for asked in ("z", 17, None, ["a"]):
         assert "a, b, c, d, e" in str(exercise.check(asked, 1))  # type: ignore[arg-type]
         assert "a, b, c, d, e" in str(exercise.hint(asked))  # type: ignore[arg-type]
-    with pytest.raises(SnapshotError, match="from 1 to 6"):
+    with pytest.raises(SnapshotError, match="the-drill"):
         training.exercise(7)
 
 
@@ -336,8 +336,8 @@ def test_the_last_answer_leads_on_and_writes_a_page_to_take_home(here: Path) -> 
     )
     assert f'<a href="{PLANS[3].notebook}">' in last._repr_html_()
     text = html.unescape(page.read_text())
-    assert PLANS[2].questions["b"].hints[0] in text
-    assert PLANS[2].questions["b"].hints[1] not in text
+    assert exercise.plan.questions["b"].hints[0] in text
+    assert exercise.plan.questions["b"].hints[1] not in text
     assert all(f">{answer}</td>" in text for answer in (14, 137, "client1", 4, "allocs", "payments/payments"))
     assert PLANS[1].title not in text, "nobody began it"
     assert PLANS[3].notebook in training.course()._repr_html_()
@@ -348,7 +348,7 @@ def test_the_last_answer_leads_on_and_writes_a_page_to_take_home(here: Path) -> 
 
 
 def test_hints_are_shown_in_order_and_only_on_request(here: Path) -> None:
-    exercise = training.exercise(4)
+    exercise = training.exercise("the-intruder")
     hints = PLANS[4].questions["a"].hints
     shown = repr(exercise) + exercise._repr_html_() + repr(exercise.check("a", "x"))
     assert not [hint for hint in hints if hint in shown]
@@ -356,9 +356,9 @@ def test_hints_are_shown_in_order_and_only_on_request(here: Path) -> None:
     assert told == [f"Hint {n} of {len(hints)}: {hint}" for n, hint in enumerate(hints, 1)]
     assert "There are no more" in repr(exercise.hint("a"))
     assert repr(exercise.hint("A ")) == told[0]
-    assert repr(training.exercise(4).hint("a")) == told[0], "a new kernel begins with the first"
+    assert repr(training.exercise("the-intruder").hint("a")) == told[0], "a new kernel begins with the first"
     assert training.course().table["Hints"][4] == len(hints)
-    assert "Hint 1 of" in training.exercise(4).hint("b")._repr_html_()
+    assert "Hint 1 of" in training.exercise("the-intruder").hint("b")._repr_html_()
 
 
 def test_every_question_has_hints() -> None:
@@ -386,7 +386,7 @@ def test_progress_is_saved_and_counted(here: Path) -> None:
 
 def test_tries_in_two_notebooks_at_once_are_all_counted(here: Path) -> None:
     def try_often(number: int) -> None:
-        exercise = Exercise(PLANS[number], CourseFolder(here))
+        exercise = training.exercise(number)
         for _ in range(25):
             exercise.check("a", "wrong")
 
@@ -448,34 +448,34 @@ def test_copying_keeps_existing_files(tmp_path: Path) -> None:
     one = first.with_name("01-what-a-snapshot-is.ipynb")
     one.write_text("mine")
     (first.parent / PROGRESS).write_text('{"exercises": {"1": {"questions": {}}}}')
-    damaged = first.parent / "files" / "3" / "backup-01.snap"
+    damaged = first.parent / "files" / "broken-backups" / "backup-01.snap"
     damaged.unlink()
-    (first.parent / "files" / "1" / "backup.snap").write_bytes(b"mine")
+    (first.parent / "files" / "what-a-snapshot-is" / "backup.snap").write_bytes(b"mine")
     training.prepare_training(str(first.parent))
     assert one.read_text() == "mine"
     assert '"1"' in (first.parent / PROGRESS).read_text()
     assert damaged.exists()
-    assert (first.parent / "files" / "1" / "backup.snap").read_bytes() == b"mine"
+    assert (first.parent / "files" / "what-a-snapshot-is" / "backup.snap").read_bytes() == b"mine"
 
 
 def test_resetting_one_exercise_keeps_the_old_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     training.prepare_training(tmp_path)
     monkeypatch.chdir(tmp_path)
     for number in (1, 2):
-        training.exercise(number).check("a", 14)
+        training.exercise(PLANS[number].key).check("a", 14)
     notebook = tmp_path / PLANS[2].notebook
     fresh = notebook.read_bytes()
     notebook.write_text("my work")
-    (tmp_path / "files" / "2" / "mine.txt").write_text("mine")
+    (tmp_path / "files" / "why-is-it-down" / "mine.txt").write_text("mine")
     done = training.reset_training(tmp_path, 2)
     assert done.numbers == (2,)
     assert done.place is not None
     assert notebook.read_bytes() == fresh
     assert (done.place / notebook.name).read_text() == "my work"
-    assert (done.place / "files" / "2" / "mine.txt").read_text() == "mine"
-    assert '"2"' in (done.place / PROGRESS).read_text()
+    assert (done.place / "files" / "why-is-it-down" / "mine.txt").read_text() == "mine"
+    assert '"why-is-it-down"' in (done.place / PROGRESS).read_text()
     assert {(place / PROGRESS).stat().st_mode & 0o777 for place in (tmp_path, done.place)} == {0o600}, "it has answers"
-    assert list((tmp_path / "files" / "2").iterdir()) == [tmp_path / "files" / "2" / "backup.snap"]
+    assert [path.suffix for path in (tmp_path / "files" / "why-is-it-down").iterdir()] == [".snap"] * 5
     table = training.course().table
     assert list(table["State"][[1, 2]]) == ["begun", "open"]
     again = training.reset_training(tmp_path, 2)
@@ -511,7 +511,7 @@ def test_resetting_everything_keeps_the_old_work(tmp_path: Path, monkeypatch: py
     }
     assert (tmp_path / "notes.txt").read_text() == "mine"
     assert training.course().table["Tries"].sum() == 0
-    assert len(list((tmp_path / "files" / "3").iterdir())) == 10
+    assert len(list((tmp_path / "files" / "broken-backups").iterdir())) == 10
 
 
 def test_another_folder_is_not_reset(tmp_path: Path) -> None:
@@ -565,7 +565,7 @@ def test_snapkit_lab_resets_exercises(tmp_path: Path, monkeypatch: pytest.Monkey
 
 @pytest.fixture
 def one_job(here: Path) -> Iterator[live.OneJob]:
-    exercise = training.exercise(5)
+    exercise = training.exercise("one-job-back")
     assert isinstance(exercise, live.OneJob)
     yield exercise
     exercise.stop()
@@ -609,7 +609,7 @@ def test_exercise_5_accepts_a_recovery_by_command(one_job: live.OneJob, capsys: 
 def drill(here: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[live.Drill]:
     monkeypatch.setattr(live, "LEADERLESS", 600.0)  # until a test elects a leader
     monkeypatch.setattr("snapkit.client.client.DEFAULT_WAIT", 1.0)
-    exercise = training.exercise(6)
+    exercise = training.exercise("the-drill")
     assert isinstance(exercise, live.Drill)
     yield exercise
     exercise.stop()
@@ -652,7 +652,7 @@ def test_exercise_6_can_be_solved_by_hand(drill: live.Drill, here: Path) -> None
     assert drill.clock.ended is None
     assert drill.check("a", backup).ok
     assert "The clock stopped at " in repr(drill.clock)
-    assert repr(training.exercise(6).clock) == repr(drill.clock)  # type: ignore[attr-defined]
+    assert repr(training.exercise("the-drill").clock) == repr(drill.clock)  # type: ignore[attr-defined]
     assert training.course().table["State"][6] == "done"
 
 

@@ -9,7 +9,7 @@ import msgpack
 
 from snapkit import training
 
-exercise = training.exercise(1)
+exercise = training.exercise("what-a-snapshot-is")
 path = exercise.folder / "backup.snap"
 
 with tarfile.open(path) as tar:

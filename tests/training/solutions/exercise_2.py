@@ -3,20 +3,18 @@
 import snapkit
 from snapkit import training
 
-exercise = training.exercise(2)
-backup = snapkit.open(exercise.folder / "backup.snap", key="training")
+exercise = training.exercise("why-is-it-down")
+backups = snapkit.Backups(exercise.folder)
+friday = backups[-1]
 
-exercise.check("a", (backup.allocs["ClientStatus"] == "running").sum())
+exercise.check("a", snapkit.health(friday).query("Down"))
+exercise.check("b", friday.task_states.query("Failed").LastExitCode)
 
-exercise.check("b", backup.task_states.query("Failed")["LastExitCode"])
+# These answers are copied from the output.
+assert "stopped job default/catalog" in str(snapkit.why("storefront", backups))
+exercise.check("c", "job default/catalog")
 
-nodes = backup.nodes
-exercise.check("c", nodes[nodes["SchedulingEligibility"] != "eligible"]["Name"])
-
-[front] = [group for group in backup.get("jobs", "shop", "web")["TaskGroups"] if group["Name"] == "front"]
-exercise.check("d", front["Count"])
-
-exercise.check("e", backup.tables["Bytes"].astype(int).idxmax())
-
-exercise.check("f", backup.search("black friday")["Key"])
-backup.close()
+checkout = str(snapkit.why("checkout", backups))
+for letter, answer in {"d": "policy checkout-db", "e": "node worker-1", "f": "monday.snap"}.items():
+    assert answer in checkout
+    exercise.check(letter, answer)

@@ -3,7 +3,7 @@
 import snapkit
 from snapkit import training
 
-exercise = training.exercise(3)
+exercise = training.exercise("broken-backups")
 shelf = sorted(exercise.folder.glob("*.snap"))
 
 closed, clusters = [], {}
@@ -30,7 +30,7 @@ found = {}
 for path in shelf:
     checks = list(snapkit.verify(path).findings["Check"])
     found[path.name] = next((told[check] for check in checks if check in told), "whole")
-    if not clusters.get(path.name, "f806eeae").startswith("f806eeae"):
+    if not clusters.get(path.name, "5bce230d").startswith("5bce230d"):
         found[path.name] = "other cluster"
 exercise.check("b", [file for file, kind in found.items() if kind == "whole"])
 exercise.check("c", found)

@@ -3,7 +3,7 @@
 import snapkit
 from snapkit import training
 
-drill = training.exercise(6)
+drill = training.exercise("the-drill")
 drill.start()  # type: ignore[attr-defined]
 client = drill.client  # type: ignore[attr-defined]
 
