@@ -13,6 +13,7 @@ import pandas as pd
 import pytest
 
 import snapkit
+from snapkit.archive.series_files import backups_below
 from snapkit.snapshot.series_arguments import SeriesWarning, list_series
 from tests.cli import run
 from tests.conftest import DATA
@@ -182,3 +183,10 @@ def test_a_path_with_a_name_in_bytes_is_read():
     folder = DATA / "nightly/outage"
     with os.scandir(os.fsencode(folder)) as entries:
         assert snapkit.actions(entries).equals(snapkit.actions(folder))
+
+
+def test_a_series_leaves_out_subdirectories(files):
+    Path("b/staging").mkdir()
+    shutil.move(files[0], "b/staging")
+    found = backups_below("b", None, lambda _: None)
+    assert [Path(file.address).name for file in found] == ["friday.snap"]

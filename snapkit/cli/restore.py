@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from snapkit._internal.display.dates import format_for_file_name
+from snapkit._internal.display.dates import format_for_file_name, format_time
 from snapkit._internal.progress import phase
 from snapkit.cli.app import app
 from snapkit.cli.inputs import require_free, source_of
@@ -116,7 +116,7 @@ def restore(
     from snapkit.client.client import Client
     from snapkit.restore.planning.node_effects import DATA_LOST
     from snapkit.restore.restore import Plan, apply, plan
-    from snapkit.restore.screens.plan_screen import has_unknown_clients
+    from snapkit.restore.state.interrupted import was_prompted
 
     client = Client.from_env()
     require_free(overwrite, output, inputs=[file, resume_, rollback])
@@ -136,11 +136,21 @@ def restore(
     accepted = list(accept or ())
     keys = _key_options(identity, keystore)
 
-    if earlier_journal := rollback or resume_:
+    is_interactive = confirm is None and file != "-" and sys.stdin.isatty() and sys.stderr.isatty()
+    new_journal = journal or Path(f"restore-{format_for_file_name(datetime.now(UTC))}.jsonl")
+    earlier_journal = rollback or resume_
+    if file is not None and earlier_journal is None and sys.stderr.isatty():
+        earlier_journal = _journal_to_continue(client, file, new_journal, keys, may_ask=is_interactive and not plan_)
+        if earlier_journal is not None:
+            dialog.prompted()
+
+    if earlier_journal is not None:
         if not earlier_journal.is_file():
             raise SnapshotError(
                 "There is no such journal", str(earlier_journal), "Use the path that the restore printed"
             )
+        if is_interactive and was_prompted(earlier_journal):
+            dialog.prompted()
         # The snapshot may have moved since the restore started.
         options["src"] = None if file is None else source_of(file, identity)
         with _report_afterwards(earlier_journal, output, overwrite, json_):
@@ -153,7 +163,6 @@ def restore(
     if not plan_ and confirm is None and not can_prompt:
         advice = "Add --confirm with the eight characters that --plan shows"
         raise SnapshotError(f"The restore into {client.address} is not confirmed", "", advice)
-    new_journal = journal or Path(f"restore-{format_for_file_name(datetime.now(UTC))}.jsonl")
     with _rereadable(file) as source_at_start:
         if apply_ is not None:
             planned = Plan.load(apply_)
@@ -170,11 +179,6 @@ def restore(
                 planned, [file, *keys], client.address, accepted, new_journal, is_saved=apply_ is not None
             )
             dialog.prompted()
-            # As in the command that a plan prints: the system jobs then return with the restart of each agent.
-            # After a raised index, this would also start the sticky jobs, before their data is back.
-            if has_unknown_clients(planned) and not raise_index:
-                options["restart_lost"] = restart_job or True
-                dialog.offers_restart = False
         with _advise_after_interrupt(new_journal, keys), _exit_on_preflight_error(), phase("Restoring"):
             outcome = apply(
                 client,
@@ -188,6 +192,27 @@ def restore(
                 **options,
             )
     show_outcome(outcome, json_)
+
+
+def _journal_to_continue(client: Client, file: str, journal: Path, keys: list[str], *, may_ask: bool) -> Path | None:
+    """Name the cluster's unfinished restore, if it has one. Return its journal if the operator continues it."""
+    from snapkit.archive import RereadableSource
+    from snapkit.cli.restore_dialog import ask
+    from snapkit.restore.state.interrupted import find_interrupted
+
+    earlier = find_interrupted(client, journal)
+    if earlier is None:
+        return None
+    action = "rollback" if earlier.state == "rolling back" else "restore"
+    echo(f"The {action} of {format_time(earlier.uploaded)} UTC is NOT FINISHED: {earlier.journal}", err=True)
+    if may_ask and action == "restore":
+        with RereadableSource(file) as backup:
+            is_same_backup = backup.sha256 == earlier.plan.archive["sha256"]
+        if is_same_backup and ask("Continue it?", default=True):
+            return earlier.journal
+    resume = shlex.join(["snapkit", "restore", "--resume", str(earlier.journal), *keys])
+    echo("A new plan can show jobs as running that are down. To continue instead:", f"    {resume}", "", err=True)
+    return None
 
 
 def _key_options(identity: str | None, keystore: Path | None) -> list[str]:

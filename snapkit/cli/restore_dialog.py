@@ -1,8 +1,9 @@
-"""What the command `restore` shows and asks between the confirmation and the outcome."""
+"""What the command `restore` shows and asks apart from the plan and the outcome."""
 
 from __future__ import annotations
 
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import typer
@@ -10,6 +11,7 @@ import typer
 from snapkit._internal.progress import paused
 from snapkit.cli.output import echo
 from snapkit.restore.dialog import Dialog, RestartOffer, Stage
+from snapkit.restore.messages import nomad_command
 from snapkit.restore.screens.outcome_layout import short_names
 
 #: The title of each stage, and its detail if it was left out.
@@ -27,9 +29,12 @@ class TerminalDialog(Dialog):
     def __init__(self, *, may_offer: bool) -> None:
         self._may_offer = may_offer
         self._has_uploaded = False
+        self._has_given_up = False
 
     def prompted(self) -> None:
         """Note that somebody has typed the cluster's ID. A terminal alone proves nothing: `ssh -t` and CI have one."""
+        self.was_prompted = True
+        self.counts_down = sys.stderr.isatty()
         self.offers_restart = self._may_offer and sys.stderr.isatty()
 
     def passed(self, stage: Stage, detail: str) -> None:
@@ -38,9 +43,13 @@ class TerminalDialog(Dialog):
             self._has_uploaded = True
             is_here = Path(detail).parent == Path.cwd()
             detail = Path(detail).name if is_here else detail
-        if not self._has_uploaded or not sys.stderr.isatty():
+        if not sys.stderr.isatty():
             return
         title, if_left_out = STAGES[stage]
+        if not self._has_uploaded:
+            if stage == "stopped" and detail:  # The answer to the offer depends on it.
+                echo(f"{title}: {detail}", err=True)
+            return
         number = list(STAGES).index(stage) + 1
         total = len(STAGES) if self.offers_restart else len(STAGES) - 1
         echo(f"[{number}/{total}] {title:20} {detail or if_left_out}", err=True)
@@ -50,7 +59,9 @@ class TerminalDialog(Dialog):
         echo(message, err=True)
 
     def accepts(self, offer: RestartOffer) -> bool:
-        """Ask whether to restart the jobs. The end of the input and Ctrl-C mean no."""
+        """Ask whether to restart the jobs. The end of the input and Ctrl-C mean no, also for later questions."""
+        if self._has_given_up:
+            return False
         echo("", err=True)
         if offer.down:
             echo(f"Down: {short_names(offer.down, len(offer.down))}.", err=True)
@@ -62,8 +73,30 @@ class TerminalDialog(Dialog):
         if count == 1:
             question = "Restart it? That deletes its old logs."
         try:
-            with paused():
-                return typer.confirm(question, default=offer.default, prompt_suffix=" ", err=True)
+            is_accepted = ask(question, default=offer.default)
         except typer.Abort:
             echo("", err=True)
+            self._has_given_up = True
+            self.counts_down = False
             return False
+        if len(offer.stopped) == 1 and not is_accepted:
+            namespace, name = offer.stopped[0]
+            stop = nomad_command("job stop", name, namespace=namespace, detach=True)
+            echo("The restored state has it as running, so --restart-lost would start it. To stop it again:", err=True)
+            echo(f"    {stop}", err=True)
+        return is_accepted
+
+
+def ask(question: str, *, default: bool) -> bool:
+    """Ask for yes or no. Keys that were typed before the question are discarded."""
+    with paused():
+        _discard_input()
+        return typer.confirm(question, default=default, prompt_suffix=" ", err=True)
+
+
+def _discard_input() -> None:
+    if sys.platform != "win32" and sys.stdin.isatty():
+        import termios
+
+        with suppress(termios.error):  # The terminal is gone, so the question gets the end of the input.
+            termios.tcflush(sys.stdin, termios.TCIFLUSH)

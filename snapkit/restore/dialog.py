@@ -8,7 +8,7 @@ Stage: TypeAlias = Literal["saved", "uploaded", "checked", "stopped"]
 
 
 class RestartOffer(NamedTuple):
-    """The jobs that are safe to restart, each with its namespace and ID."""
+    """One question about jobs that are safe to restart. It has jobs of one kind, each with its namespace and ID."""
 
     down: tuple[tuple[str, str], ...]  # those that ran until the upload
     stopped: tuple[tuple[str, str], ...]  # those that someone had stopped or deleted, and that would start again
@@ -18,7 +18,9 @@ class RestartOffer(NamedTuple):
 class Dialog:
     """Shows nothing, and asks nothing. The command line overrides it."""
 
-    offers_restart = False  # whether a person is known to be there
+    was_prompted = False  # whether a person typed the confirmation
+    counts_down = False  # whether that person sees a long wait, and can end it
+    offers_restart = False  # whether that person is to be asked about the jobs
 
     def passed(self, stage: Stage, detail: str) -> None:
         """Show that a stage is over."""

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 
-from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.remedies import remedy
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.errors import SnapshotError, as_sentence
@@ -29,10 +29,17 @@ from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.journal import Status
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.outcome.next_steps import next_steps
-from snapkit.restore.outcome.restart_offer import may_offer, offer_of, safe_to_restart
+from snapkit.restore.outcome.restart_offer import (
+    about_exits,
+    accepted_jobs,
+    has_jobs_to_offer,
+    may_offer,
+    safe_to_restart,
+)
 from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.plan import ConfirmationError, RestoreError
 from snapkit.restore.screens.outcome_screen import outcome_screen
+from snapkit.restore.screens.plan_screen import has_unknown_clients
 from snapkit.restore.state import client_status, planned_restore, raised_index, rollback
 from snapkit.restore.state.after_restore import BLOCKED, Checked, blocked_findings, has_leader
 from snapkit.restore.state.removed_allocations import RemovedAllocations
@@ -49,7 +56,7 @@ def carry_out(replacement: Replacement, confirm: str | None = None) -> Outcome:
     for more. `confirm` confirms a rollback.
     """
     run = replacement.run
-    restart = run.options.restart_lost
+    dialog = replacement.dialog
     named = run.options.named_jobs
     require_known_jobs(replacement.sent, named)
 
@@ -58,15 +65,22 @@ def carry_out(replacement: Replacement, confirm: str | None = None) -> Outcome:
     is_unfinished = run.journal.entries[-1].step != "end"
     raises_index = run.options.raise_index
     awaits_data = is_first_outcome(replacement) and not raises_index
+    # A person gets what the plan's printed command does: the system jobs return with the restart of each agent.
+    is_repair_implied = dialog.was_prompted and awaits_data and has_unknown_clients(run.plan)
+    restart = run.options.restart_lost or is_repair_implied
+    if restart:
+        dialog.offers_restart = False
     with after_upload(replacement):
         checked = check_state(replacement)
-        replacement.dialog.passed("checked", "it is correct" if checked.report.state_ok else "it has ERRORS")
+        dialog.passed("checked", "it is correct" if checked.report.state_ok else "it has ERRORS")
+        needs_probe = is_unfinished or has_jobs_to_offer(replacement, checked)
         # New servers are probed only on request: without a raised index, scripts restart the clients next.
-        if restart or raises_index or (is_unfinished and not run.plan.has_new_servers):
+        if restart or raises_index or (needs_probe and not run.plan.has_new_servers):
             checked = wake_clients(replacement, checked)
         if restart:
             checked = repair_jobs(replacement, checked, named, awaits_data=awaits_data)
-        elif replacement.dialog.offers_restart:
+            checked = repair_slow_jobs(replacement, checked, awaits_data=awaits_data)
+        elif dialog.offers_restart:
             checked = offer_repair(replacement, checked)
         checked = check_goal(replacement, checked)
         return finish(replacement, checked)
@@ -172,25 +186,62 @@ def _raise_index(replacement: Replacement) -> list[Finding]:
 
 
 def offer_repair(replacement: Replacement, checked: Checked) -> Checked:
-    """Wait for the newer tasks of the jobs that are safe to restart, and restart these jobs if the operator agrees."""
+    """Wait for the newer tasks of the jobs that are safe to restart, and restart those that the operator accepts.
+
+    Jobs that outlast the usual wait get a later question, so that they don't keep the others down.
+    """
     dialog = replacement.dialog
     if not _has_expected_state(checked) or not may_offer(replacement, checked):
         dialog.passed("stopped", "")
         return checked
     workloads = _last_check(replacement, checked)
     dead = safe_to_restart(replacement, workloads)
-    jobs = {allocation.job for allocation in dead}
+    if not dead:
+        dialog.passed("stopped", "")
+        return checked
     tasks = _newer_tasks(replacement, workloads)
     newer = tasks.wait(dead)
-    ready = jobs - newer.keys()
-    detail = f"{len(ready):,} of {counted(len(jobs), 'job')}" if jobs else ""
-    if assumed := ready & tasks.unconfirmed(dead):
-        detail += f"; {len(assumed):,} assumed, because the client does not show it"
-    dialog.passed("stopped", detail)
-    if ready and dialog.accepts(offer_of(replacement, ready)):
-        checked.watch.start_over()  # The answer may have taken long.
-        checked = repair_jobs(replacement, checked, only=ready)
-    return replace(checked, outlasting=frozenset(newer).union(checked.outlasting))
+    accepted: set[JobKey] = set()
+    while True:
+        if ready := {allocation.job for allocation in dead} - newer.keys():
+            dialog.passed("stopped", about_exits(ready, dead, tasks))
+            accepted |= accepted_jobs(replacement, ready)
+            if not replacement.is_already_applied():  # Somebody may have restored another state meanwhile.
+                return check_state(replacement)
+            checked.watch.start_over()
+            if accepted & ready:
+                checked = _repair_more(replacement, checked, only=frozenset(accepted))
+        dead = [allocation for allocation in dead if allocation.job in newer]
+        if not dialog.counts_down or not tasks.wait_longer(dead):
+            return replace(checked, outlasting=frozenset(newer).union(checked.outlasting))
+        newer = tasks.running(dead)
+
+
+def repair_slow_jobs(replacement: Replacement, checked: Checked, *, awaits_data: bool = False) -> Checked:
+    """If a person is there, wait for the newer tasks that have outlasted a repair, and restart their jobs too."""
+    while replacement.dialog.counts_down and checked.outlasting:
+        assert checked.workloads is not None
+        dead = [allocation for allocation in checked.workloads.to_restart() if allocation.job in checked.outlasting]
+        if not _newer_tasks(replacement, checked.workloads).wait_longer(dead):
+            break
+        if not replacement.is_already_applied():  # Somebody may have restored another state meanwhile.
+            return check_state(replacement)
+        checked.watch.start_over()
+        checked = _repair_more(replacement, checked, awaits_data=awaits_data)
+    return checked
+
+
+def _repair_more(
+    replacement: Replacement, checked: Checked, *, awaits_data: bool = False, only: Collection[JobKey] | None = None
+) -> Checked:
+    """Repair, and keep what an earlier repair has restarted: the outcome has warnings about these jobs."""
+    earlier = checked.repair
+    checked = repair_jobs(replacement, checked, awaits_data=awaits_data, only=only)
+    if earlier is not None and checked.repair is not None:
+        checked.repair.restarted |= earlier.restarted
+        checked.repair.origins |= earlier.origins
+        checked.repair.replaced = earlier.replaced + checked.repair.replaced
+    return checked
 
 
 def _newer_tasks(replacement: Replacement, workloads: Workloads) -> NewerTasks:

@@ -5,19 +5,42 @@ import subprocess
 import sys
 from contextlib import suppress
 
+PROMPT_ENDS = (b"to restore: ", b"to roll back: ", b"[Y/n] ", b"[y/N] ")
+END_OF_INPUT = "\x04"
+#: An answer that ends the process, as a lost connection does.
+HANG_UP = object()
 
-def at_terminal(arguments, typed, environment):
-    """Type ahead, followed by Ctrl-D. Return the exit status, and what stays on the screen."""
+
+def at_terminal(arguments, answers, environment):
+    """Answer each prompt when it appears, and later ones with Ctrl-D. Return the exit status and the screen.
+
+    An answer is the keys to type, `HANG_UP`, or a function that returns the keys.
+    """
     ours, theirs = os.openpty()
-    os.write(ours, f"{typed}\x04".encode())
     command = [sys.executable, "-m", "snapkit", *map(str, arguments)]
     variables = os.environ | {"COLUMNS": "100"} | environment
+    remaining = iter(answers)
     output = b""
     with subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, env=variables) as process:
         os.close(theirs)
-        with suppress(OSError):  # Linux reports the end of the output as an error.
-            while chunk := os.read(ours, 4096):
+        try:
+            while chunk := _read(ours):
                 output += chunk
-    os.close(ours)
+                if not output.endswith(PROMPT_ENDS):
+                    continue
+                answer = next(remaining, END_OF_INPUT)
+                if answer is HANG_UP:
+                    process.kill()
+                else:
+                    keys = answer() if callable(answer) else answer
+                    os.write(ours, keys.encode())
+        finally:
+            os.close(ours)
     lines = [line.rpartition("\r\x1b[K")[2] for line in output.decode().split("\r\n")]
     return process.returncode, "\n".join(lines)
+
+
+def _read(terminal):
+    with suppress(OSError):  # Linux reports the end of the output as an error.
+        return os.read(terminal, 4096)
+    return b""

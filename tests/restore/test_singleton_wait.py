@@ -2,18 +2,19 @@
 
 import time
 from dataclasses import replace
+from unittest import mock
 
 import pytest
 
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.restore import procedure
 from snapkit.restore.clients import client_probe
-from snapkit.restore.clients.singleton_wait import MIN_STOP_TIMEOUT, TESTED_SERIES
+from snapkit.restore.clients.running_jobs import Allocation
+from snapkit.restore.clients.singleton_wait import MIN_STOP_TIMEOUT, NewerTasks
 from snapkit.restore.clients.stop_times import CLEANUP, POSTSTOP, queue_time, stop_time
+from snapkit.restore.clients.unreachable import Orphan
 from snapkit.restore.dialog import Dialog
-from snapkit.restore.planning.preflight_inputs import release
 from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
-from tests.support.agents import RELEASES
 
 pytestmark = pytest.mark.essential
 SECOND = 10**9
@@ -24,10 +25,6 @@ def first_stop(recovery, probes=FOLLOWS, **options):
     recovery.upload()
     recovery.steps = recovery.check(probes, **options)
     return min(recovery.cluster.stop_times, default=None)
-
-
-def test_the_profile_is_trusted_only_on_the_releases_that_the_tests_run():
-    assert set(TESTED_SERIES) == {release(each)[:2] for each in RELEASES}
 
 
 def test_the_kinds_of_tasks_stop_in_turn():
@@ -53,10 +50,13 @@ def test_an_allocation_is_queued_only_while_two_others_stop(others, seconds):
         (True, "1.11.3", 20, 20),
         (True, "1.11.3", 90, 90),
         (False, "1.11.3", 20, 51),
-        (True, "9.0.0", 20, 51),
+        (True, "1.3.0", 20, 20),
+        (True, "2.0.5", 20, 20),
+        (True, "1.2.16", 20, 51),
+        (True, "2.1.0", 20, 51),
         (True, "9.0.0", 90, 90),
     ],
-    ids=["early", "overdue", "no profile", "untested release", "untested and overdue"],
+    ids=["early", "overdue", "no profile", "oldest", "newest", "too old", "too new", "too new and overdue"],
 )
 def test_a_singleton_waits_for_its_client_or_else_for_the_queue(recovery, has_acls, version, busy_for, waited):
     recovery.release("single", kill_timeout=5)
@@ -162,27 +162,37 @@ def test_a_system_job_waits_only_for_its_own_node(recovery):
     assert 30 <= first_stop(recovery) < 45
 
 
+def test_a_job_waits_for_the_slowest_of_its_groups(recovery):
+    recovery.cluster.has_acls = False
+    dead = [Allocation(seconds, ("default", "web"), "service", "lost") for seconds in ("10", "90", "20")]
+    tasks = NewerTasks(recovery.cluster, lambda allocation: {"n1": float(allocation.id)}, 0, print)
+    assert tasks.wait(dead) == {}
+    assert time.monotonic() >= 90
+
+
 # -- the offer
 
 
 class Operator(Dialog):
     offers_restart = True
-    offer = None
 
-    def __init__(self, answer):
+    def __init__(self, answer, counts_down):
         self.answer = answer
+        self.counts_down = counts_down
+        self.offers = []
 
     def accepts(self, offer):
-        self.offer = offer
+        self.offers.append(offer)
         self.asked_at = time.monotonic()
-        return self.answer
+        return offer.default if self.answer == "Enter" else self.answer
 
 
-def offered(recovery, probes=FOLLOWS, *, answer=True):
-    operator = Operator(answer)
+def offered(recovery, probes=FOLLOWS, *, answer=True, counts_down=False, keeps_state=True, **options):
+    operator = Operator(answer, counts_down)
     recovery.upload()
     recovery.replacement.dialog = operator
-    recovery.steps = recovery.check(probes)
+    recovery.replacement.is_already_applied = lambda: keeps_state or not operator.offers
+    recovery.steps = recovery.check(probes, **options)
     return operator
 
 
@@ -193,18 +203,72 @@ def test_the_offer_has_only_safe_jobs_and_comes_after_their_newer_tasks(recovery
     recovery.release("report", kind="batch")
     recovery.cluster.stopping_until["n1"] = 50
     operator = offered(recovery)
-    assert operator.offer == ((("default", "web"),), (), True)
+    assert operator.offers == [((("default", "web"),), (), True)]
     assert operator.asked_at >= 50
     assert recovery.restarted == {"web"}
     assert [step.kind for step in recovery.steps] == ["unpack", "repair"]
 
 
-def test_the_default_is_no_if_a_stopped_job_would_start_and_a_no_writes_nothing(recovery):
+def test_each_job_that_was_stopped_has_its_own_question_and_enter_leaves_it_down(recovery):
     recovery.release("web")
-    recovery.lose("reports")
-    operator = offered(recovery, answer=False)
-    assert operator.offer == ((("default", "web"),), (("default", "reports"),), False)
+    recovery.lose("deleted")
+    recovery.release("scaled")
+    recovery.newer[-1]["Job"]["TaskGroups"][0]["Count"] = 0
+    recovery.release("stopped")
+    recovery.newer[-1]["Job"]["Stop"] = True
+    _, *others = offered(recovery, answer="Enter").offers
+    assert others == [((), (("default", name),), False) for name in ("deleted", "scaled", "stopped")]
+    assert recovery.restarted == {"web"}
+
+
+def test_a_no_writes_nothing(recovery):
+    recovery.release("web")
+    assert offered(recovery, answer=False).offers
     assert (recovery.cluster.writes, recovery.checked.report.ok) == ([], False)
+
+
+def test_a_yes_writes_nothing_if_another_state_was_restored_during_the_question(recovery, monkeypatch):
+    monkeypatch.setattr(procedure, "check_state", mock.Mock(side_effect=ClusterError("Checked again.")))
+    recovery.release("web")
+    with pytest.raises(ClusterError, match="Checked again"):
+        offered(recovery, keeps_state=False)
+    assert recovery.cluster.writes == []
+
+
+def test_a_person_waits_for_a_slow_job_after_the_others_are_back(recovery):
+    recovery.release("slow", kill_timeout=600)
+    recovery.release("web")
+    recovery.cluster.has_acls = False
+    offered(recovery, counts_down=True)
+    web, slow = recovery.cluster.stop_times
+    assert web < 30 < 600 < slow < 630
+    assert (recovery.restarted, recovery.checked.report.ok) == ({"web", "slow"}, True)
+
+
+@pytest.mark.parametrize("counts_down", [True, False])
+def test_only_for_a_person_a_repair_goes_on_past_its_limit(recovery, counts_down):
+    recovery.release("slow", kill_timeout=600)
+    recovery.release("db", sticky=True)
+    recovery.cluster.has_acls = False
+    first_stop(recovery)
+    recovery.replacement.dialog = Operator(True, counts_down)
+    recovery.replacement.is_already_applied = lambda: True
+    repair = procedure.repair_slow_jobs(recovery.replacement, recovery.checked).repair
+    assert [allocation.job[1] for allocation in repair.replaced] == (["db", "slow"] if counts_down else ["db"])
+    assert (recovery.cluster.stop_times[-1] > 600) is counts_down
+
+
+def test_ctrl_c_ends_the_countdown_with_the_remaining_steps(recovery, monkeypatch):
+    monkeypatch.setattr(Operator, "waits", mock.Mock(side_effect=[None, KeyboardInterrupt]))
+    recovery.release("slow", kill_timeout=600)
+    recovery.cluster.has_acls = False
+    assert offered(recovery, counts_down=True).offers == []
+    assert recovery.steps[-1].command == REPAIR
+
+
+def test_there_is_no_offer_while_a_removed_task_can_not_be_reached(recovery):
+    recovery.release("web")
+    assert offered(recovery, orphans=[Orphan(("default", "other"), False, "n9", "n9")]).offers == []
 
 
 @pytest.mark.parametrize("obstacle", ["new servers", "ignoring client", "silent client", "slow task"])
@@ -213,7 +277,7 @@ def test_there_is_no_offer_unless_it_is_safe(recovery, obstacle):
     recovery.has_new_servers = obstacle == "new servers"
     recovery.cluster.silent = {"n1"} if obstacle == "silent client" else set()
     recovery.cluster.stopping_until["n0"] = 1000 if obstacle == "slow task" else 0
-    assert offered(recovery, IGNORES if obstacle == "ignoring client" else FOLLOWS).offer is None
+    assert offered(recovery, IGNORES if obstacle == "ignoring client" else FOLLOWS, counts_down=True).offers == []
 
 
 # -- jobs that wait for their data
@@ -253,11 +317,9 @@ def test_an_exit_that_no_client_has_shown_is_called_assumed(recovery, monkeypatc
     assert ("assumed" in details["stopped"]) != was_shown
 
 
-def test_one_failed_request_does_not_end_the_wait_for_a_client_without_a_probe(recovery, monkeypatch):
-    failures = iter([True])
-
+def test_a_short_outage_does_not_end_the_wait_for_a_client_without_a_probe(recovery, monkeypatch):
     def wait_for_connections(client, nodes, deadline):
-        return set(nodes) if nodes and next(failures, False) else set()
+        return set(nodes) if time.monotonic() < 5 else set()
 
     monkeypatch.setattr("snapkit.restore.clients.singleton_wait.wait_for_connections", wait_for_connections)
     recovery.release("single")

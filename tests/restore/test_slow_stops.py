@@ -13,8 +13,9 @@ import pytest
 from snapkit import Client
 from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.singleton_wait import NewerTasks
+from snapkit.restore.journal import read
 from snapkit.restore.restore import apply, plan, resume
-from tests.restore.terminal import at_terminal
+from tests.restore.terminal import END_OF_INPUT, HANG_UP, at_terminal
 from tests.support.agents import agent, bootstrap, servers, until, wait_for_key, wait_for_leader
 from tests.support.reports import wait_for_last_reports
 
@@ -157,13 +158,30 @@ def test_a_restore_on_new_servers_waits(folder, raise_index):
         lab.assert_turns("old", "new", "old")
 
 
-def test_at_a_terminal_one_command_restores_a_bad_release_and_one_rolls_that_back(folder):
-    with released(folder, SLOW) as lab:
+def test_at_a_terminal_the_prompts_survive_a_second_enter_a_lost_connection_and_a_colleague(folder):
+    with released(folder, {"slow": 10}) as lab:
         environment = {"NOMAD_ADDR": lab.server.address, "NOMAD_TOKEN": lab.token}
-        typed = f"{plan(lab.client, lab.backup).confirmation}\ny\n"
-        status, screen = at_terminal(["restore", lab.backup, "--journal", lab.journal], typed, environment)
+        cluster_id = f"{plan(lab.client, lab.backup).confirmation}\n"
+        restore = ["restore", lab.backup, "--journal", lab.journal]
+
+        status, screen = at_terminal(restore, [f"{cluster_id}\n", END_OF_INPUT], environment)
+        assert status == 1, screen
+        lab.assert_turns("old", "new")
+        status, screen = at_terminal(["restore", "--resume", lab.journal], ["\n"], environment)
         assert status == 0, screen
         lab.assert_turns("old", "new", "old")
-        status, screen = at_terminal(["restore", "--rollback", lab.journal], typed, environment)
+        status, screen = at_terminal(["restore", "--rollback", lab.journal], [cluster_id, "\n"], environment)
         assert status == 0, screen
         lab.assert_turns("old", "new", "old", "new")
+
+        def after_a_colleague():
+            lab.client.restore(folder / "second-before.snap")
+            return "\n"
+
+        lab.gate.unlink()
+        restore[-1] = folder / "second.jsonl"
+        at_terminal(restore, [cluster_id, HANG_UP], environment)
+        status, screen = at_terminal(restore, ["\n", after_a_colleague], environment)
+        assert status == 1, screen
+        assert "has the state from before the restore" in screen
+        assert "restart-lost" not in [entry.step for entry in read(restore[-1])]

@@ -8,7 +8,7 @@ Source: removeAlloc in Nomad's client/client.go.
 | ------------------------------------------------ | ----------------------------------------- |
 | has not accepted a probe                         | indefinitely                              |
 | shows such a goroutine                           | yes                                       |
-| shows none, and has a release in `TESTED_SERIES` | no                                        |
+| shows none, and has a release from 1.3 to 2.0    | no                                        |
 | has another release, or refuses to show them     | until the time from `stop_times.py` is up |
 """
 
@@ -36,13 +36,15 @@ from snapkit.restore.clients.stubs import Stub
 from snapkit.restore.options import Tell
 from snapkit.restore.planning.preflight_inputs import release
 
-#: The names below are internal to Nomad. Add a series only when tests/restore/test_slow_stops.py runs on it.
-TESTED_SERIES = ((1, 4), (1, 7), (1, 9), (1, 11))
+#: The names below are internal to Nomad. Before you add a series, compare its removeAlloc and client/gc.go with these.
+OLDEST_SERIES = (1, 3)
+NEWEST_SERIES = (2, 0)
 COLLECTOR = b"(*AllocGarbageCollector).Run"
 COLLECTING = b"(*AllocGarbageCollector).destroyAllocRunner"
 MIN_STOP_TIMEOUT = 120.0  # seconds to wait in one call, unless the option `timeout` is longer
 POLL_INTERVAL = 1.0
 ATTEMPTS = 3  # failed requests in a row, after which a client counts as unreachable
+RETRY_PAUSE = 3.0  # seconds between them, in which a client can connect again
 MAX_LISTED = 5  # names in one sentence
 
 #: Given a dead allocation, returns the IDs of the nodes that may run a newer copy, each with the `time.monotonic()` by
@@ -79,7 +81,7 @@ def combined(tasks: Collection[NewerTask]) -> NewerTask:
 
 
 class NewerTasks:
-    """The newer copies of the jobs of one restore or rollback. All its waits share one time limit."""
+    """The newer copies of the jobs of one restore or rollback. Its calls of `wait()` share one time limit."""
 
     def __init__(
         self,
@@ -106,12 +108,29 @@ class NewerTasks:
         if awaited:
             self._tell(self._announcement(awaited))
         while awaited:
-            with phase(f"Waiting for the newer tasks of {_names(awaited)}"):
+            with phase(_countdown(awaited)):
                 time.sleep(POLL_INTERVAL)
-            running = self.running([allocation for allocation in dead if allocation.job in running])
+                running = self.running([allocation for allocation in dead if allocation.job in running])
             awaited = _ending_before(running, limit)
         self._time_left = limit - time.monotonic()
         return running
+
+    def wait_longer(self, dead: Collection[Allocation]) -> bool:
+        """Wait past the time limit for the next newer copies that have a known end. Return whether one has ended.
+
+        This is for a person, who can give up with Ctrl-C.
+        """
+        jobs = {allocation.job for allocation in dead}
+        running = self.running(dead)
+        ends = [task.seconds for task in running.values() if 0 < task.seconds < math.inf]
+        if ends and running.keys() == jobs:
+            self._time_left = min(ends) + MIN_STOP_TIMEOUT  # Those that end soon after the first share its restart.
+            try:
+                self._tell("Ctrl-C ends the next wait, and lists the remaining steps.")
+                running = self.wait(dead)
+            except KeyboardInterrupt:
+                return False
+        return running.keys() != jobs
 
     def running(self, dead: Iterable[Allocation]) -> dict[JobKey, NewerTask]:
         """Ask the clients once. Return the jobs of these dead allocations of which a newer copy may run."""
@@ -141,7 +160,9 @@ class NewerTasks:
         return {job for job, deadlines in by_job.items() if deadlines.keys() - self._idle}
 
     def _unreachable(self, nodes: set[str]) -> set[str]:
-        for _ in range(ATTEMPTS):
+        for attempt in range(ATTEMPTS):
+            if nodes and attempt:
+                time.sleep(RETRY_PAUSE)
             nodes = wait_for_connections(self._client, nodes, deadline=0)
         return nodes
 
@@ -167,7 +188,7 @@ class NewerTasks:
             is_busy = collectors.get(node) == "busy"
             if is_busy or remaining > 0:
                 seconds[node] = remaining
-            if not (is_busy and self._is_tested(node)):
+            if not (is_busy and self._is_trusted(node)):
                 min_wait = max(min_wait, remaining)
         if not seconds:
             return None
@@ -176,7 +197,7 @@ class NewerTasks:
         return NewerTask(tuple(names), max(seconds.values()), min_wait)
 
     def _collectors(self, nodes: Collection[str]) -> dict[str, Collector]:
-        tested = set(filter(self._is_tested, nodes))
+        trusted = set(filter(self._is_trusted, nodes))
         client = impatient(self._client)
 
         def ask(node: str) -> Collector:
@@ -186,13 +207,13 @@ class NewerTasks:
                 return "unknown"
             if COLLECTING in profile:
                 return "busy"
-            return "idle" if node in tested and COLLECTOR in profile else "unknown"
+            return "idle" if node in trusted and COLLECTOR in profile else "unknown"
 
         return for_each_node("Asking the clients for newer tasks", ask, nodes)
 
-    def _is_tested(self, node: str) -> bool:
+    def _is_trusted(self, node: str) -> bool:
         version = self._nodes.get(node, {}).get("Version") or ""
-        return release(version)[:2] in TESTED_SERIES
+        return OLDEST_SERIES <= release(version)[:2] <= NEWEST_SERIES
 
     @cached_property
     def _nodes(self) -> dict[str, Stub]:
@@ -209,6 +230,14 @@ class NewerTasks:
 def _ending_before(tasks: Mapping[JobKey, NewerTask], limit: float) -> dict[JobKey, NewerTask]:
     time_left = limit - time.monotonic()
     return {job: task for job, task in tasks.items() if task.min_wait < time_left}
+
+
+def _countdown(awaited: Mapping[JobKey, NewerTask]) -> str:
+    task = combined(awaited.values())
+    if task.seconds <= 0:
+        return "Waiting for newer tasks that are overdue"
+    bound = "" if task.min_wait == task.seconds else "at most "
+    return f"Waiting for newer tasks ({bound}{math.ceil(task.seconds):,} s left)"
 
 
 def _names(jobs: Iterable[JobKey]) -> str:

@@ -4,16 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from snapkit._internal.display.text import counted
 from snapkit.analysis.health.records import Job, read
 from snapkit.findings import CLIENT_ASLEEP
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.repair import jobs_with
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
+from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.dialog import RestartOffer
 from snapkit.restore.state import client_status
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
+
+MAX_QUESTIONS = 10  # about single stopped jobs. More were hardly stopped one by one, so they share a question
 
 
 def may_offer(replacement: Replacement, checked: Checked) -> bool:
@@ -36,15 +40,41 @@ def safe_to_restart(replacement: Replacement, workloads: Workloads) -> list[Allo
     return [allocation for allocation in dead if allocation.job not in unsafe]
 
 
-def offer_of(replacement: Replacement, jobs: Collection[JobKey]) -> RestartOffer:
-    """Return the offer. Its default is yes only if all of the jobs were meant to run until the upload."""
+def about_exits(ready: set[JobKey], dead: Collection[Allocation], tasks: NewerTasks) -> str:
+    jobs = {allocation.job for allocation in dead}
+    detail = f"{len(ready):,} of {counted(len(jobs), 'job')}"
+    if assumed := ready & tasks.unconfirmed(dead):
+        detail += f"; {len(assumed):,} assumed, because the client does not show it"
+    return detail
+
+
+def accepted_jobs(replacement: Replacement, jobs: Collection[JobKey]) -> set[JobKey]:
+    """Ask, and return the jobs that the operator wants to restart."""
+    accepted: set[JobKey] = set()
+    for offer in _offers(replacement, jobs):
+        if replacement.dialog.accepts(offer):
+            accepted.update(offer.down, offer.stopped)
+    return accepted
+
+
+def has_jobs_to_offer(replacement: Replacement, checked: Checked) -> bool:
+    if not replacement.dialog.offers_restart or checked.workloads is None:
+        return False
+    return bool(safe_to_restart(replacement, checked.workloads))
+
+
+def _offers(replacement: Replacement, jobs: Collection[JobKey]) -> list[RestartOffer]:
+    """Return the questions. The default is yes only for the jobs that were meant to run until the upload."""
     before = replacement.states.get("before")
     if before is None:
-        return RestartOffer(tuple(sorted(jobs)), (), default=False)
+        return [RestartOffer(tuple(sorted(jobs)), (), default=False)]
     wanted = set()
     for job in read(before, "jobs", Job):
         if not job.Stop and any(group.Count for group in job.TaskGroups or ()):
             wanted.add(job.key)
     down = sorted(wanted.intersection(jobs))
     stopped = sorted(set(jobs) - wanted)
-    return RestartOffer(tuple(down), tuple(stopped), default=not stopped)
+    offers = [RestartOffer(tuple(down), (), default=True)] if down else []
+    if len(stopped) > MAX_QUESTIONS:
+        return [*offers, RestartOffer((), tuple(stopped), default=False)]
+    return offers + [RestartOffer((), (job,), default=False) for job in stopped]

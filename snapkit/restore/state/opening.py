@@ -72,6 +72,7 @@ def begin(
                     refused_safety="yes" if skip_safety_save else "",
                     plan=plan.to_json(),
                     **({"allow_changes": True} if options.allow_changes else {}),
+                    **({"prompted": True} if options.dialog.was_prompted else {}),
                 )
                 with Replacement(RestoreRun(client, log, options), source) as replacement:
                     yield replacement

@@ -20,6 +20,7 @@ from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.plan import Plan, PlanChangedError, RestoreError, plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
 from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.planned_stops import stopped_as_planned, without_objects
 from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.run_context import RestoreRun
 from snapkit.restore.state.safety_save import details_of
@@ -103,13 +104,14 @@ def _repeat_preflight(
             current_plan = plan_from(inputs)
             assert inputs.live is not None  # otherwise there is no plan
             live = details_of(inputs.live, run.journal)
+            change = _change_since_plan(run, current_plan, inputs.live)
         details["summary"] = current_plan.report.summary
         details["plan_id"] = current_plan.id
         details["autopilot"] = current_plan.live["autopilot"]
         details["errors"] = [str(finding) for finding in current_plan.errors()]
         is_same_cluster = current_plan.live["cluster_id"] == run.plan.live["cluster_id"]
-        if current_plan.id != run.plan.id and not (is_same_cluster and run.options.allow_changes):
-            raise _plan_changed(run, current_plan)
+        if change and not (is_same_cluster and run.options.allow_changes):
+            raise change
         if run.accepts:
             details["accepted"] = sorted(run.accepted)
         if errors := current_plan.errors(run.accepted):
@@ -122,8 +124,7 @@ def _require_planned_effects(run: RestoreRun, live: Snapshot, backup: Snapshot) 
     if run.options.allow_changes and live.meta.cluster_id == run.plan.live["cluster_id"]:
         return details_of(live, run.journal)
     current_plan = replace(run.plan, effects=tuple(effects(live, backup)))
-    if current_plan.id != run.plan.id:  # it is a hash of the effects
-        error = _plan_changed(run, current_plan)
+    if error := _change_since_plan(run, current_plan, live):
         run.journal.write("preflight", "failed", plan_id=current_plan.id, words=plain_line(str(error)))
         raise error
     return details_of(live, run.journal)
@@ -153,9 +154,15 @@ def _preflight_error(report: Report, errors: Sequence[Finding]) -> PreflightErro
     return error
 
 
-def _plan_changed(run: RestoreRun, current_plan: Plan) -> PlanChangedError:
-    differing = set(run.plan.effects) ^ set(current_plan.effects)
-    all_effects = (*run.plan.effects, *current_plan.effects)
+def _change_since_plan(run: RestoreRun, current_plan: Plan, live: Snapshot) -> PlanChangedError | None:
+    """Return an error if the cluster has changed in a way that the plan did not ask for."""
+    stopped = stopped_as_planned(run.plan, live)
+    planned = without_objects(run.plan, stopped)
+    current = without_objects(current_plan, stopped)
+    if current.id == planned.id:  # it is a hash of the effects
+        return None
+    differing = set(planned.effects) ^ set(current.effects)
+    all_effects = (*planned.effects, *current.effects)
     names = [f"{effect.table} {'/'.join(effect.key)}" for effect in all_effects if effect in differing]
     message = f"The cluster changed since the plan: {listed(list(dict.fromkeys(names)), most=5)}."
     advice = f"{remedy('new_plan')} If something keeps writing, stop it, or {remedy('allow_changes')}."

@@ -138,7 +138,8 @@ def _begin(replacement: Replacement, confirm: str | None, saved: Path) -> None:
     is_finished = newest == "end"
     if is_finished and not confirms_rollback(confirm, run.plan):
         raise _not_confirmed(replacement, confirm, saved)
-    run.journal.write("rollback", "begun", confirmed=run.plan.confirmation)
+    prompted = {"prompted": True} if replacement.dialog.was_prompted else {}
+    run.journal.write("rollback", "begun", confirmed=run.plan.confirmation, **prompted)
 
 
 def preview(client: Client, plan: Plan, before: Snapshot) -> tuple[PlanScreen, Predicted]:

@@ -21,6 +21,7 @@ from snapkit.restore.planning.preflight import limit_findings
 from snapkit.restore.planning.preflight_inputs import RegionServer, region_servers
 from snapkit.restore.state.after_restore import Checked, check_cluster
 from snapkit.restore.state.client_status import advice_to_restart
+from snapkit.restore.state.planned_stops import stopped_as_planned
 from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.state.safety_save import SafetySave
 
@@ -155,8 +156,10 @@ def _lost_writes(replacement: Replacement) -> Iterator[Finding]:
     may_differ = "again" in saved.details or replacement.run.options.allow_changes
     if may_differ and not replacement.is_rollback:
         planned = set(replacement.run.plan.effects)
-        for effect in effects(replacement.states["before"], replacement.sent):
-            if effect not in planned:
+        before = replacement.states["before"]
+        stopped = stopped_as_planned(replacement.run.plan, before)
+        for effect in effects(before, replacement.sent):
+            if effect not in planned and (effect.table, effect.key) not in stopped:
                 yield _lost_write(effect, saved.path)
 
 
