@@ -62,7 +62,7 @@ _PASSWORD_NAME = r"(?i:password|passwd|passphrase|api[_-]?key|authorization|-tok
 _NO_CREDENTIAL = (
     r"(?!(?i:true|false|none|null|off|on|yes|no|enabled|disabled|required|optional)(?![^\s\"',;)])|\$\{|\{\{)"
 )
-_SCHEME = r"(?:(?i:bearer|basic|token|digest|apikey|bot) +)?+"
+_SCHEME = r"(?>(?i:bearer|basic|token|digest|apikey|bot) +)?+"
 _VALUE = r"(?:\"([^\"\n]{1,500})\"|'([^'\n]{1,500})'|`([^`\n]{1,500})`|([^\s\"'`]{2,}[^\s\"'`,;)]))"
 #: Notification services whose URLs have tokens in place of the host and the path.
 _NOTIFIERS = (

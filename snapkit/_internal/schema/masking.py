@@ -19,7 +19,7 @@ _SETTINGS = {
 _METADATA = Type("any", content="metadata")
 #: The functions of templates that take the path of a variable, or of a secret in Vault.
 _READS = frozenset({"nomadVar", "nomadVarExists", "nomadVarList", "nomadVarListSafe", "secret", "secrets"})
-_TEMPLATE_TOKEN = r"""/\*(?s:.*?)(?:\*/|\Z)|"(?:[^"\\\n]|\\.)*+"?|`[^`]*+`?|[\w.$]+|\S"""
+_TEMPLATE_TOKEN = r"""/\*(?s:.*?)(?:\*/|\Z)|"(?>[^"\\\n]|\\.)*+"?|`[^`]*+`?|[\w.$]+|\S"""
 _PATH = re.compile(r"""["`]([\w./@~*-]{1,256}(?:\?version=\d+)?)["`]""")
 
 

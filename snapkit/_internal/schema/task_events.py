@@ -27,8 +27,8 @@ MAX_JOBS = 1_000  # whose fields a masker remembers
 _SIGNS = (b"ailure", b"ailed ", b"failed", b"Task hook")  # the field names Failed and FailedSibling don't
 _QUOTE_NOTHING = (b"Terminated", b"Sibling Task Failed", b"Alloc Unhealthy")  # types of events
 _LETTERS = r"""[^\s"'`\\\[\]()<>/:@,=.]++"""
-_WORD = re.compile(rf"{_LETTERS}(?:\.++{_LETTERS})*+")
-_QUOTED = re.compile(r'"(?:[^"\\]|\\.)*+"?|\[[^\[\]]*+\]')
+_WORD = re.compile(rf"{_LETTERS}(?>\.++{_LETTERS})*+")
+_QUOTED = re.compile(r'"(?>[^"\\]|\\.)*+"?|\[[^\[\]]*+\]')
 _PROSE = re.compile(r"[A-Z]?[a-z]+|[A-Z]+|\d{1,5}")  # Nomad's own text consists of such words
 #: A variable from `env`, `meta` or a template. Those of the node and the allocation are no secrets.
 _VARIABLE = re.compile(r"\$\{(?!attr\.|node\.|NOMAD_(?!META_))")

@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 ORDERS: Mapping[str, Callable[[Any, Any], bool]] = {
     "=": operator.eq, "!=": operator.ne, "<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge,
 }  # fmt: skip
-_WORDS = r"[0-9A-Za-z~-]++(?:\.[0-9A-Za-z~-]++)*+"
+_WORDS = r"[0-9A-Za-z~-]++(?>\.[0-9A-Za-z~-]++)*+"
 _VERSION = re.compile(
-    rf"v?(?P<numbers>[0-9]{{1,19}}+(?:\.[0-9]{{1,19}}+)*+)(?![0-9])(?P<suffix>{_WORDS})?(?:\+{_WORDS})?"
+    rf"v?(?P<numbers>[0-9]{{1,19}}+(?>\.[0-9]{{1,19}}+)*+)(?![0-9])(?P<suffix>{_WORDS})?(?:\+{_WORDS})?"
 )
 _CONDITION = re.compile(r"(?P<operand>~>|[<>!]=|[<>=])?\s*+(?P<version>\S++)")
 

@@ -46,9 +46,9 @@ _VERSION_TAG = "VersionTag"
 #: The path of a scaling policy, which is a separate record embedded in a job.
 _SCALING = re.compile(r"^TaskGroups\[[^]]*\]\.Scaling\.")
 #: The part of a path between two dots. A name in quotes can have dots: `Templates["local/app.conf"]`.
-_STEP = re.compile(r'(?:"(?:[^"\\]|\\.)*+"|[^."])++')
+_STEP = re.compile(r'(?>"(?>[^"\\]|\\.)*+"|[^."])++')
 #: A step of a path: a name in brackets, a position, or a plain name.
-_PATH_STEP = re.compile(r'\[("(?:[^"\\]|\\.)*+")\]|\[\d+\]|([^.\[]+)')
+_PATH_STEP = re.compile(r'\[("(?>[^"\\]|\\.)*+")\]|\[\d+\]|([^.\[]+)')
 #: The fields of a node whose names are ambiguous without the path to them, such as `Drivers.docker.Healthy`.
 _OF_NODES = re.compile(r"(Attributes|CSINodePlugins|Drivers|HostNetworks|HostVolumes|(Node|Reserved)Resources)[.\[]")
 

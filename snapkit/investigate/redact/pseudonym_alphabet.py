@@ -16,7 +16,7 @@ LONG = 16  # characters; from this length on, the alphabets above are enough for
 REPLACED = frozenset(b"".join(ALPHABETS.values()).decode() + "ABCD")  # ABCD: UUIDs in uppercase
 _OTHER_CHARACTERS = "".join(sorted(set(string.ascii_letters + string.digits) - REPLACED))
 #: A string with no other letters and digits than those in `REPLACED`, except in escape sequences.
-_PSEUDONYM = re.compile(rf"(?:[^{_OTHER_CHARACTERS}\\]++|\\[nrtbfu]?+)*+")
+_PSEUDONYM = re.compile(rf"(?>[^{_OTHER_CHARACTERS}\\]++|\\[nrtbfu]?+)*+")
 _JWT = re.compile(r"eyJ[\w-]+\.[\w-]+\.(?P<signature>[\w-]+)", re.ASCII)
 
 #: `_NEW[old][random]` is the new byte for a byte of a string. `_NEW[ord("a")]` is `TABLES["lower"]`, so it has a letter

@@ -11,7 +11,7 @@ from typing import Any
 _TOKEN = re.compile(
     r"""
       (?P<comment> (?:\#|//)[^\n]* | /\*.*?(?:\*/|\Z) )
-    | (?P<text> "(?: \\. | \$\$\{ | \$\{ (?:[^{}"\n]|"[^{"\n]*+")*+ \} | [^"\\\n] )*+"?
+    | (?P<text> "(?> \\. | \$\$\{ | \$\{ (?>[^{}"\n]|"[^{"\n]*+")*+ \} | [^"\\\n] )*+"?
               | <<-?(?P<marker>[\w-]++)\r?\n .*? (?:^[ \t]*+(?P=marker)[ \t]*+(?=\r?$)|\Z) )
     | (?P<open> [(\[{] )
     | (?P<close> [)\]}] )
@@ -19,7 +19,7 @@ _TOKEN = re.compile(
     """,
     re.VERBOSE | re.DOTALL | re.MULTILINE,
 )
-_INTERPOLATION = re.compile(r"(?<![$%])[$%]\{(?:[^{}]|\{[^{}]*+\})*+")
+_INTERPOLATION = re.compile(r"(?<![$%])[$%]\{(?>[^{}]|\{[^{}]*+\})*+")
 _FILE_CALL = re.compile(r"(?<![\w.])file(?:base64|exists|set)?\s*+\((?P<arguments>[^)]{0,200})")
 
 

@@ -18,7 +18,7 @@ from snapkit.restore.objects.job_files import flags_as_hcl
 Origin = Literal["env", "var-file", "var"]
 
 _ASSIGNMENT = re.compile(r"\s*+([\w-]++)\s*+=(.*)", re.DOTALL)
-_SCALAR = re.compile(r'"((?:[^"\\]|\\.)*+)"|([\w.-]+)')
+_SCALAR = re.compile(r'"((?>[^"\\]|\\.)*+)"|([\w.-]+)')
 _BOM = "\ufeff"
 
 
