@@ -175,6 +175,14 @@ class VariableReader:
                 return dict(keyring.open_variable(namespace, path, key_id, variable.get(b"Data") or b""))
         return None
 
+    def needs_kms(self, record: Buffer | None) -> bool:
+        """Whether only an external KMS can decrypt the root key of a packed variable."""
+        variable = None if record is None else unpack(record)
+        if not isinstance(variable, dict):
+            return False
+        materials = {keyring.material(text_field(variable.get(b"KeyID"))) for keyring in self._keyrings}
+        return "external" in materials and "here" not in materials
+
 
 def keyring_of(snapshot: Snapshot, keystore: str | os.PathLike[str] | None = None) -> Keyring:
     """Return the root keys of a snapshot and a keystore directory. Default: the keystore of the data directory."""

@@ -130,7 +130,7 @@ class JobActions:
     # -- versions: registered, stopped, rolled back, or the start of a run
 
     def _new_versions(self) -> Iterator[Action]:
-        """Yield the action that created each new job version. Of a run, only its start counts."""
+        """Yield the action that created each new job version. Of a run, only its start and its stop count."""
         names = dict.fromkeys(("SubmitTime", "Stop", "ParentID", "CreateIndex"))
         for job, index, record in self._written_versions():
             namespace, name = job
@@ -143,6 +143,8 @@ class JobActions:
                 is_launched_again = is_same_second and not fields.get(b"Stop") and not kept_submit_time(record, before)
                 if index == number(fields, "CreateIndex") or is_launched_again:
                     yield self._start_of_run((namespace, parent), run, record, index, time)
+                elif fields.get(b"Stop") and (stop := self._stop(job, index, record, before)):
+                    yield stop
             elif rollback := self._rollback(job, index, record, before):
                 yield _with_lost_versions(rollback)
             elif fields.get(b"Stop") and (stop := self._stop(job, index, record, before)):

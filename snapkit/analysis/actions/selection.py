@@ -25,7 +25,9 @@ class Selection(NamedTuple):
 
     def has_job(self, key: Key) -> bool:
         """Whether a key starts with the namespace and ID of a selected job, or of one of its child jobs."""
-        return self.table is None or self.has("jobs", (key[0], job_of_run(str(key[1]))))
+        if self.table is None or self.has("jobs", key[:2]):
+            return True
+        return self.has("jobs", (key[0], job_of_run(str(key[1]))))
 
 
 ALL = Selection()

@@ -9,8 +9,10 @@ from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.display.theme import tone_of
 from snapkit._internal.time_units import HOUR
 from snapkit.analysis.health.desired_allocations import live_slot
+from snapkit.analysis.health.drains import describe_drain
 from snapkit.analysis.health.evidence import Evidence, JobKey
 from snapkit.analysis.health.job_health import deleted_job_health, judge
 from snapkit.analysis.health.job_states import NOT_FINE, STATES, JobHealth, state_word
@@ -48,16 +50,20 @@ def health(snapshot: Source | Snapshot) -> pd.DataFrame:
         Index Namespace, ID; State (healthy, degraded, failed, recovering, deploying, waiting, finished, scheduled,
         stopped, scaled down or unknown), Why (the reason, in at most 12 words), Proof (paths for `snapkit show`,
         such as `allocs/8f3c12ab-…`), Type, ParentID (all str); Down (bool; it should run all the time, and no
-        allocation does).
+        allocation does); Label (str; the word of the overview and the charts: `down` if it is down, `failing` for
+        recovering, which can last forever, and else the state).
 
     Raises:
         SnapshotError: The snapshot can't be opened, or a record can't be decoded.
     """
     with ExitStack() as stack:
         jobs = ranked(ClusterHealth(enter_snapshot(stack, snapshot)).jobs)
-    rows = [(*key, job.state, job.why, " ".join(job.proof), job.type, job.parent, job.is_down) for key, job in jobs]
+    rows = []
+    for key, job in jobs:
+        _, label = tone_of(job.state, job.is_down)
+        rows.append((*key, job.state, job.why, " ".join(job.proof), job.type, job.parent, job.is_down, label))
     texts = dict.fromkeys(("Namespace", "ID", "State", "Why", "Proof", "Type", "ParentID"), "str")
-    return typed_frame(texts | {"Down": "bool"}, rows).set_index(["Namespace", "ID"])
+    return typed_frame(texts | {"Down": "bool", "Label": "str"}, rows).set_index(["Namespace", "ID"])
 
 
 def ranked(jobs: Mapping[JobKey, JobHealth]) -> list[tuple[JobKey, JobHealth]]:
@@ -129,7 +135,7 @@ class ClusterHealth:
                 why += f"; perhaps its identity expired (TTL {waiting_time(ttl)})"
             return node.Status, why
         if node.Status == "ready" and node.is_draining:
-            return "draining", "its allocations are migrating to other nodes"
+            return "draining", describe_drain(self.evidence, node)
         if node.Status == "ready" and not node.is_eligible:
             return "ineligible", "it accepts no new allocations"
         unhealthy = [name for name, driver in node.drivers.items() if driver and driver.Detected and not driver.Healthy]

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import HOUR
+from snapkit.analysis.health.constraints import is_in_datacenter, is_in_pool
 from snapkit.analysis.health.csi_claims import blocking_claim
 from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.faults import Fault, Kind
@@ -112,6 +113,9 @@ def _missing_on_nodes(
     if existing:
         ended = [alloc for alloc in ended if not _is_retired(evidence.nodes.get(alloc.NodeID))]
     count = _count_queued(group, evals)
+    if count and existing:  # an evaluation can outlast the node that it found no room on
+        unserved = [node for node in evidence.nodes.values() if node.ID not in served and not _is_retired(node)]
+        count = min(count, sum(is_in_pool(job, node) and is_in_datacenter(job, node) for node in unserved))
     if not existing and not ended:
         count = max(count, 1)  # one slot must report why the job runs nowhere
     if not ended and not count:

@@ -126,9 +126,26 @@ class Evidence:
         return {key: decoded(record, CsiVolume) or CsiVolume() for key, record in records.items()}
 
     @cached_property
+    def _registrations(self) -> list[Registration]:
+        return read(self.snapshot, "services", Registration)
+
+    @cached_property
+    def foreign_registrations(self) -> dict[str, list[Registration]]:
+        """The services at an address that their node does not report, such as a container's. By allocation."""
+        addresses: dict[str, set[str]] = {}
+        foreign: dict[str, list[Registration]] = {}
+        for service in self._registrations:
+            if service.NodeID not in addresses:
+                node = self.nodes.get(service.NodeID, Node())
+                addresses[service.NodeID] = {each.Address for each in node.addresses}
+            if addresses[service.NodeID] and service.Address not in addresses[service.NodeID]:
+                foreign.setdefault(service.AllocID, []).append(service)
+        return foreign
+
+    @cached_property
     def registered_allocs(self) -> set[str]:
         """The IDs of the allocations that have a service in Nomad's service discovery."""
-        return {each.AllocID for each in read(self.snapshot, "services", Registration)}
+        return {each.AllocID for each in self._registrations}
 
     @cached_property
     def key_without_material(self) -> str:

@@ -30,6 +30,8 @@ _PULL_ERRORS = {
 }
 _IMAGE_NAME = re.compile(r'`[^`]*+`|"[^"]*+"|(?<!\S)[^\s/]*+/\S*+')  # or a URL
 _VAULT = re.compile(r"^Vault\b|\bvault\.(?:read|write|list|pki)\(")
+#: A client also answers "Server error authenticating request" if no server can verify the identity of the task.
+_NO_SERVER = re.compile(r"Server error authenticating request|No cluster leader|no servers|failed to get conn")
 _CHECK = re.compile(r'healthcheck: check "(?:service: \\"(?P<service>[^"\\]*+)\\" check|(?P<name>.*))" unhealthy')
 
 
@@ -99,7 +101,8 @@ def _fault_of(event: TaskEvent) -> Fault:
     # The last lines of this message are the two checksums, and the Go type of the hash.
     cause = _WRONG_CHECKSUM if _WRONG_CHECKSUM in message.lower() else root_cause(message)
     summary = ": ".join(filter(None, (step, cause))) or event.Type.lower()
-    return Fault(kind, summary, f"Nomad reports: {quoted(message) or event.Type}")
+    lacked_servers = message.startswith("Template failed: nomad.") and bool(_NO_SERVER.search(message))
+    return Fault(kind, summary, f"Nomad reports: {quoted(message) or event.Type}", lacked_servers=lacked_servers)
 
 
 def _step(event: TaskEvent, message: str) -> tuple[Kind, str]:
@@ -145,10 +148,7 @@ def _exit(event: TaskEvent) -> Fault:
         kind, summary, detail = Kind.EXITED, f"signal {signal}", f"The process was ended by signal {signal}."
     else:
         kind, summary = Kind.EXITED_ZERO, "ended with exit code 0"
-        detail = (
-            "The process exited with code 0, but the task of a service must keep running. Run it in the foreground. "
-            "If it is meant to end, give it a lifecycle block, or use a batch job."
-        )
+        detail = "The process exited with code 0, but a task of a service must keep running, unless it has a lifecycle."
     return Fault(kind, summary, detail, started=True)
 
 

@@ -37,6 +37,7 @@ class Kind(StrEnum):
     AWAITS_PROMOTION = auto()
     HUNG_RUN = auto()
     TIMED_OUT = auto()  # Nomad killed it after max_run_duration
+    LOST_ADDRESS = auto()  # its service is registered at an address that its node no longer has
     STOPPED = auto()
     OTHER = auto()
     # Notes, which a job that works can have, too.
@@ -61,3 +62,4 @@ class Fault(NamedTuple):
     #: What the scheduler recorded against the nodes, such as `meta.rack`, `distinct_hosts` or `memory`.
     blockers: tuple[str, ...] = ()
     exit_code: str = ""  # of the kind EXITED, as Nomad recorded it. Empty if a signal ended the process
+    lacked_servers: bool = False  # of the kind TEMPLATE: whether the client got no answer from the servers

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from snapkit._internal.display.text import counted
+from snapkit._internal.display.text import counted, listed
 from snapkit._internal.schema.codec import pack
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.constraints import is_in_pool
 from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.job_states import JobHealth
 from snapkit.analysis.health.reasons import name_or_count, reason, waiting_time
 from snapkit.analysis.health.records import Alloc, Job, JobGroup
@@ -73,6 +74,25 @@ def _nomad_services(group: JobGroup, alloc: Alloc) -> list[str]:
     running = {name for name, task in alloc.tasks.items() if task.State == "running"}
     of_tasks = [service for task in group.tasks if task.Name in running for service in task.Services or ()]
     return [service.Name for service in (*group.services, *of_tasks) if service.Provider == "nomad"]
+
+
+def lost_address(evidence: Evidence, allocs: Sequence[Alloc]) -> JobHealth | None:
+    """Return the health of a job with a service at an address that its node had at the placement, and has lost."""
+    for alloc in allocs:
+        services = evidence.foreign_registrations.get(alloc.ID)
+        if not services or not alloc.is_live or (shared := alloc.allocated.Shared) is None:
+            continue
+        assigned = {port.HostIP for port in shared.Ports or () if port.HostIP}
+        service = next((each for each in services if each.Address in assigned), None)
+        if service is None:
+            continue
+        node = evidence.nodes[service.NodeID]
+        why = f"its service {service.ServiceName} is registered at {service.Address}, which {node.Name} has lost"
+        present = list(dict.fromkeys(each.Address for each in node.addresses))
+        detail = f"Node {node.Name} now reports {listed(present, 4)}."
+        fault = Fault(Kind.LOST_ADDRESS, why, detail, group=alloc.TaskGroup, alloc=alloc.ID)
+        return JobHealth("degraded", reason(why), (f"allocs/{alloc.ID}",), faults=(fault,))
+    return None
 
 
 def outside_pool(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> str:

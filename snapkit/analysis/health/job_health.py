@@ -19,6 +19,7 @@ from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.inconsistencies import (
     duplicate_indexes,
+    lost_address,
     missing_registrations,
     outside_pool,
     unscheduled_version,
@@ -47,6 +48,7 @@ def judge(evidence: Evidence, job: Job) -> JobHealth:
             or outdated_version(evidence, job, allocs)
             or duplicate_indexes(job, allocs)
             or missing_registrations(evidence, job, allocs)
+            or lost_address(evidence, allocs)
             or health._replace(why=reason(health.why, outside_pool(evidence, job, allocs)))
         )
     if health.state in NOT_FINE:

@@ -35,6 +35,7 @@ class JobGroup(msgspec.Struct, gc=False):
     Services: msgspec.Raw = NIL
     EphemeralDisk: msgspec.Raw = NIL
     Update: msgspec.Raw = NIL
+    Migrate: msgspec.Raw = NIL
 
     @property
     def tasks(self) -> list[Task]:
@@ -424,6 +425,9 @@ class Registration(msgspec.Struct, gc=False):
     """An instance of a service in Nomad's service discovery."""
 
     AllocID: str = ""
+    NodeID: str = ""
+    ServiceName: str = ""
+    Address: str = ""
 
 
 class Variable(msgspec.Struct, gc=False):
@@ -491,6 +495,7 @@ class Device(msgspec.Struct, gc=False):
 class NodeAddress(msgspec.Struct, gc=False):
     Alias: str = ""
     ReservedPorts: str = ""
+    Address: str = ""
 
 
 class NodeNetwork(msgspec.Struct, gc=False):
@@ -516,6 +521,10 @@ class NodeEvent(msgspec.Struct, gc=False):
     Timestamp: msgspec.Raw = NIL
 
 
+class DrainMetadata(msgspec.Struct, gc=False):
+    Meta: dict[str, str] | None = None
+
+
 class Node(msgspec.Struct, gc=False):
     ID: str = ""
     Name: str = ""
@@ -536,6 +545,7 @@ class Node(msgspec.Struct, gc=False):
     Drivers: msgspec.Raw = NIL
     CSINodePlugins: msgspec.Raw = NIL
     NodeMaxAllocs: int = 0
+    LastDrain: msgspec.Raw = NIL
 
     @property
     def resources(self) -> _NodeResources:
@@ -562,6 +572,12 @@ class Node(msgspec.Struct, gc=False):
     def is_draining(self) -> bool:
         """Whether it is being drained."""
         return self.Drain or self.DrainStrategy != NIL
+
+    @property
+    def drain_message(self) -> str:
+        """The message of its last drain, unmasked."""
+        drain: DrainMetadata = decoded(self.LastDrain, DrainMetadata) or DrainMetadata()
+        return (drain.Meta or {}).get("message", "")
 
     @property
     def is_unreachable(self) -> bool:

@@ -2,7 +2,8 @@
 
 `outage.py` establishes both sides from the `observations.py` of each snapshot. `causes.py` ranks their differences: in
 `versions.py`, `hosts.py`, `inputs.py` and `providers.py` for a task that fails, and in `placement.py` for one that has
-no node. `caveats.py` says what was compared, and `advice.py` adds the next step.
+no node. `diagnoses.py` has the causes that are no writes. `caveats.py` says what was compared, and `advice.py`
+adds the next step.
 """
 
 from __future__ import annotations
@@ -21,11 +22,13 @@ from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.log import LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import Key
+from snapkit.analysis.starting.working_jobs import jobs_at_risk
 from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError
 from snapkit.investigate.why.advice import next_step
 from snapkit.investigate.why.causes import suspects_of
 from snapkit.investigate.why.caveats import caveats, evidence
 from snapkit.investigate.why.changes import described_changes
+from snapkit.investigate.why.diagnoses import diagnoses_of
 from snapkit.investigate.why.explanation import Explanation, Moment, utc_time
 from snapkit.investigate.why.observations import Observation
 from snapkit.investigate.why.outage import Outage
@@ -120,8 +123,13 @@ def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
     works = True if outage.now.health.awaits_promotion else outage.now.works
     has_fault = works is False or bool(suspects and not outage.now.health.awaits_promotion)
     is_failing = outage.first_bad.works is False and not works and not is_off(outage.now.spec)
-    remarks = list(caveats(outage, suspects))
-    step = next_step(outage, suspects)
+    diagnoses = diagnoses_of(outage)
+    diagnosis = diagnoses[0] if diagnoses and diagnoses[0].outranks(suspects) else None
+    obstacle = "".join(job.reason for job in jobs_at_risk(series.latest, outage.now.family))
+    remarks = [f"It would not start again: {obstacle}."] if obstacle else []
+    remarks += [f"Also, {each.clause}." for each in diagnoses if each is not diagnosis]
+    remarks += caveats(outage, suspects, is_diagnosed=diagnosis is not None)
+    step = next_step(outage, suspects, diagnosis)
     step_lines = [f"Next step: {step.text}", step.command_line] if step.text else []
     return Explanation(
         job=key_text(outage.key),
@@ -139,6 +147,8 @@ def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
         caveats=remarks,
         needs_attention=has_fault,
         is_new=outage.is_new and not works,
+        diagnosis=diagnosis.clause if diagnosis else "",
+        start_obstacle=obstacle,
     )
 
 

@@ -9,30 +9,43 @@ from collections.abc import Sequence
 
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
+from snapkit.analysis.access.task_reads import Read
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.investigate.why.diagnoses import Diagnosis
 from snapkit.investigate.why.fault_facts import facts_of
+from snapkit.investigate.why.inputs import InputComparison
 from snapkit.investigate.why.job_repairs import job_step
+from snapkit.investigate.why.nodes import node_step
+from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.providers import claims_step
 from snapkit.investigate.why.recoveries import recovery_step
 from snapkit.investigate.why.series import is_off
 from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 
+_OWN_DRAIN = "shutting down"  # the message of a client with drain_on_shutdown
 
-def next_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep:
-    """Return what to do next. It has no text if there is nothing to do."""
+
+def next_step(outage: Outage, suspects: Sequence[SuspectChange], diagnosis: Diagnosis | None = None) -> NextStep:
+    """Return what to do next. It has no text if no fact suggests a step."""
     if outage.now.works and not suspects:
         return NextStep("")
-    fault = _fault(outage)
+    fault = outage.worst_fault
+    if diagnosis is not None:
+        return diagnosis.step or _investigate(outage, fault)
+    if outage.spec.ParentID and is_off(outage.now.spec):
+        return _stopped_run(outage)
     if fault.kind == Kind.AWAITS_PROMOTION:
-        return NextStep("Promote the canary:", ("nomad", "deployment", "promote", _namespace(outage), fault.deployment))
+        text = "If the new version is right, promote its canary:"
+        return NextStep(text, ("nomad", "deployment", "promote", _namespace(outage), fault.deployment))
     if fault.kind == Kind.HUNG_RUN:
         return _investigate(outage, fault)
     # Nobody should undo a restore for one job.
     if suspects and suspects[0].rank < Rank.LATE and suspects[0].action.action != Verb.RESTORED:
         return suspects[0].step or _undo(outage, suspects)
     if is_off(outage.now.spec):
-        return NextStep("To run it, register it again with a count above 0.")
+        return NextStep("")
     for key, provided in outage.down_providers.items():
         sources = [seen.source for seen in outage.observations]
         text = f"{key_text(key)} provides {provided}, and is down. Find out why:"
@@ -47,44 +60,57 @@ def _namespace(outage: Outage) -> str:
 # -- without a cause
 
 
-def _fault(outage: Outage) -> Fault:
-    """Return the worst fault, from the last snapshot that still has its evidence."""
-    faults = (fault for fault in outage.faults if facts_of(fault.kind).has_evidence)
-    kind = outage.failures[-1].fault if outage.failures else None
-    return next(faults, Fault(kind or Kind.OTHER, ""))
-
-
 def _investigate(outage: Outage, fault: Fault) -> NextStep:
-    """Return where to look if no change explains a fault."""
-    namespace = _namespace(outage)
-    facts = facts_of(fault.kind)
-    has_alloc = fault.alloc in outage.evidence.allocs_by_id
+    """Return where to look if no repair is known."""
     # An allocation can crash, and lose its node later. Another node would not help then.
     if outage.now.unplaced and any(facts_of(kind).lacks_node for kind in outage.now.kinds):
-        text = "Provide the missing node, capacity or volume, or change the job. To see the placement failures:"
-        return NextStep(text, outage.command("status"))
+        return NextStep("To see the placement failures:", outage.command("status"))
     if fault.kind == Kind.VOLUME_CLAIMED:
-        # A snapshot can't prove that the other process has ended, and two writers can corrupt the volume.
-        text = "Make sure that the other allocation has ended. Then detach the volume from its node. To see the claims:"
-        return NextStep(text, ("nomad", "volume", "status", "-type=csi", namespace, "--", fault.volume))
-    if facts.outside_advice:
-        if not has_alloc:
-            return NextStep(facts.outside_advice)
-        status = ("nomad", "alloc", "status", namespace, fault.alloc)
-        return NextStep(f"{facts.outside_advice} To see the events:", status)
+        return claims_step(outage.spec.Namespace, fault.volume)
+    if fault.kind == Kind.TEMPLATE and (read := InputComparison(outage, Attempt()).denied_read()):
+        return _permission_step(outage, read)
     if outage.stalled is not None:
-        node = outage.evidence.nodes.get(outage.stalled.node)
-        client = node.Name if node is not None else "its node"
-        text = f"It has not started. If that lasts, read the log of the Nomad client on {client}. To see the events:"
-        return NextStep(text, ("nomad", "alloc", "status", namespace, outage.stalled.alloc))
-    if fault.started and has_alloc:
-        return NextStep(facts.logs_advice, _logs_command(outage, fault))
+        return _events_step(outage, outage.stalled.alloc)
+    if fault.alloc in outage.evidence.allocs_by_id:
+        # A slow start can be that of a prestart task, which has logs.
+        is_of_process = fault.kind == Kind.SLOW_START or not facts_of(fault.kind).is_before_start
+        if fault.started and is_of_process:
+            return NextStep("Snapshots have no logs. To see them:", _logs_command(outage, fault))
+        return _events_step(outage, fault.alloc)
     if Kind.COLLECTED in outage.now.kinds and not outage.spec.is_batch:
         return NextStep(
             "Its allocations were garbage-collected with their logs. Reschedule it, and read the new logs:",
             outage.command("eval", flags=["-force-reschedule"]),
         )
-    return NextStep("Check its current status:", outage.command("status"))
+    return _status_step(outage)
+
+
+def _status_step(outage: Outage) -> NextStep:
+    if outage.now.spec is None:
+        return NextStep("")
+    return NextStep("To see its current status:", outage.command("status"))
+
+
+def _events_step(outage: Outage, alloc_id: str) -> NextStep:
+    return NextStep("To see the events:", ("nomad", "alloc", "status", _namespace(outage), "--", alloc_id))
+
+
+def _permission_step(outage: Outage, read: Read) -> NextStep:
+    own_path = f"nomad/jobs/{outage.owner[1]}"
+    if read.path == own_path or read.path.startswith(f"{own_path}/"):
+        return NextStep(f"Its policies don't let the task {read.task} read {read.path}.")
+    fact = f"No policy lets it read {read.path}"
+    if read.path.startswith("nomad/jobs/"):
+        fact += f", the path of a job named {read.path.split('/')[2]}"
+    return NextStep(f"{fact}. Attach a policy to the job, or copy the items to {own_path} and read them there.")
+
+
+def _stopped_run(outage: Outage) -> NextStep:
+    """Return the step for a stopped run. It has no command that dispatches: the payload and metadata can be secret."""
+    if outage.now.spec is None or not outage.spec.Dispatched:
+        return NextStep("")
+    text = f"If its work is still needed, dispatch {outage.spec.ParentID} again. To see the metadata and the payload:"
+    return NextStep(text, outage.command("inspect"))
 
 
 def _logs_command(outage: Outage, fault: Fault) -> tuple[str, ...]:
@@ -104,21 +130,21 @@ def _undo(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep:
     if action.table == "nodes":
         return _undo_departure(outage, action)
     if action.table == "acl_policies" and action.action == Verb.CREATED:
-        text = "Fix the policy, or delete it. That affects every job and token that has it. To see it:"
+        text = "To see the policy:"
         return NextStep(text, ("nomad", "acl", "policy", "info", "--", *action.key))
-    if action.table in ("csi_volumes", "host_volumes") and action.action == Verb.DELETED:
-        return NextStep("Create or register the volume again, or change the job. A snapshot does not have its data.")
     step = job_step(outage, suspects) if action.table == "jobs" else recovery_step(outage, suspects)
-    return step or NextStep("Undo this change, or adapt the job to it.")
+    return step or _status_step(outage)
 
 
 def _undo_departure(outage: Outage, action: Action) -> NextStep:
     node = outage.evidence.nodes.get(action.key[0]) if action.key else None
     if node is None:
-        return NextStep("Add a node like this one, or change the job's requirements.")
-    if node.is_unreachable:
-        return NextStep(f"Start the Nomad client on {node.Name}, or add a node like it.")
-    command = (
-        ("nomad", "node", "drain", "-disable") if node.is_draining else ("nomad", "node", "eligibility", "-enable")
-    )
-    return NextStep(f"Add a node like {node.Name}, or make it eligible again:", (*command, node.ID))
+        return _status_step(outage)
+    if node.is_unreachable or node.is_eligible:
+        return node_step(node)
+    was_restarted = node.drain_message == _OWN_DRAIN and not node.is_draining
+    if action.action == Verb.DRAINED and node.drain_message and not was_restarted:
+        return node_step(node, "The drain has a message, so the node may be unfit for work.")
+    undo = ("drain", "-disable") if node.is_draining else ("eligibility", "-enable")
+    goal = "end its drain" if node.is_draining else "make it eligible again"
+    return NextStep(f"If {node.Name} is fit for work, {goal}:", ("nomad", "node", *undo, node.ID))

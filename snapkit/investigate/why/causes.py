@@ -22,12 +22,15 @@ from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange, rank
 from snapkit.investigate.why.versions import VersionComparison, awaiting_promotion
 
 _RESUME = NextStep(
-    "Resume the scheduler:", ("nomad", "operator", "scheduler", "set-config", "-pause-eval-broker=false")
+    "Unless it was paused on purpose, resume the scheduler:",
+    ("nomad", "operator", "scheduler", "set-config", "-pause-eval-broker=false"),
 )
 
 
 def suspects_of(outage: Outage) -> list[SuspectChange]:
     """Return the changes that can explain why a job does not work, the most likely first."""
+    if Kind.LOST_ADDRESS in outage.now.kinds:
+        return []  # all its allocations run
     has_worked = outage.last_good is not None
     if is_off(outage.now.spec):
         suspects = _with_earlier_failure(outage, stopped_jobs.stops(outage))

@@ -8,8 +8,11 @@ from itertools import groupby
 from snapkit._internal.display.text import listed
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import time_text
+from snapkit.analysis.health.drains import blocking_jobs, describe_drain
 from snapkit.analysis.health.faults import Kind
+from snapkit.analysis.health.reasons import clock_time
 from snapkit.analysis.health.records import Job
+from snapkit.analysis.health.tasks import failure_of
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import JobEdit, is_off
@@ -29,16 +32,20 @@ def evidence(outage: Outage) -> str:
     return ""
 
 
-def caveats(outage: Outage, suspects: Sequence[SuspectChange]) -> Iterator[str]:
+def caveats(outage: Outage, suspects: Sequence[SuspectChange], *, is_diagnosed: bool = False) -> Iterator[str]:
     """Yield the lines between the changes and the next step."""
     now = outage.now
     yield from _history_notes(outage)
+    yield from _replaced_without_servers(outage)
+    yield from _blocked_drains(outage)
+    if is_diagnosed:
+        return
     if now.works and not suspects:
         down = [seen for seen in outage.observations if seen.works is False and seen.spec is not None]
         if down:
-            yield f"It works now. To explain its last outage, use the snapshots up to {down[-1].source}."
+            yield f"To explain its last outage, use the snapshots up to {down[-1].source}."
         else:
-            yield "As far as Nomad knows, it works. A snapshot has no results of health checks."
+            yield "A snapshot has no results of health checks."
         return
     if now.health.awaits_promotion:
         return
@@ -56,7 +63,25 @@ def caveats(outage: Outage, suspects: Sequence[SuspectChange]) -> Iterator[str]:
 def _has_masked_values(outage: Outage, suspect: SuspectChange) -> bool:
     action, mask = suspect.action, outage.evidence.snapshot.mask
     is_hidden = any(change.is_hidden(mask) for change in action.changes if change.path in suspect.fields)
-    return not outage.series.reveal and (is_hidden or (action.table, action.action) == ("variables", Verb.CHANGED))
+    if (action.table, action.action) == ("variables", Verb.CHANGED):
+        is_hidden = all(outage.series.variables.items(each) is not None for each in (action.before, action.after))
+    return is_hidden and not outage.series.reveal
+
+
+def _replaced_without_servers(outage: Outage) -> Iterator[str]:
+    """Yield a note if a job that works lost an allocation while the servers were away."""
+    allocs = outage.evidence.allocs_of.get(outage.key, ()) if outage.now.works else ()
+    faults = [failure_of(alloc) for alloc in allocs if alloc.ClientStatus == "failed"]
+    if times := [fault.time for fault in faults if fault.lacked_servers]:
+        when = clock_time(max(times), outage.evidence.now)
+        yield f"Its template failed at {when}, while the servers were unreachable. It was killed, and replaced."
+
+
+def _blocked_drains(outage: Outage) -> Iterator[str]:
+    for node_id in sorted(set(outage.now.allocs.values())):
+        node = outage.evidence.nodes.get(node_id)
+        if node is not None and outage.key in blocking_jobs(outage.evidence, node):
+            yield f"It still runs on {node.Name}; {describe_drain(outage.evidence, node)}."
 
 
 def _history_notes(outage: Outage) -> Iterator[str]:

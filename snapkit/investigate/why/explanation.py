@@ -89,10 +89,14 @@ class Explanation:
     caveats: Sequence[str] = ()  # the notes without the next step
     needs_attention: bool = False  # whether it does not work, or a change can explain an outage
     is_new: bool = False  # whether it was registered after the first snapshot, and none shows it working
+    diagnosis: str = ""  # the most likely cause if it is no change, such as `node a was restarted at …`
+    start_obstacle: str = ""  # why it would not start again, although it runs
 
     @property
     def cause(self) -> Change | None:
-        """The first change that is a cause or a likely cause."""
+        """The first change that is a cause or a likely cause, unless `diagnosis` is more likely."""
+        if self.diagnosis:
+            return None
         return next((change for change in self.changes if change.role in ("cause", "likely cause")), None)
 
     @property
@@ -106,6 +110,12 @@ class Explanation:
         state = "is down" if now.is_down else _PREDICATES.get(now.state, f"is {state_word(now.state)}")
         if self.works and now.state == "deploying":
             return "works, and its canary awaits a promotion."
+        if self.diagnosis == now.why != "":
+            return f"{state}: {self.diagnosis}."
+        if self.diagnosis:
+            return f"{state}, probably because {self.diagnosis}."
+        if cause is None and self.works is not False and self.start_obstacle:
+            return f"{state}, but would not start again."
         if cause is None:
             return self._without_cause(state) if self.works is False else f"{state}."
         reason = f"{cause.headline} ({cause.difference})" if cause.difference else cause.headline
@@ -160,6 +170,8 @@ class Explanation:
             "notes": list(self.notes),
             "advice": self.advice,
             "command": self.command,
+            "diagnosis": self.diagnosis,
+            "start_obstacle": self.start_obstacle,
         }
 
     def _facts(self) -> Iterator[tuple[str, str]]:

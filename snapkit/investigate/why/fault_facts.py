@@ -1,4 +1,4 @@
-"""What `why()` knows about each kind of fault: what can cause it, and where to look. Every `Kind` has one entry.
+"""What `why()` knows about each kind of fault: what can cause it. Every `Kind` has one entry.
 
 Fields of a job are named without the leading `TaskGroups.` and `Tasks.`. A name includes the fields below it.
 Source: the hooks in client/allocrunner and its taskrunner, in Nomad.
@@ -17,7 +17,6 @@ HEALTH_FIELDS = (
 )  # fmt: skip
 #: The fields that a client uses before it sets up the tasks of an allocation.
 _ALLOCATION_SETUP = ("Volumes", "Networks", "EphemeralDisk", "Consul", "Identities", "Services.Connect")
-_CHECK_ADVICE = "Snapshots can't tell why its health check fails. Check its external dependencies and its logs:"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -41,11 +40,6 @@ class FaultFacts:
     reported_fields: tuple[str, ...] = ()
     version_evidence: str = "this version changed a setting that Nomad's error points to"
 
-    #: Where to look if no change in Nomad explains it.
-    outside_advice: str = ""
-    #: Why to read the logs, if there is no such advice and a process ran.
-    logs_advice: str = "Snapshots can't tell why a process exits. Check its external dependencies and its logs:"
-
 
 def facts_of(kind: Kind | None) -> FaultFacts:
     """Return the facts about a kind of fault. None stands for an unknown fault."""
@@ -59,24 +53,20 @@ _FACTS = {
     Kind.EXITED: FaultFacts(),
     Kind.EXITED_ZERO: FaultFacts(
         reported_fields=("Lifecycle",),
-        outside_advice="Run the task in the foreground, or give it a lifecycle block.",
     ),
     Kind.OUT_OF_MEMORY: FaultFacts(
         reported_fields=("Resources.MemoryMB", "Resources.MemoryMaxMB"),
         version_evidence="this version lowered its memory, and it runs out of memory",
-        outside_advice="Increase its memory limit, or find out why its memory usage has grown.",
     ),
     Kind.CHECK_FAILED: FaultFacts(
         is_health_check=True,
         reported_fields=HEALTH_FIELDS,
         version_evidence="this version changed its check or port, and the check fails",
-        logs_advice=_CHECK_ADVICE,
     ),
     Kind.UNHEALTHY: FaultFacts(
         is_health_check=True,
         reported_fields=HEALTH_FIELDS,
         version_evidence='this version changed how its health is checked, and Nomad reports "Alloc Unhealthy"',
-        logs_advice=_CHECK_ADVICE,
     ),
     Kind.IMAGE: FaultFacts(
         is_before_start=True,
@@ -85,7 +75,6 @@ _FACTS = {
         node_properties=("attr.cpu.arch", "attr.kernel.name"),
         reported_fields=("Config.image",),
         version_evidence="the registry does not have the image of this version",
-        outside_advice="Check that the registry has the image.",
     ),
     Kind.REGISTRY_AUTH: FaultFacts(
         is_before_start=True,
@@ -96,7 +85,6 @@ _FACTS = {
         node_properties=(),
         reported_fields=("Config.auth", "Config.image"),
         version_evidence="this version changed how its image is pulled, and the pull fails",
-        outside_advice="Check the credentials for the registry, in the job and on the node.",
     ),
     Kind.REGISTRY_DOWN: FaultFacts(
         is_before_start=True,
@@ -106,7 +94,6 @@ _FACTS = {
         step_fields=("Config.image", "Config.image_pull_timeout"),
         node_properties=(),
         reported_fields=("Config.image", "Config.image_pull_timeout"),
-        outside_advice="Check that the node can reach the registry.",
     ),
     Kind.VAULT: FaultFacts(
         is_before_start=True,
@@ -116,13 +103,11 @@ _FACTS = {
         node_properties=("attr.vault.",),
         reported_fields=("Vault", "Identities"),
         version_evidence="this version changed its access to Vault, which fails",
-        outside_advice="Check the job's role, policy and secret in Vault.",
     ),
     Kind.TEMPLATE: FaultFacts(
         is_before_start=True,
         step_fields=("Templates", "Secrets", "Consul", "Identities"),
         node_properties=("attr.consul.",),
-        outside_advice="Check that the variables, services and keys in its template exist.",
     ),
     Kind.ARTIFACT: FaultFacts(
         is_before_start=True,
@@ -131,16 +116,13 @@ _FACTS = {
         node_properties=("attr.kernel.landlock",),
         reported_fields=("Artifacts",),
         version_evidence="this version changed its artifact, and the download fails",
-        outside_advice="Check that the node can download the artifact.",
     ),
     Kind.DRIVER: FaultFacts(
         is_before_start=True,
-        outside_advice="Check the task's config, and the driver on its node.",
     ),
     Kind.SETUP: FaultFacts(
         is_before_start=True,
         is_before_templates=True,
-        outside_advice="Read the log of the Nomad client on its node.",
     ),
     Kind.SLOW_START: FaultFacts(
         is_before_start=True,
@@ -158,12 +140,9 @@ _FACTS = {
     Kind.COLLECTED: FaultFacts(has_evidence=False),
     Kind.NEVER_RAN: FaultFacts(has_evidence=False),
     Kind.AWAITS_PROMOTION: FaultFacts(),
-    Kind.HUNG_RUN: FaultFacts(
-        logs_advice="Read the logs of the run. If it hangs, stop it, so that the next run can start:"
-    ),
-    Kind.TIMED_OUT: FaultFacts(
-        logs_advice="Find out why the run took so long, or raise max_run_duration. To see its logs:"
-    ),
+    Kind.HUNG_RUN: FaultFacts(),
+    Kind.TIMED_OUT: FaultFacts(),
+    Kind.LOST_ADDRESS: FaultFacts(),
     Kind.STOPPED: FaultFacts(),
     Kind.OTHER: FaultFacts(),
     Kind.RESTARTED: FaultFacts(),

@@ -11,7 +11,7 @@ from snapkit.analysis.health.node_requirements import HEALTHY_DRIVER, HOST_VOLUM
 from snapkit.analysis.health.records import Node
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import reads_templates
-from snapkit.investigate.why.nodes import NodeChange, differing, properties, repair_step
+from snapkit.investigate.why.nodes import NodeChange, differing, node_step, properties
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.suspects import Rank, SuspectChange
@@ -136,4 +136,4 @@ class HostComparison:
             change = NodeChange(action, last_good, node)
             differences = history.describe(change, [name], outage.spec)
             link = f"it worked on {last_good.Name}, and fails on {node.Name}, which {differences}"
-            yield SuspectChange(action, rank, link, step=repair_step(change))
+            yield SuspectChange(action, rank, link, step=node_step(node))

@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import cached_property
+from typing import NamedTuple
 
 import msgspec
 
@@ -28,7 +29,7 @@ from snapkit.analysis.access.task_reads import (
 )
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.faults import Kind
-from snapkit.analysis.health.records import Job, Variable, decoded
+from snapkit.analysis.health.records import NIL, Job, Variable, decoded
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import paths_in, reads_templates
 from snapkit.investigate.why.observations import Attempt, TaskKey
@@ -49,6 +50,17 @@ class Token(msgspec.Struct, gc=False):
     SecretID: str = ""
     Policies: list[str] | None = None
     Roles: list[AclLink] | None = None
+    Name: str = ""
+    ExpirationTime: msgspec.Raw = NIL
+
+
+class HeldToken(NamedTuple):
+    """An ACL token whose secret a task gets."""
+
+    key: tuple[str, ...]
+    token: Token
+    task: TaskKey
+    place: str  # such as `its variable nomad/jobs/web`
 
 
 class Role(msgspec.Struct, gc=False):
@@ -87,6 +99,14 @@ class InputComparison:
         """Whether a task reports that it can't get a variable, and the snapshot confirms that."""
         reported = named_in(self._messages)
         return any(read.key in reported and not self._can_get(self._spec, read) for read in self._reads)
+
+    def denied_read(self) -> Read | None:
+        """Return a variable that exists, that a task waits for, and that its policies don't let it read."""
+        if self._policies is None:
+            return None
+        reported = named_in(self._messages)
+        existing = [read for read in self._reads if read.key in reported and self._record(read.key) is not None]
+        return next((read for read in existing if not may_read(self._spec, read, self._policies.values())), None)
 
     def blockers(self) -> Iterator[SuspectChange]:
         """Yield the changes after which a template can't get a variable that it needs."""
@@ -227,17 +247,20 @@ class InputComparison:
 
     def _changed_tokens(self) -> Iterator[SuspectChange]:
         """Yield the changes of the tokens that a task holds, and of their roles and policies."""
-        outage = self._outage
+        for held in self.held_tokens():
+            for action, subject in self._token_changes(held.key, held.token):
+                # Nomad collects a token only after it has expired.
+                if action.action not in (Verb.CREATED, Verb.COLLECTED) and self._may_explain(action, held.task):
+                    yield SuspectChange(action, Rank.FITS, f"{subject} in {held.place}")
+
+    def held_tokens(self) -> Iterator[HeldToken]:
+        """Yield the tokens that the tasks hold now, each from the first snapshot that has it."""
         secrets = self._possible_secrets()
-        for snapshot in outage.series.snapshots if secrets else ():
+        for snapshot in self._outage.series.snapshots if secrets else ():
             for key, record in snapshot.records("acl_tokens").items():
                 token: Token = decoded(record, Token) or Token()
-                if token.SecretID not in secrets:
-                    continue
-                task, place = secrets.pop(token.SecretID)
-                for action, subject in self._token_changes(key, token):
-                    if action.action != Verb.CREATED and self._may_explain(action, task):
-                        yield SuspectChange(action, Rank.FITS, f"{subject} in {place}")
+                if token.SecretID in secrets:
+                    yield HeldToken(key, token, *secrets.pop(token.SecretID))
 
     def _possible_secrets(self) -> dict[str, tuple[TaskKey, str]]:
         """Return the task and the place of each value that has the form of a token."""

@@ -14,8 +14,7 @@ from snapkit.investigate.why.recoveries import job_recovery_step
 from snapkit.investigate.why.series import JobEdit, is_off
 from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 
-_BLOCKED = "Undo the further obstacle first, and then this change."
-_EDIT_FILE = "Undo the change in the job file, and run it again."
+_BLOCKED = "Undoing this change is not enough, because of the further obstacle."
 
 
 def job_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep | None:
@@ -25,7 +24,7 @@ def job_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep | No
         return None
     key = action.key[0], action.key[1]
     if key == outage.owner and outage.reverted:
-        return NextStep("Nomad has already rolled the job back. Fix this change before the next deployment.")
+        return _inspection_step(outage.spec, "Nomad has already rolled the job back.")
     changed = outage if key == outage.key else Outage(outage.series, key)
     edits = _edits_to_undo(changed, suspects)
     if not edits:
@@ -35,7 +34,7 @@ def job_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep | No
     if job is None:
         return NextStep(_BLOCKED) if is_blocked else job_recovery_step(changed, edits[0])
     if key != outage.owner and (changed.now.works or changed.now.has_healthy_allocation):
-        text = f"Adapt this job to the change, or undo it. {key_text(key)} runs, and other jobs may rely on the change."
+        text = f"{key_text(key)} runs, and other jobs may rely on the change."
         return _inspection_step(job, text)
     if is_blocked:
         return _inspection_step(job, _BLOCKED)
@@ -115,7 +114,7 @@ def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep:
     causes = [edit.after.Version for edit in edits if edit.after is not None]
     revert = choose_revert(versions, causes, _worked(changed, job))
     if revert.version is None:
-        return _inspection_step(job, f"{revert.remark} {_EDIT_FILE}")
+        return _inspection_step(job, revert.remark)
     target = next(version for version in versions if (version.get("Version") or 0) == revert.version)
     if _has_failed(changed, target.get("JobModifyIndex") or 0) or _was_rescheduling(changed, edits, revert.version):
         return _inspection_step(

@@ -187,7 +187,7 @@ class NodeHistory:
             difference = f"now {self.describe(change, main, job)}" if main else ""
             link = f"{need}; this node {difference}" if main else need
             paths = _paths(change.action, first)
-            return SuspectChange(change.action, rank, link, paths, repair_step(change, main), difference)
+            return SuspectChange(change.action, rank, link, paths, node_step(change.after), difference)
         count = self._batch_sizes[self._batch(change)]
         link = f"{need}; this node was replaced by {change.after.Name}"
         if count > 1:
@@ -200,7 +200,7 @@ class NodeHistory:
             link += f", which differs in {others}"
         elif not first:
             link += ", which has the same attributes and metadata"
-        return SuspectChange(change.action, rank, link, step=repair_step(change))
+        return SuspectChange(change.action, rank, link, step=node_step(change.after))
 
     @cached_property
     def _batch_sizes(self) -> Counter[tuple[int, str, str]]:
@@ -300,11 +300,6 @@ def differing(was: Properties, now: Properties) -> list[str]:
     return sorted(name for name in {*was, *now} if was.get(name) != now.get(name))
 
 
-def repair_step(change: NodeChange, names: Collection[str] = ()) -> NextStep:
-    """Return how to undo the change of a node. `names` are the changed properties that matter to the job."""
-    text = f"Restore the setting on {change.after.Name}, or adapt the job to it. To see the node:"
-    if any(name.startswith(HEALTHY_DRIVER) for name in names):
-        text = f"Fix the task driver on {change.after.Name}. To see why it is unhealthy:"
-    if change.is_replacement:
-        text = "Fix the image or launch template of the new nodes, or adapt the job to them. To see one:"
-    return NextStep(text, ("nomad", "node", "status", "-verbose", change.after.ID))
+def node_step(node: Node, fact: str = "") -> NextStep:
+    """Return the step that shows a node, after a sentence about it."""
+    return NextStep(f"{fact} To see node {node.Name}:".lstrip(), ("nomad", "node", "status", "-verbose", node.ID))

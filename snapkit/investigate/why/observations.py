@@ -53,6 +53,7 @@ class Observation:
     health: JobHealth = ABSENT
     spec: Job | None = None
     subject: Job | None = None  # the job itself, or the run that its health is about
+    family: Sequence[Job] = ()  # the job and its runs
     attempts: list[Attempt] = field(default_factory=list)
     #: An attempt for each allocation that waits for its start. Its fault says how far it has come.
     pending: list[Attempt] = field(default_factory=list)
@@ -95,6 +96,7 @@ def _observation(cluster: ClusterHealth, key: JobKey, family: Sequence[Job], ver
     if seen.spec is None:
         return seen
     health = cluster.health_of(family)
+    seen.family = family
     seen.health = health[key]
     seen.versions = {version.JobModifyIndex: version.Stable for version in (seen.spec, *versions)}
     runs = [job for job in family if not is_parent(job)]

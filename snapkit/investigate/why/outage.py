@@ -15,6 +15,7 @@ from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.analysis.health.records import Job, decoded
 from snapkit.analysis.records.packed import Key
+from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import replaces_allocations
 from snapkit.investigate.why.nodes import NodeHistory
 from snapkit.investigate.why.observations import Attempt, Observation
@@ -134,6 +135,13 @@ class Outage:
         for seen in reversed(self.since_good):
             faults += seen.health.faults
         return faults
+
+    @cached_property
+    def worst_fault(self) -> Fault:
+        """The worst fault, from the last snapshot that still has its evidence."""
+        faults = (fault for fault in self.faults if facts_of(fault.kind).has_evidence)
+        kind = self.failures[-1].fault if self.failures else None
+        return next(faults, Fault(kind or Kind.OTHER, ""))
 
     # -- versions
 

@@ -20,7 +20,7 @@ from snapkit.analysis.health.records import HostVolume, Job, JobGroup, Node, dec
 from snapkit.analysis.health.resources import capacity
 from snapkit.investigate.why.capacity import Taker
 from snapkit.investigate.why.job_fields import PLACEMENT, paths_in, replaces_allocations
-from snapkit.investigate.why.nodes import EVACUATIONS, NodeChange, differing, properties
+from snapkit.investigate.why.nodes import EVACUATIONS, NodeChange, differing, node_step, properties
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.scheduler_checks import Obstacle, Obstacles
 from snapkit.investigate.why.series import JobEdit
@@ -53,6 +53,8 @@ class PlacementComparison:
     def suspects(self, missing: int) -> list[SuspectChange]:
         """Return the changes without which a node would fit. `missing`: the number of allocations that have none."""
         outage = self._outage
+        if bound := list(self._sticky_departures()):
+            return bound
         if self._has_free_node and not any(seen.found_no_node for seen in outage.since_good):
             return [each for each in self._losses if each.action.key[0] in outage.now.allocs.values()]
         demands = [*self._evacuations, *self._growth]  # they made it need a node
@@ -75,6 +77,20 @@ class PlacementComparison:
         if self._is_demand_the_cause(causes, fixes, missing):
             return [*demands, *(each.at_best(Rank.WEAK) for each in causes), *others]
         return [*causes, *(each.at_best(Rank.TRIGGER) for each in demands), *others]
+
+    def _sticky_departures(self) -> Iterator[SuspectChange]:
+        """Yield the actions that took away a node with its sticky volume. Snapshots lack the claim that binds them."""
+        volumes = [each.Source for each in self._group.volumes if each.Type == "host" and each.Sticky]
+        if not volumes:
+            return
+        used = {each.node for each in self._outage.attempts if each.task[0] == self._group.Name}
+        left = (used & self._outage.nodes) - {node.ID for node in self._obstacles.occupied}
+        for node_id in sorted(left):
+            action = self._history.departure(node_id)
+            if action is not None and not self._outage.is_late(action):
+                fact = f"its host volume {volumes[0]} is sticky"
+                link = f"{fact}, which binds it to this node. Another node's volume of that name does not have its data"
+                yield SuspectChange(action, Rank.PROVEN, link, difference=f"it has the sticky volume {volumes[0]}")
 
     def _is_demand_the_cause(self, causes: Sequence[SuspectChange], fixes: Sequence[NodeFix], missing: int) -> bool:
         """Whether the loss of its node, or its new count, explains the outage better than what keeps it from others."""
@@ -152,7 +168,8 @@ class PlacementComparison:
             return []
         link = f"its count is {self._group.Count:,}, and its nodes have room for {running:,}"
         step: NextStep | None = NextStep(
-            "Add nodes, or lower the count:", self._outage.command("scale", self._group.Name, str(running))
+            "If fewer allocations are enough, lower the count:",
+            self._outage.command("scale", self._group.Name, str(running)),
         )
         deployment = self._outage.evidence.deployments.get(self._job.key)
         if deployment is not None and deployment.is_active:  # Nomad refuses to scale then
@@ -281,7 +298,7 @@ class PlacementComparison:
         for edit in self._outage.edits:
             if edit.action in self._new_versions and replaces_allocations(edit):
                 link = f"its canary needs {resource} on {node.Name}, which the old version holds"
-                step = NextStep("Add a node for the canary, or deploy without canaries.")
+                step = node_step(node)
                 yield SuspectChange(edit.action, Rank.PROVEN, link, _placement_paths(edit), step)
                 return
 
@@ -334,8 +351,7 @@ def _taken(taker: Taker, resource: str, node: Node) -> SuspectChange:
     link = f"it needs {resource} on {node.Name}, which this job took"
     if taker.action.table == "nodes":
         link = f"{job} moved from this node to {node.Name}, where it needs {resource}"
-    text = f"Add a node, or move or shrink {job}. To see what uses {node.Name}:"
-    return SuspectChange(taker.action, Rank.PROVEN, link, step=NextStep(text, ("nomad", "node", "status", node.ID)))
+    return SuspectChange(taker.action, Rank.PROVEN, link, step=node_step(node))
 
 
 def _fewest(fixes: Sequence[NodeFix]) -> list[SuspectChange]:

@@ -133,11 +133,17 @@ class ProviderComparison:
 
     def _claims(self, volume: CsiVolume, source: str) -> Iterator[SuspectChange]:
         writers = filter(None, map(self._outage.evidence.allocs_by_id.get, volume.WriteAllocs or ()))
+        step = claims_step(self._outage.spec.Namespace, source)
         for job in sorted({(alloc.Namespace, alloc.JobID) for alloc in writers} - {self._outage.key}):
-            step = NextStep(f"Stop {key_text(job)}, or give it its own volume.")
             for edit in self._outage.series.edits(job):
                 if _mounts(source, edit.after) and not _mounts(source, edit.before):
                     yield SuspectChange(edit.action, Rank.PROVEN, f"this job claims its volume {source}", step=step)
+
+
+def claims_step(namespace: str, volume: str) -> NextStep:
+    """Return a step that only reads. A snapshot can't prove that a writer has ended, and two can corrupt a volume."""
+    command = "nomad", "volume", "status", "-type=csi", f"-namespace={namespace}", "--", volume
+    return NextStep("To see the claims:", command)
 
 
 def _endpoints(query: str, namespace: str, job: Job | None) -> list[Endpoint]:

@@ -1,4 +1,4 @@
-"""Finds what a job that is off would lack if it were started again. The cluster goes on changing without it."""
+"""Finds what a job would lack if it were started again."""
 
 from __future__ import annotations
 
@@ -6,8 +6,18 @@ import msgspec
 
 from snapkit.analysis.access.task_reads import variables_read
 from snapkit.analysis.health.records import Job
+from snapkit.analysis.starting.obstacles import StartCheck
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.scheduler_checks import Obstacles
+
+
+def start_obstacle(outage: Outage, job: Job) -> str:
+    """Return the reason why a version would certainly not start, or ""."""
+    check = StartCheck(outage.evidence)
+    for group in job.TaskGroups or ():
+        if group.Count > 0 and (obstacles := check.obstacles(job, group, group.Count)):
+            return obstacles[0].reason
+    return ""
 
 
 def missing_node(outage: Outage, job: Job) -> str:
@@ -20,7 +30,7 @@ def missing_node(outage: Outage, job: Job) -> str:
             continue
         obstacles = Obstacles(outage, restarted, group)
         if not any(next(obstacles.of(restarted, node), None) is None for node in nodes):
-            return f"No node has what its group {group.Name} needs, so provide one before you start it again."
+            return f"No node has what its group {group.Name} needs."
     return ""
 
 
@@ -29,5 +39,5 @@ def missing_variable(outage: Outage, job: Job) -> str:
     existing = outage.evidence.snapshot.records("variables")
     for reading in variables_read(job):
         if reading.kind == "required" and reading.key not in existing:
-            return f"Its variable {reading.path} is missing, so recover that before you start it again."
+            return f"Its variable {reading.path} is missing."
     return ""

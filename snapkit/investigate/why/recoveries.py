@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.procedures import BRING_KEYS
 from snapkit.analysis.access.task_reads import variables_read
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.records import Job, read
@@ -67,9 +68,14 @@ def _preview(source: Snapshot, action: Action) -> tuple[str, ...]:
 
 def _variable_step(outage: Outage, suspects: Sequence[SuspectChange], source: Snapshot) -> NextStep:
     action = suspects[0].action
+    if outage.series.variables.needs_kms(source.records("variables").get(action.key)):
+        return NextStep(
+            f"{source.meta.source} has the earlier variable, and a KMS wraps its root key. To read it, restore the "
+            f"file into a separate server that has the `keyring` block, and no clients. {BRING_KEYS.reference}"
+        )
     if not _can_decrypt(outage, source, action.key):
         text = f"{source.meta.source} has the earlier variable, but not its root key."
-        return NextStep(f"{text} To recover it, copy server/keystore from a server, and pass it with --keystore.")
+        return NextStep(f"{text} `snapkit recover` needs a copy of server/keystore as --keystore.")
     if action.key in outage.evidence.snapshot.records("variables"):
         readers = _other_readers(outage, action)
         text = f"If the new value is wrong, recover the old one. That affects {_AFFECTED['variables']}"

@@ -9,7 +9,9 @@ from itertools import takewhile
 import msgspec
 
 from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.access.task_reads import tasks_of
+from snapkit.analysis.actions import Action
 from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.analysis.health.records import Job, decoded
 from snapkit.investigate.why.job_fields import is_in
@@ -34,7 +36,7 @@ def stops(outage: Outage) -> list[SuspectChange]:
     edits = list(takewhile(lambda edit: is_off(edit.after), reversed(outage.series.edits(outage.key))))
     if not edits or edits[-1].is_first:
         return []
-    stop = SuspectChange(edits[-1].action, Rank.PROVEN, "this is the job itself")
+    stop = SuspectChange(edits[-1].action, Rank.PROVEN, _link_of_stop(outage, edits[-1].action))
     purges = [stop._replace(action=edit.action) for edit in edits[:-1] if edit.action.action == Verb.PURGED]
     for action in reversed(outage.actions("namespaces", (outage.spec.Namespace,))):
         banned = _banned(action.after, outage.spec)
@@ -47,6 +49,22 @@ def stops(outage: Outage) -> list[SuspectChange]:
             # A pipeline that stops a job before it runs the new version leaves the job stopped.
             return [ban, stop._replace(rank=Rank.TRIGGER)]
     return [stop, *purges]
+
+
+def _link_of_stop(outage: Outage, stop: Action) -> str:
+    """Return the link of a stop. That of a run names a release of its parent just before, as a clue to the author."""
+    if not outage.spec.ParentID:
+        return "this is the job itself"
+    link = "this is the run itself"
+    for edit in reversed(outage.series.edits(outage.owner)):
+        release = edit.action
+        if release.action != Verb.REGISTERED or edit.version < outage.spec.CreateIndex:
+            continue
+        if stop.time and release.time and 0 <= stop.time - release.time < MINUTE:
+            seconds = max(round((stop.time - release.time) / SECOND), 1)
+            author = outage.series.tokens.get(release.accessor) or "somebody"
+            return f"{link}; it was stopped {seconds} s after {author} registered its parent"
+    return link
 
 
 def _banned(record: bytes | None, job: Job) -> str:

@@ -14,7 +14,6 @@ def test_each_kind_has_consistent_facts(kind):
     if facts.is_download:
         assert facts.step_fields
         assert facts.reported_fields
-        assert facts.outside_advice
     if facts.step_fields or facts.node_properties is not None or facts.is_before_templates:
         assert facts.is_before_start
     if facts.version_evidence != FaultFacts().version_evidence:

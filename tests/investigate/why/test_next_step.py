@@ -16,6 +16,7 @@ import snapkit
 from tests.cli import environment
 from tests.investigate.why.pasts import NAMESPACE, OUTAGES, PATIENCE, Job, World
 from tests.support import agents
+from tests.support.shells import STRICTEST
 
 
 @pytest.fixture
@@ -39,7 +40,7 @@ def paste(world, command):
     keyboard, terminal = pty.openpty()
     try:
         os.write(keyboard, f"{world.address}\n".encode())
-        shell = ["bash", "-c", programs + command]
+        shell = [STRICTEST, "-c", programs + command]
         done = subprocess.run(shell, env=variables, stdin=terminal, capture_output=True, timeout=PATIENCE, check=False)
     finally:
         os.close(keyboard)

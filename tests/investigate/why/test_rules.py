@@ -222,9 +222,9 @@ def test_an_unhealthy_driver_is_no_setting_to_restore():
     cluster.save()
     cluster.nodes[0] |= {"Drivers": {"docker": {"Detected": True}}, "ModifyIndex": cluster.write()["ModifyIndex"]}
     cluster.run(driver_failure("Cannot connect to the Docker daemon"))
-    *_, step, command = cluster.why().notes
-    assert "task driver on old" in step
-    assert command == "nomad node status -verbose old"
+    answer = cluster.why()
+    assert "no healthy driver docker" in answer.cause.link
+    assert answer.command == "nomad node status -verbose old"
 
 
 def test_a_task_that_crashed_before_its_node_was_disconnected_needs_no_other_node():

@@ -155,7 +155,7 @@ def test_a_version_that_awaited_rescheduling_is_not_started_again():
         ("computed", "variables/default/nomad/jobs/computed", "deleted on purpose"),
         ("noop", "variables/default/nomad/jobs/noop --overwrite --dry-run", "every job that reads it"),
         ("detached", "acl_policies/shared-db --overwrite --dry-run", "every job and token"),
-        ("denied", "nomad acl policy info lockdown", "every job and token"),
+        ("denied", "nomad acl policy info lockdown", "the policy"),
         ("cache-user", "nomad job history -p -namespace=default cache", "other jobs may rely"),
     ],
 )

@@ -1,0 +1,56 @@
+"""Finds the jobs for which a drain waits in vain.
+
+The drainer moves `max_parallel` allocations of a service, and waits until their replacements are healthy.
+Source: handleTaskGroup in nomad/drainer/watch_jobs.go in Nomad.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from snapkit._internal.display.text import key_text, listed
+from snapkit.analysis.health.evidence import Evidence, JobKey
+from snapkit.analysis.health.reasons import clock_time
+from snapkit.analysis.health.records import NIL, Alloc, Job, Node, decoded, nanoseconds
+
+
+class DrainStrategy(msgspec.Struct, gc=False):
+    ForceDeadline: msgspec.Raw = NIL
+
+
+class MigrateStrategy(msgspec.Struct, gc=False):
+    MaxParallel: int = 1
+
+
+def describe_drain(evidence: Evidence, node: Node) -> str:
+    """Return when the drain of a node ends, and what it waits for."""
+    strategy: DrainStrategy = decoded(node.DrainStrategy, DrainStrategy) or DrainStrategy()
+    deadline = nanoseconds(strategy.ForceDeadline)
+    jobs = listed([key_text(job) for job in blocking_jobs(evidence, node)], 2)
+    if deadline > 0:
+        text = f"the drain has a deadline at {clock_time(deadline, evidence.now)}"
+        return f"{text}; a replacement of {jobs} fits on no node" if jobs else text
+    if jobs:
+        return f"the drain has no deadline, and can't finish: a replacement of {jobs} fits on no node"
+    return "the drain has no deadline"
+
+
+def blocking_jobs(evidence: Evidence, node: Node) -> list[JobKey]:
+    """Return the services that stay on a draining node, because an earlier replacement has no node."""
+    if not node.is_draining:
+        return []
+    stuck = [alloc for alloc in evidence.resources.holders(node) if alloc.is_live and _is_stuck(evidence, alloc)]
+    return sorted({(alloc.Namespace, alloc.JobID) for alloc in stuck})
+
+
+def _is_stuck(evidence: Evidence, alloc: Alloc) -> bool:
+    key = alloc.Namespace, alloc.JobID
+    if not any(each.Status == "blocked" and alloc.TaskGroup in each.failed for each in evidence.evals_of.get(key, ())):
+        return False
+    job: Job = decoded(alloc.Job, Job) or Job()
+    group = job.group(alloc.TaskGroup)
+    if job.Type != "service" or group is None:
+        return False
+    migrate: MigrateStrategy = decoded(group.Migrate, MigrateStrategy) or MigrateStrategy()
+    live = sum(each.is_live and each.TaskGroup == group.Name for each in evidence.allocs_of[key])
+    return live <= group.Count - migrate.MaxParallel
