@@ -70,6 +70,7 @@ STORE_KEY_CHECK = b"snapkit.fleet"
 BEFORE_KEY_ID, BEFORE_KMS = "root key ", "is wrapped by "
 #: The problems that `fleet check` reported. Version 1 was only the list.
 REPORTED = Format("reported", 2, {1: lambda problems: {"problems": problems}})
+JOBS_AT_RISK = Format("jobs-at-risk")  # a cache of `fleet check`
 #: A learner's progress in the course.
 COURSE = Format("course")
 #: How `redact` derives replacements from a key. Version 1 is still supported: it replaces UUIDs differently, and

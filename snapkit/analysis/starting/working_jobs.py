@@ -18,6 +18,8 @@ from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.analysis.health.records import Job, JobGroup, Periodic, decoded, read
 from snapkit.analysis.starting.obstacles import Obstacle, ObstacleKind, StartCheck
 from snapkit.archive import Source
+from snapkit.archive.copy_marks import describe_copy
+from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot, enter_snapshot
 
 if TYPE_CHECKING:
@@ -52,10 +54,13 @@ def start_obstacles(snapshot: Source | Snapshot) -> pd.DataFrame:
         str).
 
     Raises:
-        SnapshotError: The snapshot can't be opened, or a record can't be decoded.
+        SnapshotError: The snapshot can't be opened, it is salvaged or redacted, or a record can't be decoded.
     """
     with ExitStack() as stack:
-        jobs = jobs_at_risk(ClusterHealth(enter_snapshot(stack, snapshot)))
+        opened = enter_snapshot(stack, snapshot)
+        if not _is_faithful(opened):
+            raise SnapshotError("A salvaged or redacted snapshot can't show obstacles.", opened.meta.source)
+        jobs = jobs_at_risk(ClusterHealth(opened))
     rows = [(*job.key, group, each.kind.value, each.reason) for job in jobs for group, each in job.obstacles]
     columns = dict.fromkeys(("Namespace", "ID", "Group", "Kind", "Why"), "str")
     return typed_frame(columns, rows).set_index(["Namespace", "ID"])
@@ -67,6 +72,8 @@ def risk_headline(count: int) -> str:
 
 def jobs_at_risk(cluster: ClusterHealth, jobs: Sequence[Job] | None = None) -> list[JobAtRisk]:
     """Return the jobs that work and have an obstacle, by name. `jobs` selects some, with the runs of parent jobs."""
+    if not _is_faithful(cluster.snapshot):
+        return []
     if jobs is None:
         jobs = read(cluster.snapshot, "jobs", Job)
     check = StartCheck(cluster.evidence)
@@ -82,6 +89,11 @@ def jobs_at_risk(cluster: ClusterHealth, jobs: Sequence[Job] | None = None) -> l
         if not is_failing:
             found.append(JobAtRisk(job.key, obstacles))
     return sorted(found, key=lambda each: each.key)
+
+
+def _is_faithful(snapshot: Snapshot) -> bool:
+    """Whether it has all records with their real values. A lost node or a made-up label would look like an obstacle."""
+    return snapshot.salvage is None and not describe_copy(snapshot.archive.meta)
 
 
 def _starts_again(job: Job) -> bool:

@@ -119,7 +119,7 @@ class _Tables:
         return Reading(backup, ids | row_ids, records | rows)
 
 
-def _no_progress(done: int, total: int | None) -> None:
+def no_progress(done: int, total: int | None) -> None:
     """Show no progress bar: the caller shows one for all backups."""
 
 
@@ -133,7 +133,7 @@ def _read_verified(task: Task, location: Location) -> Reading | None:
         with read_source(
             stream.stream,
             access.limits,
-            task.progress or _no_progress,
+            task.progress or no_progress,
             access.identity,
             framing=True,
             decoding=None,
@@ -165,7 +165,7 @@ def _read(task: Task, location: Location) -> Reading:
             task.target or None,
             limits=access.limits,
             identity=access.identity,
-            progress=task.progress or _no_progress,
+            progress=task.progress or no_progress,
             on_input=describe,
             on_records=tables.take if task.tables else None,
         )

@@ -16,6 +16,7 @@ from snapkit.investigate.fleet.backup import Backup
 from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.investigate.fleet.check_result import REPORTED, FleetCheck, reported_problems
 from snapkit.investigate.fleet.cluster_backups import Cluster
+from snapkit.investigate.fleet.jobs_at_risk import find_risks
 from snapkit.investigate.fleet.links import kept_by_links
 from snapkit.investigate.fleet.notes import archive_notes, cluster_notes, key_notes, listing_notes, safeguard_notes
 from snapkit.investigate.fleet.problems import find_problems, lacks_keys, unscheduled
@@ -94,6 +95,7 @@ def check(
     foreign = _foreign_files(catalog)
     if not clusters and not errors:
         errors.append("None of the files is a Nomad snapshot." if foreign else "There are no backups.")
+    risks = find_risks(catalog, clusters)
     notes = [
         *key_notes(clusters, keys),
         *pruning.notes,
@@ -102,6 +104,7 @@ def check(
         *safeguard_notes(clusters, copies, decisions),
         *archive_notes(clusters, catalog),
         *cluster_notes(clusters, max_age, foreign),
+        *risks.notes,
     ]
     return FleetCheck(
         now=now,
@@ -118,6 +121,7 @@ def check(
         age_not_checked=unscheduled(clusters) if max_age is None else [],
         would_remove=preview.removed,
         only_new=only_new,
+        would_not_start_again=risks.jobs,
     )
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 import os
 import textwrap
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from itertools import groupby
 from pathlib import Path
@@ -77,6 +77,8 @@ class FleetCheck:
     age_not_checked: Sequence[str] = ()  # clusters without a schedule, if no age limit was given
     would_remove: Sequence[Backup] = ()  # if pruning was not asked for: the backups that it would delete
     only_new: bool = False  # whether only new problems count. Then the text does not list `would_remove`
+    #: By cluster: the jobs that work in its newest good backup, but would not start again. No entry: not checked.
+    would_not_start_again: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
     def __repr__(self) -> str:
         counts = f"{counted(len(self.problems), 'problem')}, {counted(len(self.errors), 'error')}"
@@ -189,6 +191,9 @@ class FleetCheck:
                 {"file": plain_line(backup.file), "keep": keep, "reason": reason, "removed": backup.path in self.pruned}
                 for backup, keep, reason in self.decisions
             ],
+            "would_not_start_again": {
+                plain_line(name): list(map(plain_line, jobs)) for name, jobs in self.would_not_start_again.items()
+            },
         }
 
     def to_junit(self) -> str:
@@ -232,6 +237,9 @@ class FleetCheck:
                 newest.labels(cluster.name).set(created_at(good).timestamp())
                 for table in good.tables:
                     tables.labels(cluster.name, table.name).set(table.bytes)
+        at_risk = gauge("jobs_would_not_start_again", "Jobs that work, but would not start again.", "cluster")
+        for name, jobs in self.would_not_start_again.items():
+            at_risk.labels(name).set(len(jobs))
         return bytes(generate_latest(registry))
 
     def write_prometheus(self, path: str | os.PathLike[str], *, overwrite: bool = False) -> None:

@@ -10,7 +10,7 @@ import json
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple
 
@@ -32,12 +32,14 @@ from snapkit.analysis.health.cluster_health import ClusterHealth, headline, rank
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
 from snapkit.analysis.health.tasks import exit_code
+from snapkit.analysis.starting.working_jobs import jobs_at_risk, risk_headline
 from snapkit.errors import SnapshotError
 from snapkit.investigate.overview.health_tables import LEGACY_STATES, TONES, Tone, failed_allocs, why_failed
 from snapkit.snapshot import Snapshot, opens_snapshots
 
 ROWS = 12  # rows of each table
 JOB_ROWS = 20  # rows of the table of jobs, which matters most
+RISK_ROWS = 50  # rows of the jobs that would not start again, which no other table lists
 MAX_CELL_LENGTH = 200  # characters of a cell in HTML
 MAX_WIDTH = 60  # characters of a column in text
 #: The theme's variables, and their substitutes for an output without a style sheet.
@@ -134,6 +136,19 @@ class Overview:
     alerts: tuple[str, ...] = ()  # the critical facts, as sentences
     headline: str = ""  # how many jobs and nodes are down, as one sentence
     open_access: str = ""  # the alert that anyone can change the cluster or read secrets, if that is so
+    #: All jobs that work, but would not start again; None if none was found. Programs unpack `parts`, so it is apart.
+    would_not_start_again: OverviewPart | None = None
+
+    @property
+    def risk_line(self) -> str:
+        """How many jobs would not start again, as a sentence. Empty if none was found."""
+        return f"{risk_headline(self.would_not_start_again.count)}." if self.would_not_start_again else ""
+
+    def _shown_parts(self) -> list[OverviewPart]:
+        parts = list(self.parts)
+        if at_risk := self.would_not_start_again:
+            parts.insert(1, replace(at_risk, rows=at_risk.rows[:RISK_ROWS]))
+        return parts
 
     def __repr__(self) -> str:
         headlines = "; ".join(f"{part.heading}: {part.caption or part.headline}" for part in self.parts)
@@ -141,9 +156,9 @@ class Overview:
 
     def to_text(self, now: datetime | None = None) -> str:
         """Return the overview as text. `now` adds the age of the snapshot."""
-        lines = [*filter(None, (self.open_access, self.headline)), "", self.source]
+        lines = [*filter(None, (self.open_access, self.headline, self.risk_line)), "", self.source]
         lines += [f"{name}: {value}" for name, value in self._facts(now)]
-        for part in self.parts:
+        for part in self._shown_parts():
             lines += ["", f"{part.heading}: {part.caption or part.headline}"]
             if part.rows:
                 rows = [part.columns, *((row.shown_word, *row.cells) for row in part.rows)]
@@ -168,7 +183,9 @@ class Overview:
             facts["Taken"] = _age(self.created, now)
             facts.pop("Nomad", None)
         target = links and _target
-        return render("overview.html", facts=facts.items(), parts=self.parts, longest=MAX_CELL_LENGTH, target=target)
+        return render(
+            "overview.html", facts=facts.items(), parts=self._shown_parts(), longest=MAX_CELL_LENGTH, target=target
+        )
 
     def _repr_html_(self) -> str:
         return self.to_html()
@@ -182,6 +199,7 @@ class Overview:
             "headline": self.headline,
             "facts": dict(self.facts),
             "parts": [part.to_json() for part in self.parts],
+            "would_not_start_again": self.would_not_start_again and self.would_not_start_again.to_json(),
         }
 
     def _facts(self, now: datetime | None) -> Iterator[tuple[str, str]]:
@@ -228,7 +246,28 @@ def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: Clust
         critical = {key: job for key, job in workload.jobs.items() if job.is_critical}
         state = "down or failed" if any(job.state != "failed" for job in critical.values()) else "failed"
         alerts += _alert(["/".join(key) for key, _ in ranked(critical)], "job", state)
-    return Overview(meta.source, meta.created, tuple(facts), parts, tuple(alerts), _headline(workload), open_access)
+    return Overview(
+        meta.source,
+        meta.created,
+        tuple(facts),
+        parts,
+        tuple(alerts),
+        _headline(workload),
+        open_access,
+        _at_risk(workload),
+    )
+
+
+def _at_risk(workload: ClusterHealth) -> OverviewPart | None:
+    rows = []
+    with suppress(SnapshotError):  # the other parts report damaged records
+        for job in jobs_at_risk(workload):
+            state = workload.jobs[job.key].state
+            rows.append(OverviewRow(LEGACY_STATES[state], ("/".join(job.key), job.reason), ("jobs", *job.key), state))
+    if not rows:
+        return None
+    columns = ("Now", "Job", "Obstacle")
+    return OverviewPart("Would not start again", counted(len(rows), "job"), columns, tuple(rows), len(rows))
 
 
 def _headline(workload: ClusterHealth) -> str:
