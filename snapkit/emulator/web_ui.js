@@ -37,6 +37,7 @@
     "position:fixed;bottom:0;left:0;right:0;z-index:1000;padding:6px 16px;text-align:center;" +
     "background:#ffd814;color:#1f2124;font:600 13px/1.4 system-ui,sans-serif";
   addEventListener("DOMContentLoaded", () => {
+    document.getElementById("snapkit-blocked")?.remove();
     document.body.append(note);
     new ResizeObserver(() => (document.body.style.paddingBottom = `${note.offsetHeight}px`)).observe(note);
   });

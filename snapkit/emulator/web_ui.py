@@ -98,6 +98,7 @@ class WebUI:
         moved = moved.replace(b"%22%2Fui%2F%22", f"%22{prefix}/ui/%22".replace("/", "%2F").encode())
         if prefix:  # a proxy sandboxes the page in an opaque origin, so it can change only the URL fragment
             moved = re.sub(rb"(%22locationType%22%3A%22)\w+", rb"\1hash", moved)
+            moved += _blocked_notice(prefix).encode()
         return re.sub(b"(<head[^>]*>)", lambda head: head[1] + script.encode(), moved, count=1)
 
 
@@ -122,21 +123,26 @@ class WebUILink(str):
         return f"{base_url.rstrip('/')}/snapkit/nomad/{urlsplit(address).port}/{self.name}/{page}"
 
     def _repr_html_(self) -> str:
-        base_url = _jupyter_base_url()
+        base_url = os.environ.get("JPY_SNAPKIT_BASE_URL")  # jupyter/server.py sets it
         if base_url is None:
-            return f'<a href="{html.escape(self)}" target="_blank">{html.escape(self)}</a>'
+            return (
+                f'<a href="{html.escape(self)}" target="_blank">{html.escape(self)}</a>'
+                "<p>Open this link on the machine that runs the kernel. To show the web UI here, JupyterLab needs "
+                "this version of snapkit in the environment of the Jupyter server too.</p>"
+            )
         address = html.escape(self.through_jupyter(base_url))
         return f'<iframe src="{address}" title="Nomad" style="width:100%;height:720px;border:1px solid #ccc"></iframe>'
 
 
-def _jupyter_base_url() -> str | None:
-    """Return the base URL of the Jupyter server that started this kernel."""
-    try:
-        from jupyter_server.serverapp import list_running_servers
-    except ImportError:
-        return None
-    parent = os.environ.get("JPY_PARENT_PID")
-    return next((str(server["base_url"]) for server in list_running_servers() if str(server["pid"]) == parent), None)
+def _blocked_notice(prefix: str) -> str:
+    """Return what the page shows if it can't load web_ui.js, which removes this."""
+    without_key = html.escape(prefix.rpartition("/")[0])
+    return (
+        '<p id="snapkit-blocked" role="alert" style="position:fixed;inset:0;margin:0;padding:16px;background:#fff;'
+        """font:15px/1.5 sans-serif"><b>Nomad's web UI could not load its files.</b> This frame sends no cookies. """
+        f"If Jupyter is behind a sign-in proxy, the proxy must pass all requests below <code>{without_key}/</code> "
+        "without a sign-in. A random key in their URLs protects them.</p>"
+    )
 
 
 def _loader(source: str | os.PathLike[str] | None, stack: ExitStack) -> tuple[Callable[[str], bytes], str]:

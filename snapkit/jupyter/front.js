@@ -62,6 +62,20 @@ function listenDirectly(model) {
   whole.comm?.on_msg(inherited._handle_comm_msg.bind(whole));
 }
 
+// `navigator.clipboard` exists only over HTTPS and on localhost.
+async function copyToClipboard(text) {
+  if (navigator.clipboard) return navigator.clipboard.writeText(text);
+  const fill = (event) => {
+    event.clipboardData.setData("text/plain", text);
+    event.preventDefault();
+    event.stopPropagation();
+  };
+  window.addEventListener("copy", fill, true);
+  const copied = document.execCommand("copy");
+  window.removeEventListener("copy", fill, true);
+  if (!copied) throw new Error("The browser refused to copy.");
+}
+
 // Save a string from the kernel: CSV as a file, anything else to the clipboard.
 async function takeAway({ form, text }, status) {
   if (form === "csv") {
@@ -72,7 +86,7 @@ async function takeAway({ form, text }, status) {
   }
   const before = status.textContent;
   try {
-    await navigator.clipboard.writeText(text);
+    await copyToClipboard(text);
     status.textContent = "Copied";
   } catch {
     status.textContent = "The browser does not allow copying here";

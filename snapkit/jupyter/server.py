@@ -49,15 +49,16 @@ def _jupyter_server_extension_points() -> list[dict[str, str]]:
     return [{"module": "snapkit.jupyter.server"}]
 
 
-def _isolate_viewers(sessions: Any) -> None:
-    """Start the kernels of viewer.js with PYTHONSAFEPATH.
+def _extend_kernel_environment(sessions: Any, base_url: str) -> None:
+    """Tell all kernels that this server proxies the web UI, and start those of viewer.js with PYTHONSAFEPATH.
 
-    They work next to evidence, where `python -m ipykernel_launcher` would run a file of that name.
+    These work next to evidence, where `python -m ipykernel_launcher` would run a file of that name.
     """
     usual_environment = sessions.get_kernel_env
 
     def environment(path: str | None, name: str | None = None) -> dict[str, str]:
         variables = dict(usual_environment(path, name))
+        variables["JPY_SNAPKIT_BASE_URL"] = base_url  # for emulator/web_ui.py
         if (name or "").endswith(" (snapkit viewer)"):
             variables["PYTHONSAFEPATH"] = "1"
         return variables
@@ -66,8 +67,9 @@ def _isolate_viewers(sessions: Any) -> None:
 
 
 def _load_jupyter_server_extension(app: Any) -> None:
-    _isolate_viewers(app.session_manager)
-    base = url_path_join(app.web_app.settings["base_url"], "snapkit")
+    base_url = app.web_app.settings["base_url"]
+    _extend_kernel_environment(app.session_manager, base_url)
+    base = url_path_join(base_url, "snapkit")
     app.web_app.add_handlers(
         ".*$",
         [

@@ -133,10 +133,18 @@ def hide_static() -> Any:
     return create_widget("live")
 
 
-#: Hides a widget until a kernel responds. Without a kernel, JupyterLab would show "model not found".
+_OUTPUT = ".jp-OutputArea-child"
+#: A static version whose widget JupyterLab can't draw. It shows an error without anywidget, and else the empty HTML.
+_UNSUPPORTED = f"{_OUTPUT}:has(+{_OUTPUT} .jupyter-widgets-error-widget,+{_OUTPUT}>.lm-Widget.jp-RenderedHTML:empty)"
+#: The first rule hides a widget until a kernel responds. Without a kernel, JupyterLab would show "model not found".
 _STYLE = (
-    "<style>.jp-OutputArea-child:has(.snapkit-static)+.jp-OutputArea-child:not(:has(.snapkit-live))"
-    "{display:none}</style>"
+    f"<style>{_OUTPUT}:has(.snapkit-static)+{_OUTPUT}:not(:has(.snapkit-live)){{display:none}}"
+    f"{_UNSUPPORTED} .snapkit-hint{{display:none}}"
+    f"{_UNSUPPORTED} .snapkit-unsupported{{display:block!important}}</style>"
+)
+_HOW_TO_SUPPORT = (
+    '<p class="snapkit-unsupported" hidden><b>Jupyter could not load the interactive view.</b> It needs '
+    "<code>anywidget</code> and <code>ipywidgets</code> in the environment of the Jupyter server too.</p>"
 )
 
 
@@ -151,7 +159,7 @@ class Displayed:
     ) -> None:
         from IPython.display import DisplayHandle, display
 
-        self._hint = f"<p><small>{hint}</small></p>" if hint else ""
+        self._hint = f'<p class="snapkit-hint"><small>{hint}</small></p>' if hint else ""
         self._handle = DisplayHandle()  # type: ignore[no-untyped-call]
         static = self._static(html, text)
         display(static, raw=True, display_id=self._handle.display_id)  # type: ignore[no-untyped-call]
@@ -164,5 +172,5 @@ class Displayed:
         self._handle.update(self._static(html, text), raw=True)  # type: ignore[no-untyped-call]
 
     def _static(self, html: str, text: str) -> dict[str, str]:
-        content = f"{_STYLE}{self._hint}{without_math(html)}"
+        content = f"{_STYLE}{_HOW_TO_SUPPORT}{self._hint}{without_math(html)}"
         return {"text/html": f'<div class="snapkit-static">{content}</div>', "text/plain": text}

@@ -8,7 +8,7 @@ import nbformat
 import pytest
 
 from snapkit.jupyter import prepare_lab
-from tests.browser.driving import CHROMIUM, WAIT, Lab, running_lab
+from tests.browser.driving import CHROMIUM, HOST, WAIT, Lab, running_lab
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -40,7 +40,7 @@ def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[object]:
     playwright.expect.set_options(timeout=WAIT)  # The kernel of a busy machine can need more than the usual 5 seconds.
     with playwright.sync_playwright() as driver:
         environment = os.environ | {"TMPDIR": str(tmp_path_factory.mktemp("browser"))}
-        options = ["--no-sandbox", "--disable-gpu"]
+        options = ["--no-sandbox", "--disable-gpu", "--no-proxy-server", f"--host-resolver-rules=MAP {HOST} 127.0.0.1"]
         chromium = driver.chromium.launch(executable_path=CHROMIUM, args=options, env=environment)
         yield chromium
         chromium.close()

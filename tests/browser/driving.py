@@ -21,6 +21,7 @@ from tests.conftest import ROOT
 from tests.support.ports import free_port
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
+HOST = "hub.test"  # Chromium resolves it to loopback, but does not trust it as it trusts localhost.
 TOKEN = "for-this-test-alone"
 PICTURES = os.environ.get("SNAPKIT_SCREENSHOTS")  # a folder for screenshots
 COLOURS = 256  # Fewer colours make the files smaller.
@@ -104,18 +105,27 @@ class Lab:
 
 
 @contextmanager
-def running_lab(folder: Path, notebooks: Path) -> Iterator[Lab]:
-    """Start JupyterLab with a folder of notebooks, and with its own settings below `folder`."""
+def running_lab(folder: Path, notebooks: Path, python: Path | None = None) -> Iterator[Lab]:
+    """Start JupyterLab with a folder of notebooks, and with its own settings below `folder`.
+
+    With `python`, it is the plain JupyterLab of that environment, and not that of `snapkit lab`.
+    """
     port = free_port()
     options = [f"--ServerApp.port={port}", "--ServerApp.open_browser=False", f"--IdentityProvider.token={TOKEN}"]
     options += ["--allow-root", "--ServerApp.port_retries=0", "--LabApp.expose_app_in_browser=True"]
-    environment = lab_environment() | {
+    options += [f"--ServerApp.local_hostnames={HOST}"]
+    command = lab_command(notebooks, options)
+    environment = lab_environment()
+    if python is not None:
+        command = [str(python), *(word for word in command[1:] if "labextensions" not in word)]
+        environment = dict(os.environ)
+    environment |= {
         "JUPYTER_CONFIG_DIR": str(folder / "config"),
         "JUPYTER_DATA_DIR": str(folder / "share"),
         "LOGNAME": "analyst",  # This name appears in a case file.
     }
     log = (folder / "lab.log").open("wb")
-    process = subprocess.Popen(lab_command(notebooks, options), stdout=log, stderr=log, env=environment, cwd=folder)
+    process = subprocess.Popen(command, stdout=log, stderr=log, env=environment, cwd=folder)
     address = f"http://127.0.0.1:{port}"
     try:
         for _ in range(600):

@@ -46,7 +46,9 @@ SANS = ("Inter", "Segoe UI", "Helvetica Neue", "Roboto", "Liberation Sans", "Ari
 MONO = ("Menlo", "Consolas", "Liberation Mono", "DejaVu Sans Mono")
 
 #: The ancestors of an output in a dark JupyterLab and in a dark VS Code.
-_DARK_HOSTS = ('[data-jp-theme-light="false"]', ".vscode-dark")
+_DARK_HOSTS = ('[data-jp-theme-light="false"]', ".vscode-dark", '[data-vscode-theme-kind="vscode-high-contrast"]')
+#: VS Code puts widgets on white in every theme.
+_ON_WHITE = ".cell-output-ipywidget-background *"
 
 #: How a job's state is drawn. `idle` is an outline, and `absent` is nothing.
 Tone: TypeAlias = Literal["down", "impaired", "healthy", "idle", "absent"]
@@ -69,7 +71,7 @@ def tone_of(state: str, is_down: bool) -> tuple[Tone, str]:
 
 def notebook_css(selector: str = ".sk") -> str:
     """Return the rules that define the variables on a selector, and follow the theme of the notebook."""
-    in_dark_hosts = ",".join(f"{host} :is({selector})" for host in _DARK_HOSTS)
+    in_dark_hosts = f":is({','.join(_DARK_HOSTS)}) :is({selector}):not({_ON_WHITE})"
     return f"{selector}{{{_type_variables()}{_colour_variables(LIGHT)}}}{in_dark_hosts}{{{_colour_variables(DARK)}}}"
 
 

@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
 
 from snapkit._internal.display import theme
 from snapkit._internal.display.frames import own_frame
@@ -91,6 +92,12 @@ class Chart:
 
         return own_frame(pd.DataFrame(self._data, copy=True))
 
+    def _repr_html_(self) -> str:
+        """Return the image in an element that shrinks to the cell's width. JupyterLab does not shrink a bare SVG."""
+        svg = " ".join(self._repr_svg_().split())
+        source = quote(svg, safe=' "/:;=,()')
+        return f'<img alt="{escaped(self._title)}" style="max-width:100%" src=\'data:image/svg+xml,{source}\'>'
+
     def _repr_svg_(self) -> str:
         """Return the chart as an image. Its media query gets the colour scheme of the page that embeds it."""
         svg = self._svg_for_browser()
@@ -99,7 +106,7 @@ class Chart:
         return svg.replace("</style>", f"@media screen and (prefers-color-scheme:dark){{{rules}}}</style>", 1)
 
     def _repr_png_(self) -> bytes:
-        """Return the chart as PNG. JupyterLab shows no SVG in an untrusted notebook until it is run."""
+        """Return the chart as PNG, for viewers that show neither HTML nor SVG."""
         rendered = self._rendered("png", dpi=PIXELS_PER_INCH)
         from PIL import Image  # it comes with matplotlib
 

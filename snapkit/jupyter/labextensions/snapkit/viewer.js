@@ -13,6 +13,7 @@
   const NAME = "Nomad snapshot"; // the name of the file type, and of the viewer under "Open With"
   const SNAPSHOT = /\.snap(\.age)?$/i;
   const STORIES = { actions: "Compare snapshots", first: "What happened" }; // a view of changes -> its title
+  const WIDGET_MANAGER = "@jupyter-widgets/jupyterlab-manager";
   const ICON = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 24 24" width="16">
     <path class="jp-icon3 jp-icon-selectable" fill="#616161"
       d="M12 2 20.5 6.7 12 11.4 3.5 6.7zM3 8.2 11.2 12.8V22L3 17.4zM21 8.2 12.8 12.8V22L21 17.4z"/>
@@ -28,7 +29,7 @@
   /** Return a module of JupyterLab. Like webpack, prefer the version that is loaded already, then the newest. */
   async function shared(name) {
     const versions = scope[name];
-    if (!versions) throw new Error(`JupyterLab has no ${name}. Install ipywidgets where it runs.`);
+    if (!versions) throw new Error(`JupyterLab has no ${name}.`);
     const newestLast = new Intl.Collator("en", { numeric: true }).compare;
     const found = Object.keys(versions).sort(newestLast);
     const chosen = versions[found.find((version) => versions[version].loaded) ?? found.at(-1)];
@@ -44,6 +45,7 @@
       ["@jupyterlab/ui-components", "@jupyterlab/services", "@jupyterlab/rendermime", "@lumino/widgets", "@lumino/signaling"]
         .map(shared),
     );
+    const { UUID } = await shared("@lumino/coreutils"); // `crypto.randomUUID` needs HTTPS or localhost
     const { ICommandPalette, MainAreaWidget, SessionContext, WidgetTracker, showErrorMessage } = apputils;
 
     /** A page with the browser of some files. `view` is a key of STORIES, or "" for a single file. */
@@ -55,7 +57,7 @@
         this.addClass("snapkit-Viewer");
         // The kernel works in the directory above, because the directory of a snapshot may be evidence.
         this._folder = PathExt.dirname(PathExt.dirname(paths[0]));
-        const path = PathExt.join(this._folder, crypto.randomUUID()); // a page has its own kernel
+        const path = PathExt.join(this._folder, UUID.uuid4()); // a page has its own kernel
         // By the end of this name, snapkit/jupyter/server.py knows that the kernel needs PYTHONSAFEPATH.
         const name = `${PathExt.basename(paths[0])} (snapkit viewer)`;
         this._session = new SessionContext({
@@ -74,7 +76,10 @@
 
       /** Start the kernel, and connect the widgets to it. */
       async _start(context, rendermime) {
-        const { registerWidgetManager } = await shared("@jupyter-widgets/jupyterlab-manager");
+        if (!scope[WIDGET_MANAGER] || !window._JUPYTERLAB.anywidget) {
+          throw new Error("The viewer needs anywidget and ipywidgets in the environment of the Jupyter server.");
+        }
+        const { registerWidgetManager } = await shared(WIDGET_MANAGER);
         this._widgets = registerWidgetManager(context, rendermime, []);
         const undecided = await this._session.initialize();
         if (undecided) await new apputils.SessionContextDialogs().selectKernel(this._session);
@@ -117,7 +122,7 @@
           sayOpening(); // `execute()` has removed it
           await shown;
         } catch (error) {
-          if (!this.isDisposed) say(`The kernel has stopped. ${error.message}`);
+          if (!this.isDisposed) say(`\nThe snapshot was not opened. ${error.message}`);
         }
       }
 
@@ -350,6 +355,8 @@
       commands.addCommand("snapkit:story", {
         execute: ({ view, paths }) => {
           const id = ["snapkit", view, ...paths].join(" ");
+          // The shell of Notebook 7 takes only one widget, which has the tabs "Files" and "Running".
+          const treeTabs = shell.currentWidget?.hasClass("jp-TreePanel") ? shell.currentWidget : null;
           if (!stories.find((story) => story.id === id)) {
             const content = makePage(view, paths);
             const story = new MainAreaWidget({ content });
@@ -357,10 +364,12 @@
             story.title.icon = view === "first" ? icons.historyIcon : icons.copyIcon;
             content.fill(story.toolbar);
             story.id = id;
-            shell.add(story);
+            if (treeTabs) treeTabs.addWidget(story);
+            else shell.add(story);
             stories.add(story);
           }
-          shell.activateById(id);
+          if (treeTabs) treeTabs.currentWidget = stories.find((story) => story.id === id);
+          else shell.activateById(id);
         },
       });
       restorer?.restore(stories, {
