@@ -1,0 +1,78 @@
+"""What the prompts take as an answer, and what a command finds of an interrupted one."""
+
+import os
+from unittest import mock
+
+import pytest
+import typer
+
+from snapkit.cli.restore_dialog import TerminalDialog, ask
+from snapkit.restore import procedure
+from snapkit.restore.dialog import RestartOffer
+from snapkit.restore.options import Options
+from snapkit.restore.state.interrupted import find_interrupted, was_prompted
+
+
+def interrupt(runs, **options):
+    with (
+        mock.patch("snapkit.restore.procedure.check_state", side_effect=KeyboardInterrupt),
+        pytest.raises(KeyboardInterrupt),
+    ):
+        runs.apply(**options)
+
+
+def test_only_the_latest_restore_of_these_servers_counts_as_interrupted(runs):
+    new = runs.journal.with_name("new.jsonl")
+    new.with_name("events.jsonl").write_text("[1]\n")
+    interrupt(runs)
+    assert find_interrupted(runs.client, new).journal == runs.journal
+    with mock.patch("snapkit.restore.state.interrupted.live_server_ids", return_value=frozenset(["other"])):
+        assert find_interrupted(runs.client, new) is None
+    runs.apply(journal=new, allow_changes=True)
+    assert find_interrupted(runs.client, new) is None
+
+
+@pytest.mark.parametrize("is_person", [True, False])
+def test_the_journal_tells_a_person_from_a_script_with_a_terminal(runs, is_person):
+    dialog = TerminalDialog(may_offer=True)
+    if is_person:
+        dialog.prompted()
+    interrupt(runs, dialog=dialog)
+    assert was_prompted(runs.journal) is is_person
+
+
+@pytest.mark.essential
+def test_keys_that_were_typed_early_answer_nothing(monkeypatch):
+    ours, theirs = os.openpty()
+    confirm = typer.confirm
+
+    def decline(*arguments, **options):
+        os.write(ours, b"n\n")
+        return confirm(*arguments, **options)
+
+    monkeypatch.setattr(typer, "confirm", decline)
+    with os.fdopen(ours), os.fdopen(theirs) as terminal:
+        monkeypatch.setattr("sys.stdin", terminal)
+        os.write(ours, b"\ny\n")
+        assert ask("Restart it?", default=True) is False
+
+
+def test_ctrl_c_declines_the_later_questions_too(monkeypatch):
+    monkeypatch.setattr(typer, "confirm", mock.Mock(side_effect=[typer.Abort, True]))
+    dialog = TerminalDialog(may_offer=True)
+    offer = RestartOffer((("shop", "web"),), (), default=True)
+    assert [dialog.accepts(offer), dialog.accepts(offer)] == [False, False]
+
+
+@pytest.mark.parametrize(("is_person", "raise_index"), [(True, False), (False, False), (True, True)])
+def test_on_new_servers_a_prompt_implies_the_repair_that_spares_sticky_jobs(is_person, raise_index):
+    replacement = mock.MagicMock(has_new_servers=True, dialog=TerminalDialog(may_offer=False))
+    replacement.run.options = Options(raise_index=raise_index)
+    replacement.done_since_upload.return_value = []
+    replacement.dialog.was_prompted = is_person
+    steps = ("replace_state", "check_state", "wake_clients", "repair_jobs", "check_goal", "finish")
+    mocks = {step: mock.MagicMock() for step in steps}
+    with mock.patch.multiple(procedure, has_unknown_clients=lambda _: True, **mocks):
+        procedure.carry_out(replacement)
+    repairs = [call.kwargs["awaits_data"] for call in mocks["repair_jobs"].call_args_list]
+    assert repairs == ([True] if is_person and not raise_index else [])
