@@ -198,7 +198,7 @@ class Report:
 
     @property
     def verdict(self) -> str:
-        """Whether the snapshot would restore, a server would start, or the cluster is as expected after a restore."""
+        """What the checks found in a snapshot, in a data directory, or in the cluster after a restore."""
         if self.server is not None:
             return " ".join(self.server.lines())
         warnings = ""
@@ -212,9 +212,10 @@ class Report:
         if not self.ok:
             stop = ", so the restore does not start" if "preflight" in self.levels else ""
             return f"It would not restore{into}, or data would be lost{stop}."
+        scope = f" for a restore{into}" if into else ""
         if set(LEVELS) <= set(self.levels):
-            return f"It would restore{into}{warnings}."
-        return f"It would restore{into}{warnings}. Checked only: {', '.join(self.levels)}."
+            return f"No error was found{scope}{warnings}."
+        return f"No error was found{scope}{warnings}. Checked only: {', '.join(self.levels)}."
 
     @property
     def not_checked(self) -> str:

@@ -366,12 +366,15 @@ def verdict(*severities: Severity, levels: tuple[str, ...] = LEVELS, target: str
 
 
 def test_the_verdict_claims_only_what_was_checked() -> None:
-    assert verdict() == verdict("note") == "It would restore."
-    assert verdict("warning", "note", target="1.6.2") == "It would restore into 1.6.2, but read the warnings."
+    assert verdict() == verdict("note") == "No error was found."
+    assert (
+        verdict("warning", "note", target="1.6.2")
+        == "No error was found for a restore into 1.6.2, but read the warnings."
+    )
     assert verdict("note", "error") == "It would not restore, or data would be lost."
-    assert verdict(levels=LEVELS[:2]) == "It would restore. Checked only: archive, framing."
+    assert verdict(levels=LEVELS[:2]) == "No error was found. Checked only: archive, framing."
     assert verdict("error", levels=(*LEVELS, "preflight")).endswith(", so the restore does not start.")
-    assert verdict(levels=(*LEVELS, "preflight")) == "It would restore."
+    assert verdict(levels=(*LEVELS, "preflight")) == "No error was found."
     assert verdict(levels=("check",)) == "The state is correct."
     assert verdict("warning", levels=("check",)) == "The state is correct, but read the warnings."
     assert verdict("error", levels=("check",)) == "The cluster is not in the expected state."

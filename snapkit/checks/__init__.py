@@ -7,7 +7,7 @@ import hashlib
 import os
 import re
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
@@ -24,7 +24,13 @@ from snapkit.archive.age_encryption import Identity
 from snapkit.archive.data_directory import find_data_directory
 from snapkit.checks import archive_file, references, state_bin, target_release  # noqa: F401 - they register checks
 from snapkit.checks.check_input import CheckInput
-from snapkit.checks.data_directory import CheckedState, DirectoryCheck, TargetRelease, usable_keystore
+from snapkit.checks.data_directory import (
+    CheckedState,
+    DirectoryCheck,
+    TargetRelease,
+    compare_with_backup,
+    usable_keystore,
+)
 from snapkit.checks.decoding import Decoding
 from snapkit.checks.registry import CHECKS, DIRECTORY, LEVELS, REHEARSAL, Check, columns_of
 from snapkit.checks.source_pass import read_source
@@ -32,6 +38,7 @@ from snapkit.errors import SnapshotError
 from snapkit.findings import MORE_FINDINGS, SEVERITIES, Finding, Report
 from snapkit.snapshot import Snapshot, enter_snapshot
 from snapkit.snapshot.release import KNOWN, parse
+from snapkit.snapshot.root_keys import needed_kms
 
 __all__ = ["CHECKS", "LEVELS", "Check", "find_damage", "verify"]
 
@@ -71,7 +78,7 @@ def verify(
     Most calls need only the file and `target`. The last four parameters serve other parts of snapkit.
 
     For a server's data directory, the last level also checks the Raft log, Raft snapshots, keystore and peers.
-    `Report.server` then reports whether Nomad will start on it.
+    `Report.server` then has the result.
 
     Args:
         src: Anything that `snapkit.open()` accepts.
@@ -79,7 +86,7 @@ def verify(
             release that wrote the snapshot.
         keystore: A copy of a server's keystore directory, for root keys that are not in the snapshot.
         digest: The expected SHA-256 of the file: hex, or the value of a Digest header.
-        against: An earlier snapshot of the same cluster.
+        against: An earlier snapshot of the same cluster. For a data directory, the newest backup.
         level: The last level to check: `archive`, `framing`, `records` or `references`.
         now: The current time, for a note on the snapshot's age.
         most: The maximum number of findings to list per check. A final finding has the total.
@@ -108,14 +115,13 @@ def verify(
     if isinstance(src, str | os.PathLike) and "://" not in os.fspath(src):
         path = Path(src)
     if path is not None and level == LEVELS[-1] and not state_only and (directory := find_data_directory(path)):
-        check = DirectoryCheck(
-            directory, archive.describe(src), TargetRelease(target or "", release, enterprise), limits, most
-        )
-        options: dict[str, object] = {"digest": digest, "against": against, "identity": identity, "progress": progress}
+        check = DirectoryCheck(directory, TargetRelease(target or "", release, enterprise), limits, most)
+        options: dict[str, object] = {"digest": digest, "identity": identity, "progress": progress}
         options |= {"keystore": keystore or usable_keystore(directory), "on_records": on_records}
         options["on_snapshot"] = on_snapshot
         verify_state = partial(verify, target=target, now=now, most=most, limits=limits, state_only=True)
-        return _verify_directory(path, check, verify_state, options, on_input, target or "")
+        report = _verify_directory(path, check, verify_state, options, on_input, target or "")
+        return report if against is None else _compared(report, against, identity)
     with ExitStack() as stack:  # a Snapshot in `against` stays open
         content = stack.enter_context(
             read_source(
@@ -179,17 +185,20 @@ def _verify_directory(
     """
 
     def check_state(source: Path, newest: bool = False) -> CheckedState:
-        facts: list[tuple[str, frozenset[str]]] = []
+        state = CheckedState(Report("", ()))
 
         def record_facts(subject: CheckInput) -> None:
+            nonlocal state
             if subject.framed is not None:
                 keys = frozenset(map(str, subject.column("root_key_meta", "KeyID")))
-                facts.append((subject.meta.cluster_id or "", keys))
+                state = CheckedState(
+                    state.report, subject.meta.cluster_id or "", keys, _kms(subject), subject.meta.created
+                )
             if newest and on_input is not None:
                 on_input(subject)
 
         report = verify_state(source, on_input=record_facts, **(options if newest else {}))
-        return CheckedState(report, *next(iter(facts), ("", frozenset())))
+        return state._replace(report=report)
 
     checked: dict[Path, CheckedState] = {}
     report = Report(archive.describe(path), (), target, levels=())
@@ -205,6 +214,24 @@ def _verify_directory(
     return replace(
         report, finding_list=ordered, levels=(*report.levels, DIRECTORY), checks=tuple(checks), server=status
     )
+
+
+def _kms(subject: CheckInput) -> frozenset[str]:
+    """Return the KMS providers that the root keys of a state need."""
+    providers: frozenset[str] = frozenset()
+    with suppress(SnapshotError):  # Other checks report a damaged key.
+        for copies in subject.keyring.wrapped.values():
+            providers |= needed_kms(copies)
+    return providers
+
+
+def _compared(report: Report, against: Source | Snapshot, identity: Identity | None) -> Report:
+    """Add the comparison with a backup to the report on a data directory."""
+    assert report.server is not None
+    with ExitStack() as stack:
+        findings = compare_with_backup(report.server, enter_snapshot(stack, against, identity=identity))
+    ordered = sorted([*findings, *report.finding_list], key=_sort_key)
+    return replace(report, finding_list=tuple(ordered))
 
 
 def find_damage(report: Report) -> set[str]:

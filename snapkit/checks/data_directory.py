@@ -1,4 +1,4 @@
-"""Checks a server's data directory: whether Nomad starts on it, what is lost, and what to do next.
+"""Checks a server's data directory: what is damaged, whether that stops Nomad, and what is lost.
 
 At startup, a server loads its keystore, opens its log, and restores the first of its two newest Raft snapshots whose
 checksum is valid. Then it reads every entry after that state, and applies it once there is a leader.
@@ -10,12 +10,16 @@ from __future__ import annotations
 
 import json
 import shlex
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
+from snapkit._internal.display.dates import format_iso
 from snapkit._internal.display.server_status import RaftPeer, ServerStatus, Starts
+from snapkit._internal.display.text import listed
+from snapkit._internal.procedures import INSTALL_PEERS, START_EMPTY_SERVER
 from snapkit._internal.raftlog.continuity import continuity, is_jump
 from snapkit._internal.raftlog.entries import RAFT_DB
 from snapkit._internal.raftlog.requests import ENTERPRISE_REQUESTS
@@ -23,16 +27,28 @@ from snapkit.archive import Limits
 from snapkit.archive.data_directory import DataDirectory, loaded_state, read_small_file
 from snapkit.archive.raft_snapshots import PEERS_INFO
 from snapkit.checks.directory_log import LogSummary, summarize_log
+from snapkit.checks.directory_owner import unreadable_by_owner
 from snapkit.checks.directory_peers import parse_peers_file, peers_in, with_new_addresses
 from snapkit.checks.registry import CHECKS
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import MORE_FINDINGS, Finding, Report, Severity
+from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import UUID
 from snapkit.snapshot.release import allows, parse
-from snapkit.snapshot.root_keys import AEAD, SUFFIX, AlteredError, KeyringError, WrongKeyError, key_in_file
+from snapkit.snapshot.root_keys import (
+    AEAD,
+    SUFFIX,
+    AlteredError,
+    KeyringError,
+    WrappedKey,
+    WrongKeyError,
+    key_in_file,
+    needed_kms,
+)
 
 RAFT_PROTOCOL = 3  # the newest version, and the default since Nomad 1.3
 WAL_SINCE = (2, 0)
+_USE_RUNBOOK = "Use the runbook server-will-not-start."
 
 
 class CheckedState(NamedTuple):
@@ -41,6 +57,8 @@ class CheckedState(NamedTuple):
     report: Report
     cluster_id: str = ""
     keystore_keys: frozenset[str] = frozenset()  # the root keys that only the keystore has
+    kms: frozenset[str] = frozenset()  # the KMS providers that its root keys need
+    created: datetime | None = None
 
 
 class TargetRelease(NamedTuple):
@@ -54,8 +72,10 @@ class TargetRelease(NamedTuple):
 class DirectoryCheck:
     """The checks of one data directory."""
 
-    def __init__(self, directory: DataDirectory, name: str, target: TargetRelease, limits: Limits, limit: int) -> None:
-        self._directory, self._name, self._target, self._limit = directory, name, target, limit
+    def __init__(self, directory: DataDirectory, target: TargetRelease, limits: Limits, limit: int) -> None:
+        self._directory = directory
+        self._target = target
+        self._limit = limit
         self.states = directory.saved_states(limits)
         self._loaded = loaded_state(self.states)
         self._start = self._loaded.index if self._loaded else 0
@@ -66,6 +86,7 @@ class DirectoryCheck:
         self._verdicts: set[Starts] = set()
         self._steps: list[str] = []  # the advice of the findings that prevent Nomad from starting
         self._needs_rescue = False
+        self._key_files: dict[str, list[WrappedKey]] = defaultdict(list)  # the intact ones, by the ID of the key
 
     def run(self, check_state: Callable[[Path], CheckedState]) -> tuple[list[Finding], ServerStatus]:
         """Return the findings and the verdict. `check_state` runs the checks of a snapshot on a Raft snapshot."""
@@ -74,13 +95,14 @@ class DirectoryCheck:
         self._check_log()
         self._check_requests()
         self._check_keystore(state.keystore_keys)
+        self._check_owner()
         node_id = self._check_node_id()
         peers = self._check_peers(node_id)
         for check, count in self._counts.items():
             if count > self._limit:
                 message = f"found {count:,} times; the first {self._limit:,} are listed"
                 self._findings.append(CHECKS[check].finding(MORE_FINDINGS, message))
-        return self._findings, self._status(node_id, state.cluster_id or self._log.cluster_id, peers)
+        return self._findings, self._status(node_id, state, peers)
 
     def _report(
         self, check: str, place: Path, message: str, starts: Starts, advice: str = "", severity: Severity | None = None
@@ -93,7 +115,7 @@ class DirectoryCheck:
         self._verdicts.add(starts)
         if check in ("directory.log", "directory.log-missing", "directory.gap", "directory.state"):
             self._needs_rescue |= starts != "yes"
-        elif starts != "yes":
+        elif starts != "yes" and finding.advice:
             self._steps.append(finding.advice)
 
     # -- the state and the log
@@ -132,7 +154,7 @@ class DirectoryCheck:
             self._report("directory.unchecked", path, log.unread, "unknown")
         if len(self._logs) > 1:
             message = f"There is a {RAFT_DB} too, which was not checked. With the WAL backend, Nomad refuses to start"
-            self._report("directory.unchecked", path, message, "unknown", "Move the unused log aside.")
+            self._report("directory.unchecked", path, message, "unknown")
         elif path.is_dir() and self._target.version and self._target.version < WAL_SINCE:
             self._report("directory.release", path, f"Nomad {self._target.name} ignores a WAL", "unknown")
         for message, effect, last in log.damage:
@@ -180,21 +202,20 @@ class DirectoryCheck:
 
     def _check_keystore(self, keys_of_state: frozenset[str]) -> None:
         keystore = self._directory.keystore
-        intact: set[str] = set()
         damaged: dict[Path, KeyringError] = {}
         for file in sorted(keystore.glob(f"*{SUFFIX}")):
             key_id = file.name.partition(".")[0]
             if not UUID.fullmatch(key_id):
                 continue  # Nomad ignores it too
             try:
-                _read_key(file)
-                intact.add(key_id)
+                key = _read_key(file)
+                self._key_files[key_id].append(key)
             except KeyringError as error:
                 damaged[file] = error
             except SourceError as error:
                 self._report("directory.unchecked", file, error.message, "unknown")
         for file, damage in damaged.items():
-            has_other_file = file.name.partition(".")[0] in intact
+            has_other_file = file.name.partition(".")[0] in self._key_files
             is_rejected = isinstance(damage, WrongKeyError | AlteredError) or not _is_json(file)
             starts: Starts = "no" if is_rejected and not has_other_file else "unknown"
             self._report("directory.keystore", file, damage.message, starts)
@@ -202,6 +223,16 @@ class DirectoryCheck:
         for key_id in sorted(needed):
             if needed[key_id] and not any(file.name.startswith(key_id) for file in keystore.glob(f"*{SUFFIX}")):
                 self._report("directory.key-missing", keystore, f"The file of the root key {key_id} is missing", "yes")
+
+    def _check_owner(self) -> None:
+        server = self._directory.server.absolute()
+        files = unreadable_by_owner(server)
+        if not files:
+            return
+        names = [str(file.relative_to(server)) for file in files]
+        message = f"The owner of this directory can't read {listed(names, 3)}"
+        command = shlex.join(["chown", "-hR", f"--reference={server}", *map(str, files)])
+        self._report("directory.owner", server, message, "unknown", f"Unless Nomad runs as root, run `{command}`.")
 
     def _read(self, path: Path) -> str | None:
         try:
@@ -248,7 +279,7 @@ class DirectoryCheck:
         has_ids = any(peer.id != peer.address for peer in peers)
         if node_id and has_ids and node_id not in {peer.id for peer in peers}:
             message = f"This server ({node_id}) is not in the Raft configuration, so it can't become the leader"
-            self._report("directory.peers", place, message, "unknown")
+            self._report("directory.peers", place, message, "unknown", _USE_RUNBOOK)
         return peers
 
     def _check_peers_file(self, protocol: int) -> list[RaftPeer]:
@@ -275,30 +306,68 @@ class DirectoryCheck:
 
     # -- the verdict
 
-    def _status(self, node_id: str, cluster_id: str, peers: list[RaftPeer]) -> ServerStatus:
+    def _status(self, node_id: str, loaded: CheckedState, peers: list[RaftPeer]) -> ServerStatus:
         base = max((state for state in self.states if not state.damage), key=lambda state: state.index, default=None)
         newest = max((state.index for state in self.states), default=0)
         coverage = continuity(self._log.runs, base.index if base else 0, self._log.lost_end, newest)
-        term = self._log.terms.get(coverage.reached) or (int(base.meta["Term"]) if base else 0)
+        term = int(base.meta["Term"]) if base else 0
+        time = loaded.created if coverage.reached == self._start else None
+        if last := self._log.ends.get(coverage.reached):
+            term = last.term
+            if last.time is not None:
+                time = datetime.fromtimestamp(last.time // 10**9, UTC)
         loss = "The log was not checked, so its newer writes are unknown." if self._log.unread else coverage.loss()
-        steps = list(dict.fromkeys(self._steps))
+        steps = list(self._steps)
         if self._needs_rescue or not (coverage.is_complete or self._log.unread):
-            rescue = f"`snapkit rebuild {shlex.quote(self._name)} rescued.snap`, and restore that into a new server."
-            if not coverage.reached:
-                rescue = "Restore a backup into a new server."
-            if coverage.stranded:
-                rescue += (
-                    f" With a backup of index {coverage.lost[-1][1]:,} or later, use `snapkit rebuild --base BACKUP`."
-                )
-            if len(peers) > 1:
-                rejoin = "If the other servers have a leader, move this directory aside and start Nomad: it catches up."
-                rescue = f"{rejoin} Otherwise: {rescue}"
-            steps.insert(0, rescue)
+            steps.insert(0, _USE_RUNBOOK)
         if not steps and any(peer.new_address for peer in peers):
-            steps.append(CHECKS["directory.peers"].advice)
-        starts: Starts = "no" if "no" in self._verdicts else "unknown" if "unknown" in self._verdicts else "yes"
-        progress = coverage.reached, term, coverage.lost, loss
-        return ServerStatus(starts, self._target.name, *progress, " ".join(steps), node_id, cluster_id, tuple(peers))
+            steps += [finding.advice for finding in self._findings if finding.check == "directory.peers"]
+        is_intact = not loss and self._verdicts <= {"yes"} and self._counts.keys() <= {"directory.peers"}
+        kms = self._needed_kms(loaded)
+        starts: Starts = "yes"
+        if "no" in self._verdicts:
+            starts = "no"
+        elif "unknown" in self._verdicts or kms:
+            starts = "unknown"
+        return ServerStatus(
+            starts,
+            self._target.name,
+            index=coverage.reached,
+            term=term,
+            lost=coverage.lost,
+            loss=loss,
+            next_step=" ".join(dict.fromkeys(steps)),
+            node_id=node_id,
+            cluster_id=loaded.cluster_id or self._log.cluster_id,
+            peers=tuple(peers),
+            time=format_iso(time) if time else "",
+            intact=is_intact,
+            kms=kms,
+        )
+
+    def _needed_kms(self, loaded: CheckedState) -> tuple[str, ...]:
+        # A key that the log deletes still counts, because a server first unwraps all keys of its Raft snapshot.
+        in_files = map(needed_kms, self._key_files.values())
+        providers = loaded.kms.union(*self._log.kms.values(), *in_files)
+        return tuple(sorted(providers))
+
+
+def compare_with_backup(status: ServerStatus, backup: Snapshot) -> list[Finding]:
+    """Return a finding if a backup is from another cluster than a data directory, or has entries that it lacks."""
+    check = CHECKS["archive.against"]
+    meta = backup.meta
+    if status.cluster_id and meta.cluster_id and status.cluster_id != meta.cluster_id:
+        message = f"The directory is from the cluster {status.cluster_id}, and {meta.source} from {meta.cluster_id}"
+        return [check.finding("", message)]
+    # Terms don't count: they start again on new servers, and the index does not.
+    if (meta.index or 0) <= status.index:
+        return []
+    message = f"The directory is older than {meta.source}: it lacks the entries {status.index + 1:,} to {meta.index:,}"
+    advice = _USE_RUNBOOK
+    if status.intact:
+        procedure = INSTALL_PEERS if len(status.peers) > 1 else START_EMPTY_SERVER
+        advice = f"If no other server has them, you need that backup. {procedure.reference}"
+    return [check.finding("", message, advice)]
 
 
 def usable_keystore(directory: DataDirectory) -> Path | None:
@@ -312,12 +381,13 @@ def usable_keystore(directory: DataDirectory) -> Path | None:
     return directory.keystore if files else None
 
 
-def _read_key(file: Path) -> None:
-    """Raise KeyringError if a key file is damaged, and SourceError if it can't be read."""
+def _read_key(file: Path) -> WrappedKey:
+    """Return the key in a file. Raise KeyringError if it is damaged, and SourceError if it can't be read."""
     read_small_file(file)  # rejects a pipe or a link
     key = key_in_file(file)
     if key.provider == AEAD:
         key.data_key()
+    return key
 
 
 def _text(version: tuple[int, ...]) -> str:

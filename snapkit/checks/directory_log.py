@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -16,7 +17,7 @@ from snapkit._internal.schema.codec import MSGSPEC_ERRORS, to_json, unpack
 from snapkit._internal.schema.types import ANY, BY_TABLE
 from snapkit.checks.decoding import decoder
 from snapkit.errors import ArchiveError, RecordError, SourceError, as_sentence
-from snapkit.snapshot.root_keys import AEAD, KeyringError, keys_in_record
+from snapkit.snapshot.root_keys import AEAD, KeyringError, WrappedKey, keys_in_record, needed_kms
 
 #: The requests whose fields have the types that the schema gives them, and whether they must have their object.
 _TYPED = dict.fromkeys(("JobRegister", "NodeRegister", "EvalUpdate", "VarApplyState", "ACLTokenBootstrap"), True)
@@ -30,7 +31,7 @@ class LogSummary:
     """A log without its entries. From `first_of_type` on, the fields describe the entries after the Raft snapshot."""
 
     runs: list[Run] = field(default_factory=list)  # the intact entries
-    terms: dict[int, int] = field(default_factory=dict)  # the term of the last entry of each run, by its index
+    ends: dict[int, Entry] = field(default_factory=dict)  # the last entry of each run, by its index
     damage: list[Damage] = field(default_factory=list)
     lost_end: int | None = None  # as in `Entries`
     unread: str = ""  # why the log could not be checked
@@ -39,6 +40,7 @@ class LogSummary:
     configuration: Any = None  # the newest Raft configuration, as JSON
     cluster_id: str = ""
     root_keys: dict[str, bool] = field(default_factory=dict)  # whether each root key needs a file in the keystore
+    kms: dict[str, frozenset[str]] = field(default_factory=dict)  # the KMS providers that each root key needs
 
 
 def summarize_log(path: Path, start: int) -> LogSummary:
@@ -54,8 +56,8 @@ def summarize_log(path: Path, start: int) -> LogSummary:
                 _add_entry(summary, entry)
             summary.lost_end = None
             add_to_runs(summary.runs, entry.index)
-            summary.terms.pop(entry.index - 1, None)
-            summary.terms[entry.index] = entry.term
+            summary.ends.pop(entry.index - 1, None)
+            summary.ends[entry.index] = entry
         summary.damage[:0] = scan.damage
         if scan.lost_end is not None:
             summary.lost_end = scan.lost_end
@@ -81,7 +83,10 @@ def _add_entry(summary: LogSummary, entry: Entry) -> None:
         with suppress(RecordError):
             summary.cluster_id = summary.cluster_id or str(field_of(fields_of(entry), "ClusterID") or "")
     elif request.table in _KEY_TABLES:
-        key_id, is_in_keystore = _root_key(request, entry)
+        key_id, copies = _root_key(request, entry)
+        is_in_state = any(copy.kek or copy.provider != AEAD for copy in copies)
+        is_in_keystore = request.action != Verb.DELETED and not is_in_state
+        summary.kms[key_id] = needed_kms(copies)
         summary.root_keys[key_id] = summary.root_keys.get(key_id, True) and is_in_keystore
 
 
@@ -112,11 +117,11 @@ def _check_types(request: RequestType, packed: memoryview) -> None:
         raise RecordError(f"it has no {request.field}")
 
 
-def _root_key(request: RequestType, entry: Entry) -> tuple[str, bool]:
-    """Return the ID of the root key in a request, and whether it needs a file. Raise KeyringError if it was altered."""
+def _root_key(request: RequestType, entry: Entry) -> tuple[str, Sequence[WrappedKey]]:
+    """Return the ID of the root key in a request, and its copies. Raise KeyringError if it was altered."""
     value = field_of(fields_of(entry), request.field)
     if request.action == Verb.DELETED:
-        return str(value), False
+        return str(value), []
     record = to_json(value, BY_TABLE[request.table].type)
     if not isinstance(record, dict):
         raise RecordError("it has no root key")
@@ -124,4 +129,4 @@ def _root_key(request: RequestType, entry: Entry) -> tuple[str, bool]:
     for copy in copies:
         if copy.provider == AEAD and copy.kek:
             copy.data_key()
-    return str(record.get("KeyID")), not any(copy.kek or copy.provider != AEAD for copy in copies)
+    return str(record.get("KeyID")), copies

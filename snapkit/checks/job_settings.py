@@ -29,10 +29,15 @@ class RetiredSetting:
     instead: str  # what to do about it
     is_used: Callable[[Any, Any], object]  # takes a job and one of its groups
     until: str = ""  # the first release in which it works again
+    backports: tuple[str, ...] = ()  # `since` for older minor releases
+
+    def first_release(self, release: tuple[int, ...]) -> str:
+        """Return `since`, or the backport to the minor version of a release."""
+        return next((each for each in self.backports if parse(each)[:2] == release[:2]), self.since)
 
     def applies_to(self, release: tuple[int, ...]) -> bool:
         works_again = self.until and release >= parse(self.until)
-        return release >= parse(self.since) and not works_again
+        return release >= parse(self.first_release(release)) and not works_again
 
     def __str__(self) -> str:
         return f"{self.name} does not work since Nomad {self.since}: {self.effect}. {self.instead}"
@@ -188,6 +193,18 @@ def _exceeds_max_count(job: Any, group: Any) -> bool:
     return group is groups[0] and sum(_number(each, "Count") for each in groups) > DEFAULT_JOB_MAX_COUNT
 
 
+def _docker_namespace_modes(job: Any, group: Any) -> str:
+    """Return the modes that Docker tasks set. The driver restricts every value, and not only `host`."""
+    configs = [_get(task, "Config") for task in _items(group, "Tasks") if _get(task, "Driver") == "docker"]
+    modes = ("pid_mode", "ipc_mode", "uts_mode", "userns_mode")
+    used = [mode for mode in modes if any(_get(config, mode) for config in configs)]
+    return " or ".join(used)
+
+
+def _has_negative_cores(job: Any, group: Any) -> bool:
+    return any(_number(task, "Resources", "Cores") < 0 for task in _items(group, "Tasks"))
+
+
 REJECTED = "servers reject the job when it is submitted again"
 RETIRED = (
     RetiredSetting(
@@ -337,6 +354,22 @@ RETIRED = (
         "Use a node attribute, such as ${node.unique.name}, ${attr.NAME} or ${meta.NAME}",
         _unsupported_attributes,
     ),
+    RetiredSetting(
+        "{} in a Docker task",
+        "2.0.4",
+        "the task fails to start, unless the client's Docker plugin has allow_privileged or lists the mode",
+        "Check the plugin's allowed_modes, which a snapshot does not show",
+        _docker_namespace_modes,
+        backports=("1.10.14", "1.11.8"),
+    ),
+    RetiredSetting(
+        "a negative value of cores",
+        "2.0.5",
+        REJECTED,
+        "Correct resources.cores",
+        _has_negative_cores,
+        backports=("1.10.15", "1.11.9"),
+    ),
 )
 
 
@@ -346,4 +379,5 @@ def retired_settings(job: Any, release: tuple[int, ...]) -> Iterator[tuple[str, 
     for group in _items(job, "TaskGroups"):
         for setting in settings:
             if found := setting.is_used(job, group):
-                yield str(_get(group, "Name")), replace(setting, name=setting.name.format(found))
+                used = replace(setting, name=setting.name.format(found), since=setting.first_release(release))
+                yield str(_get(group, "Name")), used

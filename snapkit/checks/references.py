@@ -11,7 +11,7 @@ from snapkit._internal.display.text import counted
 from snapkit._internal.formats import BEFORE_KEY_ID
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.checks.check_input import CheckInput
-from snapkit.checks.registry import PlaceAndMessage, check
+from snapkit.checks.registry import CHECKS, PlaceAndMessage, check
 from snapkit.checks.state_bin import name_of, place_of
 from snapkit.errors import RecordError, as_sentence
 from snapkit.snapshot.reservations import ENDED
@@ -156,36 +156,36 @@ def scaling_policy_job(subject: CheckInput) -> Iterator[PlaceAndMessage]:
 # -- root keys
 
 
-def _unusable_keys(subject: CheckInput, key_ids: Iterable[str]) -> dict[str, str]:
-    """Return the root keys that can't be decrypted, with the reason."""
+def _unusable_keys(subject: CheckInput, key_ids: Iterable[str]) -> Iterator[tuple[str, str, str]]:
+    """Yield the root keys that can't be decrypted, each with the reason, and the advice if a KMS wraps it."""
     try:
         keyring = subject.keyring
     except (KeyringError, RecordError) as error:
-        return dict.fromkeys(key_ids, str(error))
-    reasons = {}
-    for key_id in key_ids:
+        yield from ((key_id, str(error), "") for key_id in sorted(key_ids))
+        return
+    for key_id in sorted(key_ids):
         try:
             keyring.key(key_id)
         except KeyringError as error:
-            reasons[key_id] = error.message
-    return reasons
+            advice = CHECKS["rehearse.key-external"].advice if error.material == "external" else ""
+            yield key_id, error.message, advice
 
 
 @check("refs.variable-key", {"variables": ("KeyID",)})
-def variable_key(subject: CheckInput) -> Iterator[PlaceAndMessage]:
+def variable_key(subject: CheckInput) -> Iterator[tuple[str, str, str]]:
     needed = Counter(name_of(key_id) for key_id in subject.column("variables", "KeyID"))
-    for key_id, reason in sorted(_unusable_keys(subject, needed).items()):
+    for key_id, reason, advice in _unusable_keys(subject, needed):
         users = "1 variable needs" if needed[key_id] == 1 else f"{needed[key_id]:,} variables need"
-        yield f"table variables, {BEFORE_KEY_ID}{key_id}", f"{users} it. {as_sentence(reason)}"
+        yield f"table variables, {BEFORE_KEY_ID}{key_id}", f"{users} it. {as_sentence(reason)}", advice
 
 
 @check("refs.identity-key", {"allocs": ("SigningKeyID",), "nodes": ("IdentitySigningKeyID",)})
-def identity_key(subject: CheckInput) -> Iterator[PlaceAndMessage]:
+def identity_key(subject: CheckInput) -> Iterator[tuple[str, str, str]]:
     signed = [*subject.column("allocs", "SigningKeyID"), *subject.column("nodes", "IdentitySigningKeyID")]
     needed = Counter(filter(None, signed))
-    for key_id, reason in sorted(_unusable_keys(subject, needed).items()):
+    for key_id, reason, advice in _unusable_keys(subject, needed):
         count = f"{needed[key_id]:,} allocations and nodes"
-        yield f"{BEFORE_KEY_ID}{key_id}", f"the identities of {count} need it. {as_sentence(reason)}"
+        yield f"{BEFORE_KEY_ID}{key_id}", f"the identities of {count} need it. {as_sentence(reason)}", advice
 
 
 # -- records that terminal allocations leave behind

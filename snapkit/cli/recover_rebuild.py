@@ -422,7 +422,7 @@ def rebuild(
         note(result.note)
     for keystore in (Path(source) / "keystore", Path(source) / "server" / "keystore"):
         if any(keystore.glob("*.json")):
-            note(f"Keep a copy of {keystore} with the snapshot: variables can't be decrypted without it.")
+            note(f"Keep a copy of {keystore} with the snapshot: it has root keys, which variables may need.")
     if result.loss:
         note(result.loss, kind="warning")
         sys.exit(1)

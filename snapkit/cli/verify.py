@@ -55,7 +55,7 @@ def verify(
     keystore: Keystore = None,
     digest: Annotated[str | None, option("The expected SHA-256 of the file: hex or sha-256=….", "SHA256")] = None,
     against: Annotated[
-        str | None, option("Check that this earlier snapshot is from the same cluster.", "EARLIER")
+        str | None, option("Check that this snapshot is earlier, and from the same cluster.", "EARLIER")
     ] = None,
     level: Annotated[
         Literal["archive", "framing", "records", "references"] | None,
@@ -93,7 +93,7 @@ def verify(
     ] = None,
     identity: Identity = None,
 ) -> None:
-    """Check whether snapshots would restore, or whether servers would start on their data directories.
+    """Check whether snapshots would restore, or whether the data directories of servers are damaged.
 
     Prints all findings for one file, or one line per file for several. Exits 1 with a finding at or above --fail-on.
     --check-evidence takes no FILE, and exits 1 if the log or a recorded file was changed, or a file is missing.
@@ -305,6 +305,7 @@ def _comparison(servers: dict[str, ServerStatus]) -> Extra:
 
 def _peers(reports: list[Report], target: Path, addresses: list[str], overwrite: bool) -> Extra:
     """Write a peers.json for the servers of some data directories."""
+    from snapkit._internal.procedures import INSTALL_PEERS
     from snapkit.restore.data_directory.peers import write_peers
     from snapkit.restore.data_directory.remaining_peers import remaining_peers
 
@@ -318,7 +319,7 @@ def _peers(reports: list[Report], target: Path, addresses: list[str], overwrite:
     line = f"{target} lists {', '.join(peers.values())}."
     if left_out:
         line += f" It removes {', '.join(left_out)} from the cluster."
-    line += " Check these RPC addresses. Stop all servers, copy it to server/raft/peers.json of each, and start them."
+    line += f" Check these RPC addresses. {INSTALL_PEERS.reference}"
     return Extra("peers", line, {"path": str(target), "servers": peers, "left_out": left_out})
 
 

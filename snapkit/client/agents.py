@@ -120,10 +120,12 @@ class Agent:
 
     def failure(self) -> SnapshotError:
         """Return the error for an agent that did not start, with the end of its log."""
-        last_line = (self.log.strip().splitlines() or ["it logged nothing"])[-1]
+        lines = [line.strip() for line in self.log.strip().splitlines()]
+        # Nomad prints its buffered log after the error.
+        errors = [line for line in lines if line.startswith("==> Error")]
+        reason = " ".join(errors[-1:] or lines[-3:]) or "it logged nothing"
         role = self.name.partition("-")[0]
-        message = f"The Nomad {role} {self.nomad} did not start ({last_line.strip()})"
-        return SnapshotError(message, "", f"Run `{self.nomad} agent -dev` to see why")
+        return SnapshotError(f"The Nomad {role} {self.nomad} did not start ({reason})")
 
 
 class Agents:

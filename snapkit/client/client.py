@@ -473,7 +473,7 @@ class Client:
         report = verify(file, identity=identity)
         for finding in report.finding_list:
             if finding.severity == "error" and finding.check != "archive.wrapped":  # the wrapper is not sent
-                advice = f"{finding.advice} `snapkit verify` lists all errors."
+                advice = f"{finding.advice} `snapkit verify` lists all errors.".lstrip()
                 raise SnapshotError(finding.message, f"{name}: {finding.place}", advice)
 
     def _upload(self, upload: Upload) -> None:

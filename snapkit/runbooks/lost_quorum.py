@@ -9,10 +9,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from snapkit._internal.display.server_status import current_peers
+from snapkit._internal.display.server_status import current_peers, most_advanced
 from snapkit._internal.display.text import counted
 from snapkit._internal.manual import manual_page
 from snapkit._internal.parameters import as_list, as_path
+from snapkit._internal.procedures import INSTALL_PEERS, REJOIN
+from snapkit._internal.procedures.procedure import UNKNOWN_SERVER_DIRECTORY
 from snapkit.checks import verify
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError, TLSError
@@ -21,10 +23,11 @@ from snapkit.errors import SnapshotError
 from snapkit.restore.data_directory.peers import write_peers
 from snapkit.restore.data_directory.remaining_peers import remaining_peers
 from snapkit.restore.planning.preflight_inputs import region_servers
+from snapkit.runbooks.backup_comparison import BackupComparison, compare_with_backups
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.timeline import CONFIRMED
-from snapkit.runbooks.verdict import UNKNOWN_SERVER_DIRECTORY, Code, Detail, StepFailedError, Table, Verdict
+from snapkit.runbooks.verdict import Code, Detail, StepFailedError, Table, Verdict
 from snapkit.snapshot import open_snapshot
 
 GOSSIP_TIMEOUT = 90.0  # seconds in which the servers notice that others have failed
@@ -53,18 +56,22 @@ class Survivor:
     rpc: str  # its RPC address
     position: tuple[int, int]  # the term and the index of its last log entry
     data_dir: str  # its `server` directory, on its own machine; empty if it is unknown
+    may_be_client: bool = True  # False if its configuration was read, and has no client
+    may_drain: bool = True  # the same for `drain_on_shutdown`
 
 
 class LostQuorum(Runbook):
     """Let the remaining servers form a cluster again, with `peers.json`. See `Runbook` for the parameters."""
 
-    _goal = Goal((*_STEPS, "Add servers"))
+    _goal = Goal((*_STEPS, "Add servers"), "The cluster has a quorum")
     survivors: Sequence[Survivor] = ()  #: The servers that respond, the most recent log first
     _lost: Sequence[str] = ()
     _empty: Sequence[str] = ()  # the names of new servers, which have no Raft log and wait for a leader
     _wanted_voters = MIN_VOTERS
     _has_leader = False
     _saved: Path | None = None  # the state of the first survivor, if it could be saved
+    _comparison = BackupComparison("")
+    _last_entry = ""  # that of the first survivor, with its time, if its directory was read
 
     def check_parameters(self, parameters: Mapping[str, Any]) -> None:
         """Also check `servers`."""
@@ -83,6 +90,7 @@ class LostQuorum(Runbook):
         """
         self.cluster_id = ""
         self._empty = []
+        self._last_entry = ""
         if self.practice:
             from snapkit.emulator.cluster import Faults  # needs the extra `serve`
 
@@ -168,6 +176,7 @@ class LostQuorum(Runbook):
             rpc = addresses[status.node_id]
             survivors.append(Survivor(None, name, status.node_id, rpc, position, ""))
             self.cluster_id = self.cluster_id or status.cluster_id
+        self._last_entry = statuses[most_advanced(statuses)[0]].last_entry
         configuration = [
             {"ID": peer.id, "Node": peer.id[:8], "Address": peer.address, "Voter": peer.voter}
             for peer in current_peers(statuses)
@@ -192,7 +201,11 @@ class LostQuorum(Runbook):
         data_dir = (config.get("Server") or {}).get("DataDir") or ""
         if not data_dir and config.get("DataDir"):
             data_dir = f"{config['DataDir']}/server"
-        return [Survivor(client, agent["member"]["Name"], peer["ID"], peer["Address"], position, data_dir)]
+        client_config = config.get("Client") or {}
+        is_client = bool(client_config.get("Enabled"))
+        drains = is_client and client_config.get("Drain") is not None
+        name = agent["member"]["Name"]
+        return [Survivor(client, name, peer["ID"], peer["Address"], position, data_dir, is_client, drains)]
 
     def _unlisted_servers(self) -> list[str]:
         """Return the servers that gossip lists as alive, and that have not responded."""
@@ -251,12 +264,14 @@ class LostQuorum(Runbook):
     @step("Generate peers.json", after="Save the state")
     def write_peers(self) -> Verdict:
         """Write `peers.json` to the work directory, and show the commands for each survivor."""
+        index = self.survivors[0].position[1]
+        self._comparison = compare_with_backups(self, index, frozenset(survivor.id for survivor in self.survivors))
         if self._has_leader:
             return self.ok("No peers.json was written, because the cluster has a leader.")
         names = ", ".join(survivor.name for survivor in self.survivors)
         change = f"This peers.json keeps {names}, and removes {', '.join(self._lost) or 'none'}."
-        change += " Nomad then commits all entries in the Raft log, also those that no quorum had accepted."
-        details: list[Detail] = []
+        last_entry = self._last_entry or f"entry {index:,}"
+        details: list[Detail] = [f"The survivors have the state up to {last_entry}. {self._comparison.text}"]
         is_unchecked = not self.cluster_id and self._confirm != "" and not self.practice
         if is_unchecked:  # The file changes nothing until the operator installs it.
             details.append(f"`confirm` was not checked, because no server could tell the cluster's ID. {change}")
@@ -264,24 +279,40 @@ class LostQuorum(Runbook):
             self.require_confirmation(change, self.cluster_id or self.survivors[0].id)
         path = self.work / "peers.json"
         content = write_peers(path, {survivor.id: survivor.rpc for survivor in self.survivors}, overwrite=True)
-        details += [Code(content), f"1. Stop Nomad on all of these: {names}. Keep the lost servers off."]
-        for survivor in self.survivors:
-            directory = shlex.quote(survivor.data_dir) if survivor.data_dir else UNKNOWN_SERVER_DIRECTORY
-            commands = Code.chain(
-                f'cp -a {directory} {directory}.before-peers-"$(date +%s)"',
-                f"cp peers.json {directory}/raft/",
-                f"chown --reference={directory}/raft {directory}/raft/peers.json",
-            )
-            details += [f"2. Copy the file to {survivor.name}, and run there:", commands]
-        details.append("3. Start Nomad on all of them. The next cell waits for that.")
+        details += [Code(content), *self._installation(names)]
         text = f"Wrote `{path}` for {counted(len(self.survivors), 'server')}. Now install it:"
         outcome = f"A peers.json was generated that keeps {names}, and removes {', '.join(self._lost) or 'none'}."
-        return self.ok(text, *details, warn=is_unchecked, outcome=outcome)
+        is_doubtful = bool(self.backup) and not self.practice and self._comparison.is_newer is not False
+        return self.ok(text, *details, warn=is_unchecked or is_doubtful, outcome=outcome)
+
+    def _installation(self, names: str) -> list[Detail]:
+        """Return the steps that install peers.json on the survivors."""
+        values = {"servers": names}
+        if self._comparison.backup is not None:
+            values["backup"] = f"`{self._comparison.backup.name}`"
+        # The survivors can differ, so a step that applies to one of them keeps its condition.
+        facts = {"behind": self._comparison.is_newer}
+        if not any(survivor.may_drain for survivor in self.survivors):
+            facts["drains"] = False
+        if self._comparison.is_newer is False or not any(survivor.may_be_client for survivor in self.survivors):
+            facts["behind_client"] = False
+        by_server = {}
+        for survivor in self.survivors:
+            directory = shlex.quote(survivor.data_dir) if survivor.data_dir else UNKNOWN_SERVER_DIRECTORY
+            by_server[survivor.name] = INSTALL_PEERS.instructions(values | {"server": directory}, **facts)
+        details: list[Detail] = []
+        for number, variants in enumerate(zip(*by_server.values(), strict=True), 1):
+            details.append(f"{number}. {variants[0].text}")
+            for name, instruction in zip(by_server, variants, strict=True):
+                if instruction.command:
+                    details += [f"On {name}:", Code(instruction.command)]
+        return details
 
     @step(_CHECK, after="Generate peers.json")
     def check(self) -> Verdict:
         """Wait for a leader, and check that each survivor is a voter, and that the cluster has the saved state."""
-        self._goal = Goal(_STEPS)  # This step names missing servers too, and older notebooks end with it.
+        # This step names missing servers too, and older notebooks end with it.
+        self._goal = replace(self._goal, steps=_STEPS)
         if self.practice:
             return self.not_tried("A served snapshot can't be restarted with a peers.json.")
         if self.wait_until_empty(lambda: [] if self._leader() else ["no leader"]):
@@ -304,9 +335,21 @@ class LostQuorum(Runbook):
                     advice = f"Restore {self._saved} with the runbook restore-cluster."
                     self.fail(f"{text} But it has lost the saved state.", advice, table)
             text += " It has the saved state."
+        self._require_newer_backup(text)
         outcome = "The cluster has a leader, and the saved state." if self._saved else "The cluster has a leader."
         missing_servers = self._missing_servers(sum(peer["Voter"] for peer in peers))
         return self.ok(text, table, warn=missing_servers, outcome=outcome, todo=missing_servers)
+
+    def _require_newer_backup(self, text: str) -> None:
+        """Pause until a backup that is newer than the survivors' disks has been restored."""
+        backup = self._comparison.backup
+        # With a leader, the index rises by itself. So in a second run, it no longer shows that the backup is older.
+        if backup is None or not (self._comparison.is_newer or self._has_leader):
+            return
+        with self.open_backup(backup) as saved, self._state_after_join() as live:
+            if not grew_from(live, saved, saved.meta.index or 0):
+                advice = "Restore it with the runbook restore-cluster. Then run this cell again."
+                self._pause(f"{text} But it lacks writes that `{backup.name}` has.", advice)
 
     @step("Add servers", after=_CHECK)
     def add_servers(self) -> Verdict:
@@ -325,8 +368,8 @@ class LostQuorum(Runbook):
         if voters >= self._wanted_voters:
             return ""
         return (
-            f"Start {counted(self._wanted_voters - voters, 'more server')} with empty data directories, one at a time. "
-            "Never start a removed server on its old directory. Then run the last step and the summary again."
+            f"Add {counted(self._wanted_voters - voters, 'more server')}, one at a time. Then run the last step and "
+            f"the summary again. A removed server must not start on its old state. {REJOIN.reference}"
         )
 
     def _joining(self) -> list[str]:

@@ -18,6 +18,8 @@ from snapkit._internal.display.server_status import RaftPeer, ServerStatus
 from snapkit._internal.display.text import counted
 from snapkit._internal.files import read_errors
 from snapkit._internal.parameters import as_list, as_path, as_text
+from snapkit._internal.procedures import BRING_KEYS, INSTALL_DIRECTORY, REJOIN, RESTART_AGENT, START_EMPTY_SERVER
+from snapkit._internal.procedures.procedure import UNKNOWN_SERVER_DIRECTORY
 from snapkit._internal.raftlog.boltdb import BoltFile
 from snapkit.archive.data_directory import DataDirectory, find_data_directory
 from snapkit.checks import verify
@@ -29,10 +31,11 @@ from snapkit.errors import SnapshotError
 from snapkit.restore.data_directory.server_files import write_server_directory
 from snapkit.restore.planning.preflight_inputs import live_server_ids
 from snapkit.restore.rebuild import rebuild
+from snapkit.runbooks.backup_comparison import BackupComparison, compare_with_backups
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.screen import clear_cell, show
 from snapkit.runbooks.summary import Goal
-from snapkit.runbooks.verdict import UNKNOWN_SERVER_DIRECTORY, Code, Detail, Table, Verdict
+from snapkit.runbooks.verdict import Detail, Table, Verdict, numbered
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.keyring import keyring_of
 from snapkit.snapshot.release import KNOWN, parse
@@ -46,7 +49,8 @@ CAUSES = {
     "log not found": "Entries are missing between the Raft snapshot and the Raft log.",
     "failed to load any existing snapshots": "Nomad can't load any of its Raft snapshots.",
     "failed to apply request": "The log has an entry that this release does not know. A newer release wrote it.",
-    "could not load key file": "A file in the keystore is damaged.",
+    "could not load key file": "A file in the keystore is damaged, or Nomad can't read or unwrap it.",
+    "keyring is not ready": f"Nomad can't unwrap a root key. {BRING_KEYS.reference}",
     "failed to parse peers.json|node ID failed|downgrading Raft": "peers.json, node-id or raft/version is invalid.",
     "no space left on device": "The disk is full. `snapkit sizes DIR` shows what uses the space.",
     "permission denied": "Nomad's user can't access a file. Check the owner of the data directory.",
@@ -57,6 +61,11 @@ NO_RESCUE = ("directory.release", "directory.keystore")
 HEALTH_TIMEOUT = 10.0  # seconds; the leader polls its followers every 2 seconds
 
 
+def _has_no_fault(status: ServerStatus) -> bool:
+    """Whether nothing in a directory stops Nomad. With a KMS, `starts` is unknown even for an intact one."""
+    return status.intact or status.starts == "yes"
+
+
 class ServerWillNotStart(Runbook):
     """Recover a server that fails to start on its data directory. See `Runbook` for the other parameters."""
 
@@ -65,10 +74,14 @@ class ServerWillNotStart(Runbook):
         (
             *("Read the error", "Check the directory", "Check the other servers"),
             *("Rescue the state", "Prepare a new directory", "Check the result"),
-        )
+        ),
+        "The server is a voter",
     )
     status: ServerStatus  #: The verdict on the directory, after `check_directory()`
     _skipped = ""  # why the directory needs no rescue
+    _is_usable = False  # whether the directory itself is that reason
+    _has_damaged_state = False
+    _comparison = BackupComparison("")
     _instructions: Sequence[Detail] = ()  # what the operator must do on the server before the last step can pass
     _addresses: frozenset[str] = frozenset()  # this server's RPC addresses, as far as they are known
 
@@ -105,9 +118,8 @@ class ServerWillNotStart(Runbook):
         directory = find_data_directory(path)
         if directory is None:
             advice = (
-                "Set `data_dir` to the directory with server/raft. If this server's disk is lost, start it with an "
-                "empty directory. If the cluster then has no leader, use the runbook lost-quorum. If all disks are "
-                "lost, use restore-cluster."
+                "Set `data_dir` to the directory with server/raft. If this disk is lost, and the other servers have "
+                "no leader, use the runbook lost-quorum. If all disks are lost, use restore-cluster."
             )
             self.fail(f"{path} is not the data directory of a server.", advice)
         return directory
@@ -147,7 +159,7 @@ class ServerWillNotStart(Runbook):
 
     @step("Check the directory")
     def check_directory(self) -> Verdict:
-        """Check whether the installed release starts on the directory, and what is lost."""
+        """Check the directory for the installed release, and find what is lost."""
         report = verify(self._directory.raft, target=self._installed_release())
         assert report.server is not None
         self.status = report.server
@@ -162,14 +174,21 @@ class ServerWillNotStart(Runbook):
         for finding in findings:
             if finding.check in NO_RESCUE and finding.severity == "error":
                 self.fail(f"{self.status.verdict}: {finding.message}", finding.advice, table)
-        if self.status.starts == "yes" and not self.status.loss:
-            self._skipped = "Nomad can start on this directory"
-            advice = "If it does not, check its configuration, the owner of the files, free space and its ports."
-            outcome = "The directory is intact, so nothing was rescued."
-            return self.ok(text, table, self.status.next_step or advice, warn=table.rows, outcome=outcome)
-        note = "This is only about this server's disk. Other servers may have everything, and the next step asks them."
-        is_alone = len(self.status.peers) == 1
-        return self.ok(text, "" if is_alone or not self.status.loss else note, table, warn=self.status.loss)
+        self._has_damaged_state = any(each.check == "directory.state" and each.severity == "error" for each in findings)
+        ids = frozenset(peer.id for peer in self.status.peers)
+        self._comparison = compare_with_backups(self, self.status.index, ids)
+        lacks_entries = bool(self.status.loss or self._comparison.is_newer)
+        # A rescue would repair neither the owner of a file nor the access to a KMS.
+        has_other_cause = bool(self.status.kms) or any(each.check == "directory.owner" for each in findings)
+        self._is_usable = not lacks_entries and (self.status.starts == "yes" or (report.ok and has_other_cause))
+        if not self._is_usable:
+            return self.ok(text, self._comparison.text, table, warn=lacks_entries)
+        self._skipped = "no damage was found that stops Nomad"
+        advice = self.status.next_step or "Check the configuration, Nomad's user, the free space and the ports."
+        details: list[Detail] = [self._comparison.text, table, advice]
+        if self.status.kms:
+            details += [each.text for each in BRING_KEYS.instructions(kms=True, key_files=False, running=False)]
+        return self.ok(text, *details, warn=table.rows or self.status.kms, outcome="Nothing was rescued.")
 
     def _installed_release(self) -> str | None:
         """Return the release of the Nomad binary, if there is one that snapkit knows."""
@@ -189,7 +208,7 @@ class ServerWillNotStart(Runbook):
         peers = [peer.address for peer in self.status.peers if peer.id != self.status.node_id]
         if len(self.status.peers) == 1:
             return self.ok("This is the only server in its Raft configuration.")
-        if self.status.starts == "yes" and not self.status.loss:
+        if self._is_usable:
             advice = "If this server runs, but half of the servers or more are lost, use the runbook lost-quorum."
             return self.ok(f"The other servers are {', '.join(peers) or 'unknown'}.", advice)
         if not self.practice and self.address and (leader := self._leader()):
@@ -202,8 +221,8 @@ class ServerWillNotStart(Runbook):
             rows.append((other, status.verdict, status.term, status.index))
             own_position = (self.status.term, self.status.index)
             other_position = (status.term, status.index)
-            if other_position > own_position or (other_position == own_position and status.starts == "yes"):
-                advice = "Start it and use the runbook lost-quorum." if status.starts == "yes" else "Rescue that one."
+            if other_position > own_position or (other_position == own_position and _has_no_fault(status)):
+                advice = "Start it and use the runbook lost-quorum." if _has_no_fault(status) else "Rescue that one."
                 self.fail(f"{other} is at least as up to date, with entry {status.index:,}.", advice)
         text = f"No leader was found. The other servers are {', '.join(peers) or 'unknown'}."
         advice = "If one of them is running, set `address` to it. If one has an intact disk, add a copy to `others`."
@@ -225,22 +244,9 @@ class ServerWillNotStart(Runbook):
             self._skipped = "this server is running again"
             return self.ok("This server is the leader, so it is running again.")
         self._skipped = "the other servers have a leader"
-        server = self._server_directory
-        commands = Code.chain(
-            f"mv -T {server} {server}.damaged",
-            f"mkdir -m 700 {server}",
-            f"chown --reference={server}.damaged {server}",
-            f"cp -a {server}.damaged/serf* {server}/",
-        )
-        instruction = "Move this directory aside, and start Nomad."
-        self._instructions = (instruction, commands)
-        return self.ok(
-            f"The other servers have a leader, so nothing is lost. {instruction}",
-            commands,
-            "The last line keeps the gossip keys and the addresses of the other servers. "
-            "The server then joins them, and gets their state. It becomes a voter after about a minute.",
-            outcome="The other servers have the state, so nothing is lost.",
-        )
+        self._instructions = numbered(REJOIN.instructions({"server": self._server_directory}))
+        text = "The other servers have a leader, from which this server can get the state:"
+        return self.ok(text, *self._instructions, outcome="The other servers have a leader.")
 
     @step("Rescue the state", after="Check the other servers")
     def rescue(self, release: str = "") -> Verdict:
@@ -254,25 +260,26 @@ class ServerWillNotStart(Runbook):
         if self._rescued.exists():
             self._rescued.rename(self.new_file(self._rescued.name))
         base = None if self.practice else self.backup or None
+        if self._comparison.backup is not None:
+            # The log may not reach back to an older backup, so that is only for a damaged Raft snapshot.
+            is_needed = self._comparison.is_newer or self._has_damaged_state
+            base = self._comparison.backup.source if is_needed else None
         result = rebuild(self._directory.raft, self._rescued, base=base, release=as_text(release) or None)
         report = verify(self._rescued, keystore=self._keystore)
         table = self.findings("Findings", report.finding_list, collapsed=report.ok)
         if not report.ok:
-            self.fail("The rebuilt state has errors.", "Restore a backup with the runbook restore-cluster.", table)
+            self.fail("The rebuilt state has errors, so you need a backup.", START_EMPTY_SERVER.reference, table)
         with open_snapshot(self._rescued) as state:
             self.cluster_id = state.meta.cluster_id or ""
             keyring = keyring_of(state, self._keystore)
             variables = list(state.objects("variables", {"KeyID": None}))
             locked = sum(keyring.material(str(each["KeyID"])) in ("missing", "damaged") for each in variables)
             content = f"{counted(len(state.records('jobs')), 'job')} and {counted(len(variables), 'variable')}"
-        details = [result.note, f"The key of {counted(locked, 'variable')} is missing." if locked else ""]
-        if result.lost and not base:
-            details.append("If a backup is newer than this entry, set `backup` to it and run all cells again.")
         text = f"`{self._rescued}` has the state at entry {result.index:,}, with {content}. {result.loss}"
         outcome = f"The state was rescued up to entry {result.index:,}. {result.loss}".strip()
-        todo = f"Write {counted(locked, 'variable')} again: the root key is lost." if locked else ""
+        todo = f"The root key of {counted(locked, 'variable')} is missing. {BRING_KEYS.reference}" if locked else ""
         warn = result.loss or locked
-        return self.ok(text.strip(), *filter(None, details), table, warn=warn, outcome=outcome, todo=todo)
+        return self.ok(text.strip(), result.note, table, warn=warn, outcome=outcome, todo=todo)
 
     @property
     def _keystore(self) -> Path | None:
@@ -292,18 +299,11 @@ class ServerWillNotStart(Runbook):
             write_server_directory(
                 state, new_directory, replace(own, address=own.new_address or own.address), self._directory
             )
-        old = self._server_directory
-        new = shlex.quote(str(new_directory))
-        commands = [f"mv -T {old} {old}.damaged", f"cp -aT {new} {old}", f"chown -R --reference={old}.damaged {old}"]
-        details: list[str | Code] = [
-            "1. While Nomad is stopped, run this on the server (with its paths, if you specified a copy):",
-            Code.chain(*commands),
-        ]
-        details.append("2. Start Nomad. The next cell waits for that.")
+        values = {"server": self._server_directory, "new": shlex.quote(str(new_directory))}
+        may_lack_entries = self.status.loss or removed or self._comparison.is_newer
+        details = numbered(INSTALL_DIRECTORY.instructions(values, newer_jobs=None if may_lack_entries else False))
         if removed:
-            details.append("3. Start the other servers with empty data directories. Never start them on the old ones.")
-        if self.status.loss:
-            details.append("Then restart the clients, which may have seen writes that are lost.")
+            details.append("Keep the other servers off. The next step says how to add them.")
         self._instructions = details
         return self.ok(f"Wrote `{new_directory}`. Now install it:", *details)
 
@@ -313,7 +313,7 @@ class ServerWillNotStart(Runbook):
         only_peer = peers[0] if len(peers) == 1 else None
         own = next((peer for peer in peers if peer.id == self.status.node_id), only_peer)
         if own is None:
-            advice = f"Restore {self._rescued} into a new server with the runbook restore-cluster."
+            advice = f"Take {self._rescued} as the backup. {START_EMPTY_SERVER.reference}"
             self.fail("The directory does not show this server's ID and address.", advice)
         return own
 
@@ -352,9 +352,9 @@ class ServerWillNotStart(Runbook):
         tasks = []
         missing = len(self.status.peers) - len(live_server_ids(self.client))
         if missing > 0:
-            tasks.append(f"Start {counted(missing, 'more server')} with empty data directories, never on the old ones.")
+            tasks.append(f"Add {counted(missing, 'more server')}. {REJOIN.reference}")
         if self.status.loss:
-            tasks.append("Restart the clients, which may have seen writes that are lost.")
+            tasks.append(f"A client that saw the lost entries may ignore the scheduler. {RESTART_AGENT.reference}")
         return tasks
 
     def _require_rescued_state(self, text: str) -> None:

@@ -13,6 +13,7 @@ import pandas as pd
 
 from snapkit import archive
 from snapkit._internal.display.text import duration_text
+from snapkit._internal.manual import manual_page
 from snapkit._internal.parameters import normalize_arguments
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
@@ -37,15 +38,13 @@ class WrittenRaftSnapshot:
     peers: str
 
     def to_text(self) -> str:
-        """Describe what the archive lacks, and the better option if the data directory is intact."""
+        """Describe what the archive lacks."""
         age = ""
         if self.age is not None:
             age = f", {duration_text(self.age)} ago"
         return (
             f"The server saved this state at Raft index {self.index}{age}. Newer writes are missing.\n"
-            "If the data directory is undamaged, start the old server again instead. You then lose nothing.\n"
-            "Write these lines to server/raft/peers.json, omitting the servers that are lost:\n"
-            f"{self.peers}"
+            f"The Raft log may have them: {manual_page('broken-server.md')}."
         )
 
 

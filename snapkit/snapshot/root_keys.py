@@ -10,7 +10,7 @@ Source: Nomad's nomad/encrypter.go and nomad/structs/keyring.go.
 from __future__ import annotations
 
 import base64
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated, Any, Literal, TypeAlias
@@ -72,6 +72,12 @@ class WrappedKey:
             if part is None:
                 raise AlteredError(f"The {name} was altered.", place, "Use another copy.")
         return bytes(decrypted["data key"] or b"")
+
+
+def needed_kms(copies: Iterable[WrappedKey]) -> frozenset[str]:
+    """Return the providers that wrap the copies of one root key. Empty if a copy needs no KMS."""
+    providers = frozenset(copy.provider for copy in copies)
+    return frozenset() if AEAD in providers else providers
 
 
 NONCE = 12  # bytes before an AES-GCM ciphertext
@@ -180,7 +186,7 @@ def key_in_file(file: Path) -> WrappedKey:
 
 
 def _invalid_file(place: str, reason: str) -> KeyringError:
-    advice = "Copy it from a server again. Keep this file until you have that copy: it may be the only one of a key."
+    advice = "Keep this file until you have an intact copy: it may be the only one of a key."
     return KeyringError(f"This is not a Nomad keyring file ({reason}).", place, advice)
 
 

@@ -217,7 +217,7 @@ def bring_a_job_back(page, cell) -> None:
 
 def open_a_finding(page, cell) -> None:
     cell.scroll_into_view_if_needed()
-    expect(cell.get_by_text("It would restore", exact=False).last).to_be_visible()
+    expect(cell.get_by_text("No error was found", exact=False).last).to_be_visible()
     rows = cell.get_by_role("grid").get_by_role("row")  # The static version has rows, too.
     rows.filter(has_text="refs.eval-job").click()  # This row stands for two findings.
     expect(cell.get_by_role("status").first).to_have_text("2 of 6 rows")

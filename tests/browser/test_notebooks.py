@@ -16,7 +16,7 @@ from tests.browser.driving import PANEL, PICTURES, THEMES, Lab, picture, run_all
 from ..conftest import ROOT, path_of
 
 EXPECTED = {
-    "01-open-and-verify": ["meta.json", "It would restore", "masked:", "payments"],
+    "01-open-and-verify": ["meta.json", "No error was found", "masked:", "payments"],
     "02-explore-state": ["recommender", "137", "node-exporter", "Bootstrap Token"],
     "03-compare-snapshots": ["warm caches", "shop-deploy", "AddedMB"],
     "04-restore": ["Restore plan", "rolled back", "psp/credentials"],

@@ -9,13 +9,14 @@ import tarfile
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+import pandas as pd
 import pytest
 import requests
 
 import snapkit
 from snapkit._internal.display.server_status import RaftPeer
 from snapkit._internal.raftlog.boltdb import write_buckets
-from snapkit._internal.raftlog.entries import Entry
+from snapkit._internal.raftlog.entries import Entry, read_entries
 from snapkit._internal.raftlog.requests import REQUESTS, first_release
 from snapkit.checks import directory_log
 from snapkit.checks.directory_peers import with_new_addresses
@@ -82,6 +83,7 @@ def test_the_verdict_on_each_damage(disk: str, damage: str, tmp_path: Path) -> N
     checks = {each.check.removeprefix("directory.") for each in report.finding_list if "directory." in each.check}
     assert (report.server.starts, report.server.index, " ".join(sorted(checks))) == EXPECTED[disk, damage]
     assert report.server.starts == "yes" or (report.server.next_step and not report.ok)
+    assert (report.server.verdict == "No damage was found") == (not checks)
     assert files_of(tmp_path) == before
 
 
@@ -128,11 +130,12 @@ def test_intact_directories_with_clients_or_a_wal_will_start(server: str) -> Non
 def test_the_command_says_what_is_lost_and_what_to_do(tmp_path: Path) -> None:
     ran = run("verify", damaged_disk("1.11.3", "newest-leaf", tmp_path))
     assert ran.status == 1
+    time = pd.Timestamp(next(entry.time for entry in read_entries(tmp_path).entries if entry.index == 184))
     assert ran.out.splitlines()[-3:] == [
         "Nomad will not start on this directory.",
-        "The state can be rebuilt up to entry 184. Entries 185 to 187 are lost. "
+        f"The state can be rebuilt up to entry 184, of {time:%Y-%m-%d %H:%M:%S} UTC. Entries 185 to 187 are lost. "
         "If there were entries after 187, they are lost too.",
-        f"Next: `snapkit rebuild {tmp_path} rescued.snap`, and restore that into a new server.",
+        "Next: Use the runbook server-will-not-start.",
     ]
     (report,) = json.loads(run("verify", tmp_path, "--json").out)["reports"]
     assert (report["server"]["starts"], report["server"]["lost"]) == ("no", [[185, 187]])
@@ -160,7 +163,7 @@ def test_a_target_names_the_first_entry_that_it_cannot_apply(tmp_path: Path) -> 
     text = run("verify", disk, "--target", "1.4.9").out
     assert "Entry 24 (NodePoolUpsert) needs Nomad 1.6.0, and 1.4.9 panics on it." in text
     assert "Nomad 1.4.9 will not start" in text
-    assert "Nomad 1.6.3 will start" in output_of("verify", disk, "--target", "1.6.3")
+    assert "No damage was found" in output_of("verify", disk, "--target", "1.6.3")
 
 
 def test_each_type_of_request_after_0_12_has_its_first_release() -> None:
@@ -191,6 +194,37 @@ def test_other_commands_count_the_log_right_and_name_an_older_state(tmp_path: Pa
     assert "The Raft log is missing" in run("inspect", damaged_disk("1.11.3", "log-gone", tmp_path / "log")).err
     cut = damaged_disk("1.11.3", "state-cut", tmp_path / "cut")
     assert f"An older state is intact: use {states(cut)[0]} instead." in failed(run("inspect", cut))
+
+
+def test_a_backup_is_compared_with_the_last_entry_and_not_with_the_raft_snapshot(tmp_path: Path) -> None:
+    backup = states(unpacked("1.7.7", tmp_path / "backup"))[-1]
+    other = states(unpacked("1.11.3", tmp_path / "other"))[-1]
+
+    def messages(disk: Path, against: Path) -> str:
+        findings = snapkit.verify(disk, against=against).finding_list
+        return " ".join(each.message for each in findings if each.check == "archive.against")
+
+    complete = damaged_disk("1.7.7", "state-gone", tmp_path / "complete")
+    assert messages(complete, backup) == ""
+    assert "is from the cluster" in messages(complete, other)
+    assert "lacks the entries 90 to 170" in messages(damaged_disk("1.11.3", "state-gone", tmp_path / "behind"), other)
+
+
+def test_keys_in_a_kms_need_the_keyring_block_and_no_keystore(tmp_path: Path) -> None:
+    report = snapkit.verify(unpacked("1.11.3-transit", tmp_path))
+    assert (report.ok, report.server.intact, report.server.starts) == (True, True, "unknown")
+    assert 'keyring "transit"' in report.verdict
+    assert "keystore" not in report.to_text()
+
+
+@pytest.mark.parametrize(("owner", "mode", "starts"), [(7, 0o600, "unknown"), (7, 0o644, "yes"), (0, 0o600, "yes")])
+@pytest.mark.skipif(os.geteuid() != 0, reason="changing an owner needs root")
+def test_a_file_that_the_directorys_owner_cannot_read(owner: int, mode: int, starts: str, tmp_path: Path) -> None:
+    for path in damaged_disk("1.11.3", "peers-valid", tmp_path).rglob("*"):
+        os.chown(path, owner, owner)
+    os.chown(tmp_path / "server/raft/peers.json", 8, 8)
+    (tmp_path / "server/raft/peers.json").chmod(mode)
+    assert snapkit.verify(tmp_path).server.starts == starts
 
 
 # -- several servers

@@ -39,6 +39,11 @@ GROUPS = [
         {"Constraints": [{"LTarget": "${attr.unique.storage.bytestotal}"}]},
         "1.11.0",
     ),
+    (
+        {"Tasks": [{"Driver": "docker", "Config": {"pid_mode": "host", "ipc_mode": ""}}]},
+        {"Tasks": [{"Driver": "exec", "Config": {"pid_mode": "host"}}]},
+        "2.0.3",
+    ),
 ]
 
 
@@ -55,7 +60,7 @@ def test_a_retired_setting_is_a_warning_from_its_release_on(setting, groups):
         findings = snapkit.verify(archive, target).finding_list
         return [(each.severity, each.place, each.message) for each in findings if each.check == "target.job-setting"]
 
-    assert warnings(setting.since) == [("warning", "job default/old, group g", str(setting))]
+    assert warnings(setting.since) == [("warning", "job default/old, group g", str(setting).format("pid_mode"))]
     assert warnings(last) == warnings(None) == []
 
 

@@ -59,4 +59,4 @@ def test_nobody_says_that_nomad_removes_what_still_runs() -> None:
         "The job default/db is missing, and the allocation still runs",
         "The job default/db is missing",
     ]
-    assert "when no allocation of the job is running" in found[0].advice
+    assert found[0].advice == ""

@@ -67,6 +67,8 @@ INVALID = {
     "suffix": (job(group=constraint("${meta.rack}-a")), "1.11.2", "1.11.1"),
     "property": (job(group=constraint("${node.region}", "distinct_property")), "1.11.2", "1.11.1"),
     "device": (device("${driver.memory}"), "1.11.2", "1.11.1"),
+    "cores": (job({"Resources": {"Cores": -1}}), "2.0.5", "2.0.4"),
+    "cores-backport": (job({"Resources": {"Cores": -1}}), "1.11.9+ent", "1.11.8+ent"),
 }
 VALID = {
     "per-alloc-service": job(group=PER_ALLOC),

@@ -81,12 +81,12 @@ def test_a_report_without_findings_has_no_filter() -> None:
     browser = ReportBrowser(Report("s.snap", ()))
     assert "<p>No findings.</p>" in "".join(texts(browser.widget))
     assert browser.grid.widget not in browser.widget.children[1].children[0].children
-    assert "It would restore." in browser.to_html()
+    assert "No error was found." in browser.to_html()
 
 
 def test_reports_of_a_valid_and_a_damaged_archive() -> None:
     sound = ReportBrowser(snapkit.verify(path_of("v2.0.5/thursday")))
-    assert "It would restore, but read the warnings." in sound.to_html()
+    assert "No error was found, but read the warnings." in sound.to_html()
     assert "default/metrics-agent" in sound.to_html()
     damaged = bytearray(path_of("v2.0.5/thursday").read_bytes())
     damaged[20_000] ^= 1

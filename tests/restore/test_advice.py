@@ -14,12 +14,25 @@ import pytest
 
 import snapkit
 from snapkit import Client
+from snapkit._internal.procedures import BRING_KEYS, INSTALL_PEERS, START_EMPTY_SERVER
 from snapkit.client.cluster_errors import ServerError
-from snapkit.errors import SnapshotError, as_sentence
+from snapkit.errors import SnapshotError
 from snapkit.restore.restore import apply, plan
-from snapkit.snapshot.from_raft_directory import write_raft_snapshot
+from snapkit.runbooks.verdict import Code, StepFailedError, Verdict
+from tests._internal.raftlog.disks import DAMAGES
+from tests.cli import output_of
 from tests.conftest import DATA, path_of
 from tests.support.agents import RealServer, binary, bootstrap, joined, servers, until, wait_for_key, wait_for_leader
+from tests.support.machines import (
+    configure,
+    has_its_first_process,
+    needs_root,
+    paste_commands,
+    run_sticky_job,
+    transit_keyring,
+    unprivileged,
+)
+from tests.support.shells import paste
 
 pytestmark = pytest.mark.nomad
 
@@ -59,62 +72,122 @@ def motd(client: Client) -> str:
         return ""
 
 
-def test_one_disk_brings_all_servers_back(tmp_path: Path) -> None:
-    """docs/broken-server.md, with the peers.json that `snapkit export --archive` prints."""
-    with servers(tmp_path, 3) as running:
-        left, lost, _ = running
-        client, token = begin(left)
-        put_variable(client, "before")
-        client.save(tmp_path / "backup.snap")
-        client.restore(tmp_path / "backup.snap")  # each server now has a copy of its state on the disk
-        put_variable(client, "after")
-        until(lambda: "after" in motd(client))
-        for server in running:
-            server.stop()
-        raft = left.data / "server" / "raft"
-        with snapkit.open(left.data) as copy:
-            peers = json.loads(write_raft_snapshot(copy, tmp_path / "last.snap").peers)
-        name = (left.data / "server" / "node-id").read_text().strip()
-        assert name in [peer["id"] for peer in peers]
-        (raft / "peers.json").write_text(json.dumps([peer for peer in peers if peer["id"] == name]))
-        left.start()
-        wait_for_leader(left.address)
-        until(lambda: "after" in motd(client))
-        assert not (raft / "peers.json").exists()
-
-        shutil.rmtree(lost.data)
-        lost.start()
-        until(lambda: len(client.get("/v1/status/peers").value) == 2)
-        until(lambda: "after" in motd(Client(lost.address, token=token)))
+def restore(client: Client, backup: Path, folder: Path, **options: Any) -> Any:
+    planned = plan(client, backup, **options)
+    assert planned.errors() == []
+    options |= {"journal": folder / "journal", "confirm": planned.confirmation, "allow_changes": True, "timeout": 3}
+    return apply(client, planned, backup, **options)
 
 
-@pytest.mark.parametrize("before", [True, False], ids=["copied before", "copied as advised"])
-def test_the_keystore_of_an_older_backup_is_loaded(before: bool, tmp_path: Path) -> None:
-    with servers(tmp_path, 1) as (server,):
-        keystore = server.data / "server" / "keystore"
+def paste_code(verdict: Verdict, folder: Path) -> None:
+    paste([each.text for each in verdict.details if isinstance(each, Code)][-1], cwd=folder, check=True)
+
+
+@needs_root
+def test_a_disk_that_fell_behind_brings_back_machines_that_are_clients_too(tmp_path: Path) -> None:
+    backup = tmp_path / "backup.snap"
+    with servers(tmp_path, 3, acls=False, client={"enabled": True}) as running:
+        leader = until(Client(running[0].address).leader)
+        stale, lost, damaged = sorted(running, key=lambda each: leader.endswith(f":{each.ports['rpc']}"))
+        client = Client(damaged.address)
+        until(lambda: len(client.nodes()) == 3)
+        cluster_id = until(lambda: snapkit.verify(stale.data).server.cluster_id)
+        stale.stop()
+        disk = run_sticky_job(client, "db", damaged)
+        client.save(backup)
+        damaged.stop(graceful=True)
+        lost.stop()
+        DAMAGES["both-metas"](damaged.data)
+        assert INSTALL_PEERS.reference in snapkit.verify(stale.data, against=backup).to_text(details=False)
+
+        run = snapkit.LostQuorum(address=stale.address, backup=backup, work=tmp_path / "work", confirm=cluster_id)
+        run.find_survivors(data_dirs=stale.data)
+        run.save_state()
+        steps = run.write_peers()
+        assert re.search(r"enabled = false.*Start Nomad.*Restore `.*enable the client", repr(steps), re.DOTALL)
+        configure(stale, client={"enabled": False})
+        paste_code(steps, run.work)
+        stale.start()
+        with pytest.raises(StepFailedError, match="lacks writes"):
+            run.check()
+        client = Client(stale.address)
+        client.restore(backup)
+        until(client.jobs)
+        run.check()
+
+        rejoin = snapkit.ServerWillNotStart(data_dir=damaged.data, address=stale.address, work=tmp_path / "work")
+        rejoin.check_directory()
+        paste_code(rejoin.check_others(), tmp_path)
+        damaged.start()
+        until(lambda: Client(damaged.address).find("/v1/job/db", stale=True))
+        run_sticky_job(client, "next", damaged)  # The client has then acted on the servers' allocations.
+        assert has_its_first_process(disk)
+
+
+def test_a_server_that_is_not_root_gets_keys_and_peers_json(tmp_path: Path) -> None:
+    keystore = shutil.copytree(KEYSTORE, tmp_path / "keystore")
+    for file in keystore.iterdir():
+        file.chmod(0o600)
+    with unprivileged(binary()) as (folder, program), servers(folder, 1, nomad=program) as (server,):
         client, token = begin(server)
         after = management_token(MONDAY_1_8)
-        if not before:
-            (error,) = plan(client, MONDAY_1_8, token_after=after).errors()
-            assert error.check == "preflight.key-missing"
-            assert "restart each server. Then create a new plan with keystore=DIR" in as_sentence(error.advice)
+        (error,) = plan(client, MONDAY_1_8, token_after=after).errors()
+        assert error.check == "preflight.key-missing"
+        assert BRING_KEYS.page in error.advice
         server.stop()
-        for file in KEYSTORE.iterdir():
-            shutil.copy(file, keystore)
+
+        output_of("verify", server.data, "--peers", tmp_path / "peers.json")
+        shutil.copy(tmp_path / "peers.json", server.data / "server" / "raft")
+        server.start()
+        until(lambda: not server.is_running)
+        assert "permission denied" in str(server.failure())
+        (command,) = re.findall("`(.*)`", snapkit.verify(server.data).server.next_step)
+        paste(command, check=True)
+        assert snapkit.verify(server.data).server.intact
+        (server.data / "server" / "raft" / "peers.json").unlink()
+
+        paste_commands(INSTALL_PEERS.instructions(), server, tmp_path)
+        paste_commands(BRING_KEYS.instructions(), server, tmp_path, KEYSTORE=keystore)
         server.start()
         wait_for_leader(server.address)
         wait_for_key(server.address, token)
-        planned = plan(client, MONDAY_1_8, token_after=after, keystore=KEYSTORE)
-        assert planned.errors() == []
-        options: dict[str, Any] = {
-            "journal": tmp_path / "j",
-            "confirm": planned.confirmation,
-            "token_after": after,
-            "timeout": 20.0,
-        }
-        outcome = apply(client, planned, MONDAY_1_8, keystore=KEYSTORE, **options)
-        assert outcome.state_ok, outcome.report and outcome.report.to_text()
+        assert restore(client, MONDAY_1_8, tmp_path, token_after=after, keystore=keystore).state_ok
         assert motd(Client(server.address, token=after))
+
+
+@needs_root
+def test_one_machine_with_keys_in_vault_keeps_its_task_through_an_empty_server(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("NOMAD_BIN", binary())
+    with (
+        transit_keyring(tmp_path) as keyring,
+        servers(tmp_path, 1, acls=False, client={"enabled": True}, keyring=keyring) as (machine,),
+    ):
+        client = Client(machine.address)
+        disk = run_sticky_job(client, "db", machine)
+        client.save(tmp_path / "night.snap")
+        put_variable(client, "kept")
+        machine.stop(graceful=True)
+        assert snapkit.verify(machine.data).server.kms == ("transit",)
+        rescued = Path(snapkit.rebuild(machine.data, tmp_path / "rescued.snap").path)
+
+        # The operator forgets the `keyring` block.
+        assert re.search("enabled = false.*Start Nomad.*enable the client", str(START_EMPTY_SERVER.instructions()))
+        configure(machine, client={"enabled": False}, keyring=[])
+        paste_commands(START_EMPTY_SERVER.instructions(), machine, tmp_path)
+        machine.start()
+        wait_for_leader(machine.address)
+        wait_for_key(machine.address, "")
+        findings = restore(client, rescued, tmp_path).report.finding_list
+        (unreadable,) = (each for each in findings if each.check == "check.variable")
+        assert BRING_KEYS.page in unreadable.advice
+
+        assert "`keyring` block" in BRING_KEYS.instructions()[0].text
+        configure(machine, client={"enabled": True}, keyring=keyring)
+        machine.stop()
+        machine.start()
+        until(lambda: "kept" in motd(client))
+        run_sticky_job(client, "next", machine)  # The client has then acted on the servers' allocations.
+        assert has_its_first_process(disk)
 
 
 def test_a_lost_management_token_is_replaced(tmp_path: Path) -> None:

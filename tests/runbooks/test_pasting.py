@@ -10,12 +10,15 @@ from pathlib import Path
 
 import pytest
 
+from snapkit._internal.procedures import PROCEDURES
 from tests.runbooks.running import RUNBOOKS, plain_commands, shell
 
 BLOCKS = {}
 for path in sorted(RUNBOOKS.glob("*.ipynb")):
     for title, blocks in plain_commands(path.stem).items():
         BLOCKS |= {f"{path.stem}: {title} {number}": block for number, block in enumerate(blocks, 1)}
+for name, procedure in PROCEDURES.items():
+    BLOCKS |= {f"{name} {number}": each.command for number, each in enumerate(procedure.instructions()) if each.command}
 #: Without a PATH, the shell calls this in place of each program.
 FAILING = 'command_not_found_handle() { echo "$1" >> "$CALLS"; return 1; }\n'
 HARMLESS = ("date", "diff", "grep")  # in pipes and in file names
@@ -48,19 +51,18 @@ def test_a_block_has_no_comment_and_no_unguarded_variable(name: str) -> None:
     block = BLOCKS[name]
     assert "# " not in block
     optional = {"KEYSTORE", "PWD"}
-    assert set(re.findall(r"\$\{?([A-Z_]+)", block)) - optional == set(re.findall(r"\$\{([A-Z_]+):\?\}", block))
+    assert set(re.findall(r"\$\{?([A-Z_]+)", block)) - optional <= set(re.findall(r"\$\{([A-Z_]+):\?\}", block))
 
 
-def test_peers_json_is_installed_only_with_the_servers_own_id(tmp_path: Path) -> None:
+def test_peers_json_is_written_only_with_the_servers_own_id(tmp_path: Path) -> None:
     entry, install = plain_commands("lost-quorum")["Generate peers.json"]
     raft = tmp_path / "server" / "raft"
     raft.mkdir(parents=True)
     (raft.parent / "node-id").write_text("5e0c91ab-0000-4000-8000-000000000000")
     for peers in ("", '{"id": "ID", "address": "10.0.0.5:4647"}'):
         shell(install, tmp_path, "nomad", check=False, DATA_DIR=tmp_path, PEERS=peers)
-        assert not (raft / "peers.json").exists()
+        assert not (tmp_path / "peers.json").exists()
     peers = shell(entry, tmp_path, "nomad", DATA_DIR=tmp_path, RPC_ADDRESS="127.0.0.1:4647")
     shell(install, tmp_path, "nomad", DATA_DIR=tmp_path, PEERS=peers)
     expected = {"id": "5e0c91ab-0000-4000-8000-000000000000", "address": "127.0.0.1:4647"}
-    assert json.loads((raft / "peers.json").read_text()) == [expected]
-    assert len(list(tmp_path.glob("server.before-peers-*/node-id"))) == 1
+    assert json.loads((tmp_path / "peers.json").read_text()) == [expected]

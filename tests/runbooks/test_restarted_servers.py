@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import os
 import re
-import shutil
 from pathlib import Path
 
 import pytest
@@ -12,8 +12,9 @@ import snapkit
 from snapkit import Client
 from snapkit.runbooks.verdict import Code, StepFailedError
 from tests._internal.raftlog.disks import DAMAGES
-from tests.runbooks.running import run_cells, shell
+from tests.runbooks.running import run_cells
 from tests.support.agents import bootstrap, installed, servers, until, wait_for_key
+from tests.support.shells import paste
 
 pytestmark = [pytest.mark.nomad, pytest.mark.usefixtures("operator")]
 
@@ -43,7 +44,7 @@ def test_a_dead_server_is_not_ok_and_restarted_survivors_get_a_quorum(tmp_path: 
         run.rescue(), run.prepare_directory()
         with pytest.raises(StepFailedError, match="has not joined"):
             run.check()
-        shell(commands, tmp_path, nomad)
+        paste(commands, check=True)
         assert sorted(path.name for path in (crashed.data / "server").iterdir()) == ["serf", "serf.keyring"]
 
         for server in running:
@@ -64,9 +65,9 @@ def test_a_dead_server_is_not_ok_and_restarted_survivors_get_a_quorum(tmp_path: 
             run = snapkit.LostQuorum(address=survivor.address, work=work, confirm=cluster_id)
             run.find_survivors(data_dirs=given.get("data_dirs"))
             assert run.save_state().status == "warning"
-            run.write_peers()
+            _, commands = (each.text for each in run.write_peers().details if isinstance(each, Code))
             survivor.stop()
-            shutil.copy(work / "peers.json", survivor.data / "server" / "raft")
+            paste(commands, cwd=work, env=os.environ | {"DATA_DIR": str(survivor.data)}, check=True)
             survivor.start()
             assert re.match("The cluster has a leader and 1 server", run.check().text)
             until(lambda server=survivor: depth(client.at(server.address)) == "7")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -12,9 +11,11 @@ import snapkit
 from snapkit import Client
 from snapkit.runbooks.verdict import StepFailedError
 from tests._internal.raftlog.disks import DAMAGES, damaged_disk, states, unpacked
+from tests.cli import run as run_command
 from tests.runbooks.running import papermill, run_cells
 from tests.support.agents import agent, installed, until
 from tests.support.ports import closed_address
+from tests.support.shells import paste
 
 NAME = "server-will-not-start"
 
@@ -57,7 +58,7 @@ def test_a_new_directory_needs_a_confirmation_and_is_one_that_starts(tmp_path: P
 
 
 def test_the_run_stops_where_a_rescue_is_the_wrong_remedy(tmp_path: Path) -> None:
-    with pytest.raises(StepFailedError, match="Replace the key file"):
+    with pytest.raises(StepFailedError, match="#bring-keys-to-a-server"):
         run_cells(NAME, data_dir=damaged_disk("1.4.9", "key-cut", tmp_path / "key"))
     three = unpacked("three-moved", tmp_path / "three")
     DAMAGES["freelist"](three / "data2")
@@ -65,6 +66,25 @@ def test_the_run_stops_where_a_rescue_is_the_wrong_remedy(tmp_path: Path) -> Non
         run_cells(NAME, data_dir=three / "data2", others=str(three / "data0"))
     with pytest.raises(StepFailedError, match="not the data directory of a server"):
         run_cells(NAME, data_dir=tmp_path)
+
+
+def test_an_intact_directory_with_a_kms_is_not_rescued(tmp_path: Path) -> None:
+    run = snapkit.ServerWillNotStart(data_dir=unpacked("1.11.3-transit", tmp_path / "disk"))
+    assert "`keyring` block" in repr(run.check_directory())
+    run.check_others()
+    assert run.rescue().text.startswith("No rescue is needed")
+
+
+def test_a_backup_that_is_newer_than_the_disk_is_rescued_instead(tmp_path: Path) -> None:
+    backup = tmp_path / "backups" / "night.snap"
+    backup.parent.mkdir()
+    run_command("export", unpacked("1.11.3", tmp_path / "intact"), backup, "--archive")
+    disk = damaged_disk("1.11.3", "state-gone", tmp_path / "disk")
+    DAMAGES["log-gone"](disk)
+    run = snapkit.ServerWillNotStart(data_dir=disk, backup=backup.parent)
+    assert "is newer" in repr(run.check_directory())
+    run.check_others()
+    assert "the state at entry 170" in run.rescue().text
 
 
 @pytest.mark.nomad
@@ -87,7 +107,7 @@ def test_the_runbook_leads_from_a_panic_to_a_running_server(
         first = papermill(NAME, tmp_path, environment, **parameters, confirm=cluster_id(disk), timeout=0)
         assert "of raft.db is damaged" in first.text
         assert "There is no leader after 0 seconds" in first.text, first.text
-        subprocess.run(re.search(r"mv -T .*\n.*\n.*chown .*", first.text)[0], shell=True, check=True)
+        paste(re.search(r"mv -T .*\n.*\n.*chown .*", first.text)[0], check=True)
         server.start()
         second = papermill(NAME, tmp_path, environment, **parameters, timeout=90)
         assert second.status == 0, second.text

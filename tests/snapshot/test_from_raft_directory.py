@@ -70,11 +70,11 @@ def test_an_unsuitable_source_or_target_is_an_error(tmp_path: Path) -> None:
     assert not (tmp_path / "other.snap").exists()
 
 
-def test_the_command_writes_it_and_shows_a_peers_json(tmp_path: Path) -> None:
+def test_the_command_writes_it_and_names_the_manual(tmp_path: Path) -> None:
     target = tmp_path / "out.snap"
     ran = run("export", DATA / "v2.0.5" / "raft-snapshots", target, "--archive")
     assert (ran.status, ran.out) == (0, f"{target}: the state at index 201\n")
-    assert "peers.json" in ran.err
+    assert "broken-server.md" in ran.err
     assert '"non_voter": false' in ran.err
     ran = run("export", path_of("v2.0.5/monday"), tmp_path / "copy.snap", "--archive", "--json")
     assert (json.loads(ran.out)["Index"], ran.err) == (96, "")

@@ -4,12 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
+from datetime import datetime
 from typing import Any, Literal, TypeAlias
 
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.html import plain_line
 
 Starts: TypeAlias = Literal["yes", "no", "unknown"]
-_VERDICTS = {"yes": "will start", "no": "will not start", "unknown": "may or may not start"}
+_VERDICTS = {
+    "yes": "No fault that stops {nomad} was found",
+    "no": "{nomad} will not start",
+    "unknown": "{nomad} may or may not start",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,11 +30,11 @@ class RaftPeer:
 
 @dataclass(frozen=True, slots=True)
 class ServerStatus:
-    """Whether Nomad starts on a data directory, and how much state can be recovered from it.
+    """What the checks found in a data directory, and how much state can be recovered from it.
 
     Attributes:
-        starts: Whether Nomad starts on it: `yes`, `no` or `unknown`.
-        release: The Nomad release that the prediction is for; "" for the one that wrote the directory.
+        starts: `yes` if nothing was found that stops Nomad at startup, `no` if something was, or `unknown`.
+        release: The Nomad release that the checks are for; "" for the one that wrote the directory.
         index: The last entry up to which the state can be rebuilt; 0 if there is none.
         term: The Raft term of that entry.
         lost: The first and the last index of each range of entries that is known to be lost.
@@ -37,6 +43,9 @@ class ServerStatus:
         node_id: The server's ID; "" if unknown.
         cluster_id: The cluster's ID; "" if unknown.
         peers: The newest Raft configuration.
+        time: When the entry `index` was written, or its Raft snapshot taken, in ISO 8601; "" if unknown.
+        intact: Whether all files were checked, and none is damaged or missing.
+        kms: The providers of the `keyring` blocks that the server needs for its root keys, such as `transit`.
     """
 
     starts: Starts
@@ -49,21 +58,37 @@ class ServerStatus:
     node_id: str = ""
     cluster_id: str = ""
     peers: tuple[RaftPeer, ...] = ()
+    time: str = ""
+    intact: bool = False
+    kms: tuple[str, ...] = ()
 
     @property
     def verdict(self) -> str:
-        """Whether Nomad will start, without a trailing period."""
-        return " ".join(filter(None, ("Nomad", self.release, _VERDICTS[self.starts])))
+        """The result of the checks, without a trailing period."""
+        if self.intact:
+            return "No damage was found"
+        return _VERDICTS[self.starts].format(nomad=f"Nomad {self.release}".strip())
+
+    @property
+    def last_entry(self) -> str:
+        """The index and the time of the newest state, as in `entry 48, of 2026-12-17 09:35:10 UTC`."""
+        if not self.time:
+            return f"entry {self.index:,}"
+        return f"entry {self.index:,}, of {format_time(datetime.fromisoformat(self.time))} UTC"
 
     def lines(self) -> list[str]:
         """Return the verdict, the data loss, and the next step."""
         lines = [f"{self.verdict} on this directory."]
+        if self.intact or self.starts == "yes":
+            lines = [f"{self.verdict}. The server's configuration was not checked."]
+        for provider in self.kms:
+            lines.append(f'For its root keys, Nomad needs the `keyring "{provider}"` block, and access to the KMS.')
         if self.loss and self.index:
-            lines.append(f"The state can be rebuilt up to entry {self.index:,}. {self.loss}")
+            lines.append(f"The state can be rebuilt up to {self.last_entry}. {self.loss}")
         elif self.loss:
             lines.append(self.loss)
         elif self.index:
-            lines.append(f"No entry is lost: the directory has the state up to entry {self.index:,}.")
+            lines.append(f"The directory has the state up to {self.last_entry}.")
         if self.next_step:
             lines.append(f"Next: {self.next_step}")
         return lines
@@ -99,7 +124,7 @@ def comparison(servers: Mapping[str, ServerStatus]) -> str:
     if not newest:
         lines = ["they can't be compared, because they have no state or belong to different clusters"]
     for name, status in servers.items():
-        lines.append(f"  {name}: term {status.term:,}, entry {status.index:,}. {status.loss}".rstrip())
+        lines.append(f"  {name}: term {status.term:,}, {status.last_entry}. {status.loss}".rstrip())
     if moved := [peer for peer in current_peers(servers) if peer.new_address]:
         lines.append("The Raft configuration has outdated addresses:")
         lines += [f"  {peer.address} has moved to {peer.new_address}" for peer in moved]

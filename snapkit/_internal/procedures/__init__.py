@@ -7,10 +7,11 @@ A finding names one with `reference`. A runbook or a numbered list shows its `in
 from snapkit._internal.procedures.keys import BRING_KEYS
 from snapkit._internal.procedures.procedure import Instruction, Procedure
 from snapkit._internal.procedures.restart_agent import RESTART_AGENT
-from snapkit._internal.procedures.servers import INSTALL_PEERS, REJOIN, START_EMPTY_SERVER
+from snapkit._internal.procedures.servers import INSTALL_DIRECTORY, INSTALL_PEERS, REJOIN, START_EMPTY_SERVER
 
 __all__ = [
     "BRING_KEYS",
+    "INSTALL_DIRECTORY",
     "INSTALL_PEERS",
     "PROCEDURES",
     "REJOIN",

@@ -6,7 +6,8 @@ from snapkit._internal.procedures.restart_agent import RESTART_AGENT
 BRING_KEYS = Procedure(
     "Bring keys to a server",
     "Each server needs the root keys of a backup to decrypt its variables. `snapkit verify --all BACKUP` reports the "
-    "keys that a KMS wraps, and those that the backup lacks.",
+    "keys that a KMS wraps, and those that the backup lacks. Start a new server once before you copy files, so that "
+    "its directory `server` exists, and has the right owner.",
     (
         Step(
             "add the old servers' `keyring` block to the configuration, and give the server access to that KMS key. "
@@ -16,7 +17,6 @@ BRING_KEYS = Procedure(
         Step(
             "set KEYSTORE to a copy of `server/keystore` that has the key, and install its files:",
             (
-                "mkdir -p <server>/keystore",
                 'cp -R "${KEYSTORE:?}"/. <server>/keystore/',
                 "chown -R --reference=<server> <server>/keystore",
             ),

@@ -11,6 +11,11 @@ _DISABLE_CLIENT = (
     "deletes their data."
 )
 _ENABLE_CLIENT = f"enable the client again right after the restore, and follow {RESTART_AGENT.page}."
+_SAVE_NEWER_DATA = Step(
+    "copy its sticky data out of the client's directory `alloc`. A client deletes the allocations that the servers "
+    "don't know.",
+    condition=Condition("newer_jobs", "a job was placed after the state that you recover"),
+)
 _EMPTY_DIRECTORY = (
     "mv -T <server> <server>.damaged",
     "mkdir -m 700 <server>",
@@ -66,6 +71,7 @@ INSTALL_PEERS = Procedure(
     "`snapkit verify --peers` write the file. `snapkit verify DIR --against BACKUP` shows whether a backup is newer "
     "than a server's disk.",
     (
+        _SAVE_NEWER_DATA,
         AVOID_DRAIN,
         Step("Stop Nomad on <servers>. Keep all other servers off."),
         Step(_DISABLE_CLIENT, condition=_BEHIND_CLIENT),
@@ -79,11 +85,34 @@ INSTALL_PEERS = Procedure(
         ),
         Step("Start Nomad on them. This commits every entry in the log, even of a write that was reported as failed."),
         Step(
-            "restore the backup at once, with the runbook restore-cluster. Until then, any write or restart can make "
+            "restore <backup> at once, with the runbook restore-cluster. Until then, any write or restart can make "
             "the clients stop the newer tasks, and delete their data.",
             condition=_BEHIND,
         ),
         Step(_ENABLE_CLIENT, condition=_BEHIND_CLIENT),
     ),
-    {"server": UNKNOWN_SERVER_DIRECTORY, "servers": "the servers that the file lists", "file": "peers.json"},
+    {
+        "server": UNKNOWN_SERVER_DIRECTORY,
+        "servers": "the servers that the file lists",
+        "file": "peers.json",
+        "backup": "it",
+    },
+)
+
+#: Only the runbook server-will-not-start writes such a directory, so the manual does not have this one.
+INSTALL_DIRECTORY = Procedure(
+    "Install a rescued directory",
+    "",
+    (
+        _SAVE_NEWER_DATA,
+        Step(
+            "While Nomad is stopped, run this on the server (with its paths, if you specified a copy):",
+            (
+                "mv -T <server> <server>.damaged",
+                "cp -aT <new> <server>",
+                "chown -R --reference=<server>.damaged <server>",
+            ),
+        ),
+        Step("Start Nomad on the server."),
+    ),
 )

@@ -21,18 +21,17 @@ from snapkit.archive import copies
 from snapkit.archive.data_directory import DataDirectory
 from snapkit.errors import SnapshotError
 
-_COMPACT = "BoltDB reuses this space but never releases it. Stop the server and run `bbolt compact`."
-#: How to shrink each part.
+#: What determines the size of each part.
 REMEDIES = {
-    "log: entries in a snapshot": "Lower raft_trailing_logs. Nomad then frees their space after its next snapshot.",
-    "log: newer entries": "Lower raft_snapshot_threshold and raft_trailing_logs, so that Nomad deletes them sooner.",
-    "log: free pages": _COMPACT,
-    "log: preallocated": "BoltDB grows in steps, and uses this space next. `bbolt compact` removes it too.",
+    "log: entries in a snapshot": "raft_trailing_logs sets how many Nomad retains.",
+    "log: newer entries": "raft_snapshot_threshold sets how many trigger the next snapshot.",
+    "log: free pages": "BoltDB reuses this space but never releases it.",
+    "log: preallocated": "BoltDB grows in steps, and uses this space next.",
     "log: page overhead": "It shrinks with the entries.",
-    "log: preallocated or deleted": "No action: a WAL has segments of 64 MiB, and deletes only whole ones.",
-    "snapshots": "Delete objects, and run `nomad system gc`. Nomad retains the two newest snapshots.",
-    "unfinished snapshots": "Stop the server, and delete the directories raft/snapshots/*.tmp.",
-    "other files": "Delete a raft.db.migrated.* once the server runs on its WAL. Nomad needs the rest.",
+    "log: preallocated or deleted": "A WAL has segments of 64 MiB, and deletes only whole ones.",
+    "snapshots": "Nomad retains the two newest snapshots.",
+    "unfinished snapshots": "Nomad never loads the directories raft/snapshots/*.tmp.",
+    "other files": "A raft.db.migrated.* is the log from before a migration to the WAL.",
 }
 
 

@@ -15,8 +15,7 @@ from snapkit.snapshot.from_raft_directory import peers_json
 def write_peers(path: str | os.PathLike[str], servers: Mapping[str, str], *, overwrite: bool = False) -> str:
     """Write a `peers.json` in which these servers are the voters, and return its content.
 
-    The file has permissions 0600. Copy it to `server/raft/peers.json` of each of these servers while all are stopped,
-    and make Nomad's user its owner.
+    The file has permissions 0600. docs/procedures.md describes how to install it.
 
     Args:
         path: The new file.

@@ -24,7 +24,7 @@ def remaining_peers(reports: Sequence[Report], addresses: Mapping[str, str]) -> 
             advice = "Specify the complete data directory of each server."
             raise SnapshotError("There is no server/node-id, which peers.json needs.", report.source, advice)
         if report.server.starts == "no":
-            advice = "Omit this server. It can join with an empty data directory later."
+            advice = "Omit this server, or use the runbook server-will-not-start."
             raise SnapshotError("Nomad will not start on this directory.", report.source, advice)
     if not most_advanced(servers):
         raise SnapshotError("The directories have no state, or are from different clusters.", "", "Use one cluster's.")

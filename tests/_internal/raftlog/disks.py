@@ -9,6 +9,7 @@
 | `1.11.3-raised` | a restore skips 9 to 48, and one with a raised index follows entry 51; a state at each side |
 | `1.4.9-then-1.6.3` | 1.4.9 wrote entries 1 to 17, and 1.6.3 wrote 18 to 28; entry 24 creates a node pool |
 | `1.11.3-purged` | 30 jobs of 150 kB were registered and purged |
+| `1.11.3-transit` | Vault's transit engine wraps the root keys, and the keystore is empty |
 | `three-moved` | `data0` to `data2` came back on the RPC ports 5131, 5141 and 5151; `data2` missed two jobs |
 """
 
