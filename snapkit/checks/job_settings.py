@@ -13,6 +13,8 @@ from functools import partial
 from pathlib import PurePosixPath
 from typing import Any
 
+import msgspec
+
 from snapkit._internal.display.text import listed
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.snapshot.release import parse
@@ -193,11 +195,18 @@ def _exceeds_max_count(job: Any, group: Any) -> bool:
     return group is groups[0] and sum(_number(each, "Count") for each in groups) > DEFAULT_JOB_MAX_COUNT
 
 
+def _is_set(value: Any) -> bool:
+    """Whether an option of a driver is not empty. `verify` leaves these values packed."""
+    if isinstance(value, msgspec.Raw):
+        return bytes(value) not in (msgspec.msgpack.encode(""), msgspec.msgpack.encode(None))
+    return bool(value)
+
+
 def _docker_namespace_modes(job: Any, group: Any) -> str:
     """Return the modes that Docker tasks set. The driver restricts every value, and not only `host`."""
     configs = [_get(task, "Config") for task in _items(group, "Tasks") if _get(task, "Driver") == "docker"]
     modes = ("pid_mode", "ipc_mode", "uts_mode", "userns_mode")
-    used = [mode for mode in modes if any(_get(config, mode) for config in configs)]
+    used = [mode for mode in modes if any(_is_set(_get(config, mode)) for config in configs)]
     return " or ".join(used)
 
 

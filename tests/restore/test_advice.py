@@ -79,8 +79,9 @@ def restore(client: Client, backup: Path, folder: Path, **options: Any) -> Any:
     return apply(client, planned, backup, **options)
 
 
-def paste_code(verdict: Verdict, folder: Path) -> None:
-    paste([each.text for each in verdict.details if isinstance(each, Code)][-1], cwd=folder, check=True)
+def paste_code(verdict: Verdict, server: RealServer, folder: Path) -> None:
+    blocks = [each.text for each in verdict.details if isinstance(each, Code)]
+    paste(blocks[-1], cwd=folder, env=os.environ | {"DATA_DIR": str(server.data)}, check=True)
 
 
 @needs_root
@@ -106,7 +107,7 @@ def test_a_disk_that_fell_behind_brings_back_machines_that_are_clients_too(tmp_p
         steps = run.write_peers()
         assert re.search(r"enabled = false.*Start Nomad.*Restore `.*enable the client", repr(steps), re.DOTALL)
         configure(stale, client={"enabled": False})
-        paste_code(steps, run.work)
+        paste_code(steps, stale, run.work)
         stale.start()
         with pytest.raises(StepFailedError, match="lacks writes"):
             run.check()
@@ -117,7 +118,7 @@ def test_a_disk_that_fell_behind_brings_back_machines_that_are_clients_too(tmp_p
 
         rejoin = snapkit.ServerWillNotStart(data_dir=damaged.data, address=stale.address, work=tmp_path / "work")
         rejoin.check_directory()
-        paste_code(rejoin.check_others(), tmp_path)
+        paste_code(rejoin.check_others(), damaged, tmp_path)
         damaged.start()
         until(lambda: Client(damaged.address).find("/v1/job/db", stale=True))
         run_sticky_job(client, "next", damaged)  # The client has then acted on the servers' allocations.

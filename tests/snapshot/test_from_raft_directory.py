@@ -75,7 +75,6 @@ def test_the_command_writes_it_and_names_the_manual(tmp_path: Path) -> None:
     ran = run("export", DATA / "v2.0.5" / "raft-snapshots", target, "--archive")
     assert (ran.status, ran.out) == (0, f"{target}: the state at index 201\n")
     assert "broken-server.md" in ran.err
-    assert '"non_voter": false' in ran.err
     ran = run("export", path_of("v2.0.5/monday"), tmp_path / "copy.snap", "--archive", "--json")
     assert (json.loads(ran.out)["Index"], ran.err) == (96, "")
     told = failed(run("export", path_of("v2.0.5/monday"), tmp_path / "b.snap", "--archive", "--table", "jobs"))

@@ -65,7 +65,7 @@ def transit_keyring(folder: Path) -> Iterator[list[dict[str, Any]]]:
     command = [installed("vault", "vault"), "server", "-dev", "-dev-no-store-token", f"-dev-listen-address={listener}"]
     environment = {"HOME": str(folder), "VAULT_DEV_ROOT_TOKEN_ID": token, "DBUS_SESSION_BUS_ADDRESS": "/dev/null"}
     config = folder / "vault.hcl"
-    config.write_text("disable_clustering = true\n")  # It would take the next port too.
+    config.write_text('disable_clustering = true\nlog_level = "error"\n')  # Clustering would take the next port too.
 
     def is_created(path: str, **body: str) -> bool:
         with suppress(requests.ConnectionError):
