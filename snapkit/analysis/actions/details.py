@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 
 
 #: The actions whose details describe the changed fields.
-_DESCRIBED = (Verb.CREATED, Verb.CHANGED, Verb.REGISTERED, Verb.DISPATCHED, Verb.BOOTSTRAPPED, Verb.COPIED)
+_DESCRIBED = (Verb.CREATED, Verb.CHANGED, Verb.REGISTERED, Verb.DISPATCHED, Verb.BOOTSTRAPPED)
+REPLICATION = "replicated from the authoritative region"
 SAME_CONTENT = "same content as before; it may have been different in between"
 
 
@@ -45,6 +46,12 @@ class Describer:
 
     def describe(self, action: Action, first: Collection[str] = ()) -> Action:
         """Return an action with its changes described in `detail`, those with a path in `first` before the others."""
+        action = self._with_changes(action, first)
+        if action.is_replicated:
+            return replace(action, detail=f"{action.detail} ({REPLICATION})" if action.detail else REPLICATION)
+        return action
+
+    def _with_changes(self, action: Action, first: Collection[str]) -> Action:
         if action.message is not None:
             action = replace(action, detail=action.detail + action.message.shown(self._mask))
         if action.action not in _DESCRIBED or action.was_overwritten:

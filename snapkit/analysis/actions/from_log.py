@@ -6,12 +6,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import pack, unpack
 from snapkit.analysis.actions.jobs import ENDED, run_as_job
-from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.actions.objects import Action, as_replicated
 from snapkit.analysis.actions.periods import indexes_around
 from snapkit.analysis.log import Log, LogWrite
 from snapkit.analysis.log.authors import sender_of
-from snapkit.analysis.records.packed import Key
+from snapkit.analysis.records.packed import Key, index_of, replicates_acls
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import RUN, job_of_run
 
@@ -19,16 +20,26 @@ from snapkit.snapshot.ids import RUN, job_of_run
 def actions_of_log(log: Log, snapshots: Sequence[Snapshot]) -> Iterator[Action]:
     """Yield the user actions in the log."""
     indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
+    is_secondary = any(map(replicates_acls, snapshots))
     jobs: dict[Key, bytes] = {}  # the last version of each job
     for row in log.rows(people=True):
         is_registration = row.type == "NodeRegisterRequestType"  # `with_registrations()` adds those that change a node
         if row.write.table and not row.was_refused and not is_registration:
-            yield _from_log(row, indexes_around(indexes, row.entry.index), jobs)
+            action = _from_log(row, indexes_around(indexes, row.entry.index), jobs)
+            yield _in_secondary(action) if is_secondary and not action.accessor else action
         if row.write.table == "jobs" and row.write.record is not None:
             jobs[row.write.key] = row.write.record
     for entry, age in log.forced_collections():
         detail = f"an evaluation was deleted after {age:,} seconds, and by default Nomad keeps them for an hour"
         yield Action(Verb.FORCED, "evals", (), indexes_around(indexes, entry.index), detail, entry.index, entry.time)
+
+
+def _in_secondary(action: Action) -> Action:
+    """Mark a replicated write. Its request has the other region's ModifyIndex, which the servers replace."""
+    action = as_replicated(action)
+    if not action.is_replicated or action.after is None or not index_of(action.after):
+        return action
+    return replace(action, after=pack(unpack(action.after) | {b"ModifyIndex": action.index}))
 
 
 def with_author(action: Action, row: LogWrite) -> Action:

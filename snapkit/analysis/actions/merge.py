@@ -160,8 +160,6 @@ def _has_effect_of(logged: Action, action: Action) -> bool:
     """Whether a request on an object explains what snapshots show, such as a deletion between two of them."""
     if logged.key != action.key:  # one of them is on a run
         return False
-    if action.action == Verb.COPIED:
-        return logged.index == action.index
     if action.action in (Verb.TAGGED, Verb.UNTAGGED) and logged.message != action.message:
         return False
     return logged.action in _REQUESTS.get(action.action, (action.action,))
@@ -171,7 +169,7 @@ def _combined(logged: Action, shown: Action) -> Action:
     """Return one action for a write that the log has, and that snapshots show."""
     has_author = bool(logged.accessor or logged.sender)
     if shown.action in BY_NOMAD and (not has_author or logged.action in BY_NOMAD):
-        return shown  # Without an author, a replicated policy looks like a new one in the log.
+        return shown
     if shown.action == Verb.FORCED_RUN:  # In the log, it looks like a dispatch.
         return replace(shown, accessor=logged.accessor, sender=logged.sender)
     if not has_author:  # The log knows no owner of the secret, but a job records the AccessorID.

@@ -70,6 +70,7 @@ class Action:
     may_be_collected: bool = False  # of a purge: whether Nomad may already have deleted the job
     may_be_purged: bool = False  # of a garbage collection: whether a user may have purged the job instead
     is_scheduled: bool = False  # of a launch: whether it is known to follow the schedule
+    is_replicated: bool = False  # whether it was made in the authoritative region, and this one copied it
 
     @property
     def changes(self) -> Sequence[FieldChange]:
@@ -135,15 +136,20 @@ def object_actions(period: Period) -> Iterator[Action]:
     for table in filter(period.series.selection.has_table, (*USER_TABLES, *USER_CREATED_TABLES)):
         actions = [*_writes(period, table, root_keys), *_deletions(period, table)]
         if table in REPLICATED and replicates_acls(period.after):
-            actions = list(map(_as_replicated, actions))
+            marked = map(as_replicated, actions)
+            # A replicated record has the time of the original, which does not fit its index.
+            actions = [replace(action, time=None) if action.is_replicated else action for action in marked]
         yield from actions
 
 
-def _as_replicated(action: Action) -> Action:
-    """Return an action as a replication from the authoritative region."""
-    prefix = {Verb.CHANGED: "its change, ", Verb.DELETED: "its deletion, "}.get(action.action, "")
-    # The record has the time of the original.
-    return replace(action, action=Verb.COPIED, detail=f"{prefix}from the authoritative region", time=None)
+def as_replicated(action: Action) -> Action:
+    """Return an action in a secondary region, marked if somebody made it in the authoritative one."""
+    if action.table not in REPLICATED or action.action == Verb.COLLECTED:
+        return action
+    record = action.after or action.before or EMPTY_MAP
+    if action.table == "acl_tokens" and not pick(record, {"Global": None}).get(b"Global"):
+        return action
+    return replace(action, is_replicated=True)
 
 
 def _writes(period: Period, table: str, root_keys: RootKeys) -> Iterator[Action]:

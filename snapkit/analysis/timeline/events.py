@@ -93,7 +93,6 @@ def events_of(snapshots: Sequence[Snapshot], progress: Progress | None) -> list[
 
 #: The action of a system write -> the predicate of its event.
 _BY_NOMAD = {
-    Verb.COPIED: "was copied from the authoritative region",
     Verb.REENCRYPTED: "was encrypted again",
     Verb.UNLOCKED: "was unlocked",
     Verb.TOUCHED: "was written again with the same items",
@@ -121,6 +120,8 @@ def _attributed(event: Event, actions: Mapping[tuple[Any, ...], Action]) -> Even
         return replace(event, kind=kind, predicate=predicate, time=action.time, token=action.accessor or None)
     if action.table == "variables" and action.action == Verb.CHANGED and action.is_upper_bound:
         return replace(event, predicate="was changed, or encrypted again")
+    if action.is_replicated and event.kind.endswith((".created", ".changed")):
+        return replace(event, predicate=f"{event.predicate} in the authoritative region, and replicated", time=None)
     if action.action in _BY_NOMAD and event.kind.endswith((".created", ".changed")):
         return replace(event, predicate=_BY_NOMAD[action.action], time=action.time)
     return replace(event, token=action.accessor or None)

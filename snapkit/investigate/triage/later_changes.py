@@ -22,7 +22,7 @@ _CREATIONS = (Verb.CREATED, Verb.BOOTSTRAPPED, Verb.ADDED)
 _REMOVALS = (Verb.DELETED, Verb.PURGED, Verb.REMOVED, Verb.COLLECTED)
 #: The actions that leave their object in another state. A dispatch, a tag or a lock does not.
 _LASTING = (
-    *_CREATIONS, Verb.CHANGED, Verb.WROTE, Verb.REGISTERED, Verb.SCALED, Verb.STOPPED, Verb.ROLLED_BACK, Verb.COPIED,
+    *_CREATIONS, Verb.CHANGED, Verb.WROTE, Verb.REGISTERED, Verb.SCALED, Verb.STOPPED, Verb.ROLLED_BACK,
     Verb.DRAINED, Verb.ENDED_DRAIN, Verb.MADE_ELIGIBLE, Verb.MADE_INELIGIBLE,
 )  # fmt: skip
 #: An action on a node -> the action that undoes it. A node is still ineligible when its drain has ended.

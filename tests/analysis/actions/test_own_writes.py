@@ -122,18 +122,19 @@ def test_a_node_pool_that_a_node_created_is_no_work_of_a_person():
     assert not any("node pool gpu" in text for text in summaries(COLLECTED, POOL))
 
 
-def test_what_another_region_copied_is_no_work_of_a_person():
+def test_what_another_region_replicated_keeps_its_verb_but_not_its_time():
     frame = actions(COPY)
-    assert set(frame["Action"]) == {"copied"}
+    assert set(frame["Action"]) == {"created"}
+    assert frame["Summary"].str.contains("replicated from the authoritative region").all()
     assert len(frame) == 7
     with snapkit.open(COPY) as snap:
         founded = snap.cluster_metadata["CreateTime"][0]
         events = snap.timeline()
     assert (frame["TimeEarliest"] >= founded - pd.Timedelta("1s")).all(), "not the time of the original"
     (token,) = events[events["Kind"] == "acl_token.created"].to_dict("records")
-    assert token["Message"].endswith("was copied from the authoritative region")
+    assert token["Message"].endswith("in the authoritative region, and replicated")
     assert token["TimeEarliest"] >= founded - pd.Timedelta("1s")
-    assert triage(COPY).finding_list == ()
+    assert triage(COPY).ok
 
 
 def test_a_run_that_does_not_fit_the_schedule_was_forced():
