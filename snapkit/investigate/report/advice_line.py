@@ -1,4 +1,4 @@
-"""Writes the line "What to do" of the first screen: what to repair, whom to ask, and which job to stop."""
+"""Writes the line "What to do" of the first screen: where to start, whom to ask, and which job to stop."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def what_to_do(incident: Incident, files: Sequence[EvidenceFile]) -> str:
         sentences.append("Write one report for each cluster.")
     if any(sentences):
         return " ".join(filter(None, sentences))
-    return "Nothing, as far as the snapshots show. If you suspect an attack, read the changes under Evidence."
+    return "If you suspect an attack, read the changes under Evidence."
 
 
 def _shared_problem(incident: Incident) -> str:
@@ -64,29 +64,30 @@ def _shared_problem(incident: Incident) -> str:
 def _for_jobs(incident: Incident) -> str:
     jobs = incident.in_trouble
     traced = [job for job in jobs if job.explanation and job.explanation.cause]
-    if traced and len(traced) == len(jobs):
-        return f"Repair {_causes(traced)}."
+    untraced = [job for job in jobs if not (job.explanation and job.explanation.cause)]
+    sentences = []
     if traced:
-        return f"Repair {_causes(traced)}. Follow up the symptoms of {counted(len(jobs) - len(traced), 'other job')}."
-    if jobs:
-        return f"Follow up the {'symptom' if len(jobs) == 1 else 'symptoms'} of {named_jobs(jobs)}."
-    if ended := [job for job in incident.ended if job.place not in incident.flagged]:
+        sentences.append(f"Start with what changed: {_causes(traced)}.")
+    if untraced:
+        sentences.append(f"Find out what is wrong with {named_jobs(untraced)}.")
+    if sentences:
+        return " ".join(sentences)
+    if ended := [job for job in incident.retired if job.place not in incident.flagged]:
         return f"Check that {named_jobs(ended)} {'was' if len(ended) == 1 else 'were'} {how_ended(ended)} on purpose."
     if incident.lost_nodes:
         return f"Check {counted(len(incident.lost_nodes), 'unreachable node')}: {listed(incident.lost_nodes, 3)}."
     if incident.down_earlier:
-        return "The outage is over. Check that its cause can't return."
+        return f"Review the earlier outage of {named_jobs(incident.down_earlier)}."
     return ""
 
 
 def _causes(jobs: Sequence[JobFacts]) -> str:
-    """Return the objects that broke some jobs, each with its changed field. Those that broke the most come first."""
+    """Return the changes that broke some jobs, each with its field. Those that broke the most come first."""
     causes: Counter[str] = Counter()
     for job in jobs:
         if cause := job.explanation and job.explanation.cause:
-            name = shorten(cause.object.replace("job default/", "job "), MAX_CLAUSE)
-            change = cause.difference or cause.verb.removesuffix(" with")
-            causes[f"{name} ({change})"] += 1
+            change = shorten(cause.headline.replace("job default/", "job "), MAX_CLAUSE)
+            causes[f"{change} ({cause.difference})" if cause.difference else change] += 1
     return listed([cause for cause, _ in causes.most_common()], MAX_CAUSES)
 
 
@@ -105,7 +106,9 @@ def _for_findings(incident: Incident) -> str:
         covered.update(of_question)
     remedies = _for_flagged_jobs(incident, covered)
     if incident.urgent:
-        remedies.insert(0, "lock out" if incident.has_tokens else "enable ACLs")
+        remedies.insert(
+            0, "lock out with the runbook lost-token" if incident.has_tokens else "restrict access to the API"
+        )
     if remedies:
         sentences.append(f"If nobody can account for it: {'; '.join(remedies)}.")
     if others := len(to_review.keys() - covered):

@@ -4,24 +4,17 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence
-from itertools import cycle
-from string import ascii_lowercase
 from typing import NamedTuple
 
 from snapkit._internal.display.incident_picture import capitalized
 from snapkit._internal.display.text import counted, key_text, listed
-from snapkit.errors import SnapshotError
 from snapkit.investigate.report.evidence_files import EvidenceFile
 from snapkit.investigate.report.facts import Incident, JobFacts
-from snapkit.investigate.report.flagged_jobs import flagged_jobs
+from snapkit.investigate.report.ways_in import LockOut, differing_objects, other_ways_in
 from snapkit.investigate.triage.links import exposure_lines
-from snapkit.investigate.triage.lock_out import RotationStep
-from snapkit.investigate.triage.rotation_list import Rotation, plan_rotation
 
 MAX_OPEN = 5  # steps of a checklist before its fold
 MAX_NAMES = 4  # in one step
-#: Listing the secrets decodes every version of every job, which would double the time of a large report.
-MAX_BYTES_FOR_SECRETS = 50_000_000  # of all states together
 NO_LIMIT = "--limit 0 (in Python: rows=None)"
 
 
@@ -29,7 +22,6 @@ class ChecklistItem(NamedTuple):
     title: str
     text: str
     commands: Sequence[str] = ()
-    names: str = ""  # of the objects that it is about
     objects: Sequence[tuple[str, str]] = ()  # the name and the description of each object to decide on
 
 
@@ -42,23 +34,15 @@ class Checklist(NamedTuple):
     open_count: int = MAX_OPEN  # the steps before the fold
 
 
-class LockOut(NamedTuple):
-    """What to do if an urgent change was an attack."""
-
-    rotation: Rotation = Rotation()
-    has_secrets: bool = True  # False: it ends before the secrets
-    problem: str = ""  # why it has no steps
-
-
-def lock_out_of(incident: Incident) -> LockOut:
-    """Return the lock-out, if a finding is urgent."""
-    if not incident.urgent:
-        return LockOut()
-    has_secrets = sum(snapshot.meta.size for snapshot in incident.snapshots) <= MAX_BYTES_FOR_SECRETS
-    try:
-        return LockOut(plan_rotation(incident.snapshots, incident.log, with_secrets=has_secrets), has_secrets)
-    except SnapshotError as error:
-        return LockOut(problem=str(error))
+_USE_RUNBOOK = ChecklistItem(
+    "Lock out with the runbook lost-token",
+    'Set `leaked = "management"`, and `baseline` to a backup that you know to be clean. A lock-out deletes all '
+    "tokens, so logins, CI and backups stop.",
+)
+_WITHOUT_ACLS = ChecklistItem(
+    "Restrict access to the API",
+    "No snapshot has an ACL token. snapkit's `docs/investigate.md#lock-an-intruder-out` has the steps without ACLs.",
+)
 
 
 def checklists(
@@ -70,10 +54,8 @@ def checklists(
         "Bring the jobs back", "Suggestions. Check each against the live cluster.", _repairs(incident, used)
     )
     ordered = [Checklist("Account for each change", "", _inquiries(incident, limit))]
-    if incident.urgent:
-        ordered.append(_lock_out_plan(incident, used, lock_out, limit))
-    elif incident.to_review:
-        ordered.append(_without_lock_out(incident))
+    if incident.to_review or incident.unflagged or lock_out.differences or lock_out.problem:
+        ordered.append(_lock_out(incident, used, lock_out, limit))
     ordered.insert(0 if incident.leads_with_jobs else len(ordered), repair)
     ordered.append(Checklist("Check the evidence", "", _file_checks(files)))
     return [checklist for checklist in ordered if checklist.steps]
@@ -121,61 +103,35 @@ def _inquiries(incident: Incident, limit: int | None) -> list[ChecklistItem]:
     return steps
 
 
-def _without_lock_out(incident: Incident) -> Checklist:
-    step = ChecklistItem("Use the runbook lost-token", "It has the lock-out, which stops all automation.")
-    if not incident.has_tokens:
-        step = ChecklistItem("Restrict access to the API, and enable ACLs", "No snapshot has an ACL token.")
-    return Checklist("If nobody can account for a change", "No finding is urgent.", [step])
-
-
-def _lock_out_plan(
-    incident: Incident, files: Sequence[EvidenceFile], lock_out: LockOut, limit: int | None
-) -> Checklist:
-    """Return the checklist against an attack, with the call that lists what the page lacks."""
-    title = "If nobody can account for a change: lock out, in this order"
+def _lock_out(incident: Incident, files: Sequence[EvidenceFile], lock_out: LockOut, limit: int | None) -> Checklist:
+    """Return the pointer to the runbook, and the objects to decide on."""
+    steps = [_USE_RUNBOOK if incident.has_tokens else _WITHOUT_ACLS]
     if lock_out.problem:
-        return Checklist(
-            title, "", [ChecklistItem("The steps are missing. Use the runbook lost-token", lock_out.problem)]
-        )
-    steps = [_lock_out_step(incident, step, limit) for step in lock_out.rotation.lock_out]
-    for step in lock_out.rotation.others:
-        names = listed([row.label or row.what for row in step.rows], MAX_NAMES)
-        steps.append(ChecklistItem(step.title, step.text, names=names))
-    arguments = [repr(file.source) for file in files]
-    if incident.log is not None:
-        arguments.append(f"log={incident.log.source!r}")
-    call = f"snapkit.rotation_list({', '.join(arguments)})"
-    if not lock_out.has_secrets:
-        text = "The snapshots are too large for this page to list the secrets. In Python:"
-        steps.append(ChecklistItem("Rotate all other secrets", text, [call]))
-    elif limit is not None and len(lock_out.rotation.rows) > limit:
+        steps.append(ChecklistItem("The list of objects is missing", lock_out.problem))
+    if differences := list(differing_objects(incident, lock_out)):
+        title = f"Account for {counted(len(differences), 'difference')} from the first snapshot"
+        text = "Each gives access or runs code, so it can get new secrets. Ordinary releases are among them."
+        steps.append(ChecklistItem(title, text, objects=_limited(differences, limit)))
+    if others := list(other_ways_in(incident, lock_out)):
+        text = "Such as new tokens, and what gives access without one."
         steps.append(
-            ChecklistItem("Work through the whole list", "This page has only its first rows. In Python:", [call])
+            ChecklistItem(f"Review {counted(len(others), 'other object')}", text, objects=_limited(others, limit))
         )
-    assumption = "Assumes that a management token leaked." if incident.has_tokens else "No snapshot has an ACL token."
-    return Checklist(title, assumption, _lettered(steps), len(steps))
+    is_cut = limit is not None and len(lock_out.rotation.rows) > limit
+    if incident.urgent and (is_cut or not lock_out.has_secrets):
+        arguments = [repr(file.source) for file in files]
+        if incident.log is not None:
+            arguments.append(f"log={incident.log.source!r}")
+        call = f"snapkit.rotation_list({', '.join(arguments)})"
+        steps.append(ChecklistItem("List the secrets to rotate", "This page does not have all. In Python:", [call]))
+    return Checklist("If nobody can account for a change", "" if incident.urgent else "No finding is urgent.", steps)
 
 
-def _lock_out_step(incident: Incident, step: RotationStep, limit: int | None) -> ChecklistItem:
-    commands = list(filter(None, (step.command, *step.forms)))
-    if not step.stops_jobs:
-        return ChecklistItem(step.title, step.text, commands)
-    objects = [(f"{row.kind} {row.name}", f"{row.why}: {row.what}") for row in step.rows]
-    for job in flagged_jobs(incident):
-        finding = incident.findings[job.number - 1]
-        objects.append((f"job {job.name}", f"{finding.title} (see {job.number})"))
-    shown = objects[:limit]
+def _limited(objects: Sequence[tuple[str, str]], limit: int | None) -> list[tuple[str, str]]:
+    shown = list(objects[:limit])
     if unlisted := len(objects) - len(shown):
         shown.append((counted(unlisted, "more object"), f"To see all, use {NO_LIMIT}."))
-    return ChecklistItem(step.title, step.text, commands, objects=shown)
-
-
-def _lettered(steps: Sequence[ChecklistItem]) -> list[ChecklistItem]:
-    """Put steps in order with letters, because numbers refer to findings."""
-    lettered = []
-    for letter, step in zip(cycle(ascii_lowercase), steps):
-        lettered.append(step._replace(title=f"{letter}. {step.title}"))
-    return lettered
+    return shown
 
 
 def _file_checks(files: Sequence[EvidenceFile]) -> list[ChecklistItem]:

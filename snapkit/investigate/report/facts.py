@@ -204,6 +204,11 @@ class Incident:
         return [job for job in self.jobs if job.is_service and job.has_ended]
 
     @property
+    def retired(self) -> list[JobFacts]:
+        """Those of `ended` that the first snapshot had. A job for debugging comes and goes."""
+        return [job for job in self.ended if job.states[0] != ABSENT]
+
+    @property
     def is_dense(self) -> bool:
         """Whether there are too many outages for more than a line each."""
         return len(self.in_trouble) + len(self.down_earlier) > MAX_DETAILED

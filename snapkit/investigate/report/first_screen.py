@@ -9,12 +9,13 @@ from snapkit._internal.display.html import as_ascii, page_style, render, style_s
 from snapkit._internal.display.incident_picture import key_of
 from snapkit._internal.display.text import counted, listed
 from snapkit.investigate.report.advice_line import what_to_do
-from snapkit.investigate.report.checklists import NO_LIMIT, checklists, lock_out_of
+from snapkit.investigate.report.checklists import NO_LIMIT, checklists
 from snapkit.investigate.report.evidence_files import EvidenceFile
 from snapkit.investigate.report.facts import Incident
 from snapkit.investigate.report.headline import answers, headline
 from snapkit.investigate.report.job_rows import job_rows
 from snapkit.investigate.report.sections import Section
+from snapkit.investigate.report.ways_in import lock_out_of
 from snapkit.investigate.triage.display import MAX_OPEN, finding_rows, fold_title, split_rows
 from snapkit.version import __version__
 
@@ -39,7 +40,7 @@ def page_html(
         what_to_do=what_to_do(incident, files),
         picture=_picture(incident, limit) if incident.snapshots else "",
         checklists=checklists(incident, files, lock_out, limit),
-        rotation=lock_out.rotation.rows,
+        rotation=lock_out.rotation.rows if incident.urgent else (),
         limit=limit,
         no_limit=NO_LIMIT,
         files=files,

@@ -91,8 +91,8 @@ def _trouble(incident: Incident) -> str:
         return _earlier_outage(incident)
     if incident.failed:
         return f"{_calm(incident)}, but {named_jobs(incident.failed)} had failed"
-    if incident.ended:
-        return f"{_calm(incident)}, but {named_jobs(incident.ended)} had been {how_ended(incident.ended)}"
+    if incident.retired:
+        return f"{_calm(incident)}, but {named_jobs(incident.retired)} had been {how_ended(incident.retired)}"
     if incident.impaired:
         return f"{_calm(incident)}, but {named_jobs(incident.impaired)} did not fully work"
     if incident.lost_nodes:

@@ -23,9 +23,8 @@ from snapkit.investigate.report.headline import answers, headline
 from snapkit.investigate.report.job_rows import job_rows
 from snapkit.investigate.triage.display import finding_rows, fold_title, split_rows
 from snapkit.investigate.triage.findings import Link, TriageFinding
-from snapkit.investigate.triage.lock_out import RotationRow, lock_out_steps
+from snapkit.investigate.triage.net_differences import NetDifference
 from snapkit.investigate.triage.result import Triage
-from snapkit.investigate.triage.rotation_list import Rotation
 from snapkit.investigate.why.explanation import Change, Explanation
 from tests.cli import run
 from tests.conftest import DATA
@@ -72,32 +71,44 @@ CALM = "No job was down at 08:00"
 @pytest.mark.parametrize(
     ("case", "expected", "step"),
     [
-        (incident_with(FINE), f"{CALM}. No change was flagged for review.", "Nothing"),
-        (incident_with(), "The cluster had no job at 08:00. No change was flagged for review.", "Nothing"),
-        (incident_with(WEB), "Job web was down at 08:00, because node a was drained.", "Repair node a (drained)."),
+        (incident_with(FINE), f"{CALM}. No change was flagged for review.", "If you suspect"),
+        (incident_with(), "The cluster had no job at 08:00. No change was flagged for review.", "If you suspect"),
+        (
+            incident_with(WEB),
+            "Job web was down at 08:00, because node a was drained.",
+            "Start with what changed: node a was drained.",
+        ),
         (
             incident_with(WEB, job("db", "down", "down", role="likely cause")),
             "Jobs web and db were down at 08:00, probably because node a was drained.",
-            "Repair node a (drained).",
+            "Start with what changed: node a was drained.",
         ),
         (
             incident_with(WEB, job("db", "down", "down", role="cause", cause="x")),
             "Jobs web and db were down at 08:00.",
-            "Repair",
+            "Start with what changed",
         ),
-        (incident_with(WEB, UNTRACED), "Jobs web and db were down at 08:00.", "Repair node a (drained). Follow up"),
-        (incident_with(*[UNTRACED] * 4, FINE), "4 of 5 jobs were down at 08:00.", "Follow up the symptoms of 4 jobs."),
+        (
+            incident_with(WEB, UNTRACED),
+            "Jobs web and db were down at 08:00.",
+            "Start with what changed: node a was drained. Find out what is wrong with job db.",
+        ),
+        (
+            incident_with(*[UNTRACED] * 4, FINE),
+            "4 of 5 jobs were down at 08:00.",
+            "Find out what is wrong with 4 jobs.",
+        ),
         (
             incident_with(job("db", "down", "healthy")),
             "Job db was down at 07:00, and was back by the last snapshot.",
-            "The out",
+            "Review the earlier outage of job db.",
         ),
         (
             incident_with(job("db", "down", "absent")),
             "Job db was down at 07:00. No job was down in the last snapshot.",
             "Check",
         ),
-        (incident_with(CHRONIC), "Job db was down in every snapshot.", "Follow up the symptom of job db."),
+        (incident_with(CHRONIC), "Job db was down in every snapshot.", "Find out what is wrong with job db."),
         (
             incident_with(CHRONIC, findings=[finding("warning")]),
             "1 change needs review. Job db was down in every snapshot.",
@@ -106,10 +117,10 @@ CALM = "No job was down at 08:00"
         (
             incident_with(UNTRACED, findings=[finding("warning")]),
             "Job db was down at 08:00. 1 change needs review.",
-            "Follow",
+            "Find out what",
         ),
-        (incident_with(job("db", "scheduled", "failed")), f"{CALM}, but job db had failed.", "Follow up"),
-        (incident_with(job("db", "healthy", "degraded")), f"{CALM}, but job db did not fully work.", "Follow up"),
+        (incident_with(job("db", "scheduled", "failed")), f"{CALM}, but job db had failed.", "Find out what"),
+        (incident_with(job("db", "healthy", "degraded")), f"{CALM}, but job db did not fully work.", "Find out what"),
         (
             incident_with(job("db", "healthy", "stopped")),
             f"{CALM}, but job db had been stopped.",
@@ -118,14 +129,18 @@ CALM = "No job was down at 08:00"
         (
             incident_with(FINE, job("run", "healthy", "absent", is_service=False), job("old", "stopped", "absent")),
             f"{CALM}. No change was flagged for review.",
-            "Nothing",
+            "If you suspect",
         ),
         (
             incident_with(FINE, lost_nodes=["n1"]),
             f"{CALM}, but 1 node was unreachable.",
             "Check 1 unreachable node: n1.",
         ),
-        (incident_with(FINE, findings=[finding("note")]), f"{CALM}. No change was flagged for review.", "Nothing"),
+        (
+            incident_with(FINE, findings=[finding("note")]),
+            f"{CALM}. No change was flagged for review.",
+            "If you suspect",
+        ),
         (
             incident_with(FINE, findings=[finding("warning")]),
             f"{CALM}. 1 change needs review.",
@@ -181,14 +196,10 @@ def test_the_answer_counts_each_job_once_and_says_how_sure_it_is():
     assert jobs.limit == "1 with a cause, 1 with a likely cause, 1 not traced, 1 not examined."
 
 
-def lock_out(*rows, has_acls=True, has_secrets=True):
-    return LockOut(Rotation(lock_out_steps(rows, None, has_acls=has_acls)), has_secrets)
-
-
 def objects_to_decide_on(case):
     return [
         name
-        for checklist in checklists(case, INTACT, lock_out(), 200)
+        for checklist in checklists(case, INTACT, LockOut(), 200)
         for step in checklist.steps
         for name, _ in step.objects
     ]
@@ -199,17 +210,25 @@ def about_job(name, index=2, severity="error", version=0, **fields):
     return replace(finding(severity, place=f"jobs/default/{name}"), actions=(registered,), **fields)
 
 
-def test_only_an_urgent_finding_prints_the_lock_out():
-    for severity, is_printed in (("warning", False), ("error", True)):
-        _, checklist = checklists(incident_with(findings=[finding(severity)]), INTACT, lock_out(), 200)
-        assert any(step.commands for step in checklist.steps) == is_printed
-        assert ("All automation stops" if is_printed else "lost-token") in checklist.steps[0].title
-    assert checklists(incident_with(findings=[finding("note")]), INTACT, lock_out(), 200) == []
+@pytest.mark.parametrize("severity", ["note", "warning", "error"])
+def test_the_runbook_and_the_differences_do_not_depend_on_the_severity(severity):
+    planted = NetDifference("nodes", ("id",), "n7", True, "new", 5)
+    case = incident_with(findings=[finding(severity)])
+    runbook, objects = checklists(case, INTACT, LockOut(differences=[planted]), 200)[-1].steps
+    assert "lost-token" in runbook.title
+    assert objects.objects == [("node n7", "new")]
+    assert not runbook.commands
+    assert not objects.commands
+
+
+def test_a_job_that_came_and_went_is_not_in_the_headline():
+    case = incident_with(FINE, job("debug", "absent", "healthy", "absent"))
+    assert "debug" not in headline(case, INTACT) + what_to_do(case, INTACT)
 
 
 @pytest.mark.parametrize(("has_secrets", "limit"), [(False, 200), (True, 1)])
 def test_an_incomplete_rotation_names_the_call_for_the_rest(has_secrets, limit):
-    steps = lock_out(*[RotationRow(*"abcdefghij")] * 2, has_secrets=has_secrets)
+    steps = LockOut(SimpleNamespace(rows=[SimpleNamespace(step="rotate")] * 2), has_secrets)
     _, lockout = checklists(incident_with(findings=[finding("error")]), [*INTACT, DAMAGED], steps, limit)[:2]
     assert lockout.steps[-1].commands == ["snapkit.rotation_list('a.snap', 'b.snap')"]
 
@@ -255,14 +274,16 @@ def test_a_new_job_is_to_be_stopped_and_an_old_one_reverted():
     case = incident_with(
         job("miner", "absent", "healthy"), FINE, findings=[about_job("miner"), about_job("blog", version=4)]
     )
-    assert what_to_do(case, INTACT).endswith("lock out; stop job miner; revert job blog.")
+    assert what_to_do(case, INTACT).endswith("lock out with the runbook lost-token; stop job miner; revert job blog.")
 
 
 def test_the_changed_field_is_in_the_headline_and_in_the_first_step():
     web = job("web", "healthy", "down", role="cause", cause="node a was changed")
     web.explanation.cause.difference = "now lacks meta.rack"
     assert headline(incident_with(web), INTACT).endswith("because node a was changed (now lacks meta.rack).")
-    assert what_to_do(incident_with(web), INTACT) == "Repair node a (now lacks meta.rack)."
+    assert (
+        what_to_do(incident_with(web), INTACT) == "Start with what changed: node a was changed (now lacks meta.rack)."
+    )
 
 
 def test_a_breach_through_an_exposure_names_the_way_in():
@@ -270,7 +291,9 @@ def test_a_breach_through_an_exposure_names_the_way_in():
     way_in = about_job("heir", severity="warning", links=(Link(1, "", "", ""),))
     case = incident_with(job("heir", "absent", "healthy"), findings=[exposure, finding("warning"), way_in])
     assert headline(case, INTACT) == "An exposed management token made 1 flagged change."
-    assert what_to_do(case, INTACT).endswith("made change 3. If nobody can account for it: lock out; stop job heir.")
+    assert what_to_do(case, INTACT).endswith(
+        "made change 3. If nobody can account for it: lock out with the runbook lost-token; stop job heir."
+    )
 
 
 def test_the_headline_begins_with_what_was_not_undone():
@@ -294,10 +317,9 @@ def test_each_job_of_a_shared_finding_refers_to_it():
 @pytest.mark.parametrize("has_tokens", [True, False])
 def test_an_open_cluster_is_closed_before_any_rotation(has_tokens):
     case = incident_with(findings=[finding("error")], has_tokens=has_tokens)
-    _, lockout = checklists(case, INTACT, lock_out(has_acls=has_tokens), 200)
-    assert ("enable ACLs" in lockout.steps[0].title) != has_tokens
-    assert ("enable ACLs" in what_to_do(case, INTACT)) != has_tokens
-    assert ("token leaked" in lockout.remark) == has_tokens
+    _, lockout = checklists(case, INTACT, LockOut(), 200)
+    assert ("Restrict access" in lockout.steps[0].title) != has_tokens
+    assert ("restrict access" in what_to_do(case, INTACT)) != has_tokens
 
 
 def test_the_fold_does_not_hide_that_services_were_turned_off():
@@ -316,7 +338,7 @@ def test_many_outages_begin_with_what_most_of_them_share():
         "Start with what 4 jobs share: node a was drained. Then go through 3 other"
     )
     separate = incident_with(*(job(name, "healthy", "down", role="cause", cause=name) for name in "abcdefg"))
-    assert what_to_do(separate, INTACT).startswith("Repair")
+    assert what_to_do(separate, INTACT).startswith("Start with what changed")
 
 
 @pytest.mark.parametrize("doubt", [{}, {"is_unclear": True}, {"doubt": "it may have failed"}])
@@ -414,10 +436,8 @@ def test_an_intrusion_leads_with_its_findings_and_accuses_nobody():
     assert text.count("may be benign") == 1
     assert text.index("Suspicious changes between") < text.index("Jobs in each snapshot")
     assert "intruder" not in text.lower()
-    steps = snapkit.rotation_list(*INTRUSION).query("Step == 'lock out'")
-    positions = [text.index(title) for title in steps.Name]
-    assert positions == sorted(positions)
-    assert all(command in text for command in steps.Command)
+    assert "runbook lost-token" in text
+    assert "nomad acl" not in text
 
 
 @pytest.mark.slow
@@ -447,10 +467,10 @@ def test_a_busy_week_with_a_revoked_token_is_not_urgent_and_deletes_nothing():
 
 
 @pytest.mark.slow
-def test_a_quiet_period_has_no_steps():
+def test_a_quiet_period_has_the_runbook_only_below_the_first_screen():
     text = text_of(*OUTAGE[:3])
     assert "No job was down at 07:19. No change was flagged for review." in text
-    assert "Steps and commands" not in text
+    assert text.index("A column is a snapshot") < text.index("lost-token")
 
 
 @pytest.mark.slow
@@ -503,7 +523,7 @@ def test_the_order_of_three_files_does_not_matter():
 
 @pytest.mark.slow
 def test_large_snapshots_list_only_the_objects_to_review(monkeypatch):
-    monkeypatch.setattr("snapkit.investigate.report.checklists.MAX_BYTES_FOR_SECRETS", 0)
+    monkeypatch.setattr("snapkit.investigate.report.ways_in.MAX_BYTES_FOR_SECRETS", 0)
     text = text_of(*INTRUSION[1:3])
-    assert "policy anonymous · changed" in text
-    assert "too large for this page to list the secrets" in text
+    assert "policy anonymous · everybody" in text
+    assert "snapkit.rotation_list(" in text
