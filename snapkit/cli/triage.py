@@ -43,7 +43,6 @@ def triage(
     from snapkit._internal.display.health_summary import cluster_headline
     from snapkit.analysis.health.cluster_health import ClusterHealth, ranked
     from snapkit.analysis.health.job_states import NOT_FINE
-    from snapkit.analysis.records.packed import has_tokens
     from snapkit.investigate.triage import triage as run_triage
     from snapkit.investigate.triage.rule_files import load_rules
 
@@ -52,7 +51,6 @@ def triage(
     with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
         report = run_triage(*snapshots, log=raft_log, rules=chosen, reveal=reveal)
         newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
-        log_would_help = log is None and has_tokens(snapshots)
         jobs = []
         with suppress(SnapshotError):  # a damaged record
             if not json_:
@@ -69,8 +67,7 @@ def triage(
     else:
         print_prose(report.to_text(details=all_, hint="see --all"))
         echo("", *jobs, f"For job health, run `snapkit {shlex.quote(newest.meta.source)}`.")
-        steps = [step for line in report.lines for step in line.steps]
-        if log_would_help and not all(step.who for step in steps):
+        if report.lacks_authors:
             echo("Some authors are unknown. A server's Raft log records the token of each action: add --log DIR.")
         if report.lines and not reveal:
             echo("--reveal shows the values that changed, secrets included.")

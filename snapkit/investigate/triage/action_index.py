@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING
 
 from snapkit._internal.display.text import told_apart
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit._internal.schema.codec import EMPTY_MAP, Buffer, pick
-from snapkit.analysis.actions import BY_NOMAD, SAME_CONTENT, Action, find_actions, mask_of, names_of_tokens
-from snapkit.analysis.records.packed import Key
+from snapkit._internal.schema.codec import EMPTY_MAP, Buffer, pick, text_field
+from snapkit.analysis.actions import BY_NOMAD, SAME_CONTENT, Action, find_actions, mask_of, name_of, names_of_tokens
+from snapkit.analysis.records.excerpts import Excerpt
+from snapkit.analysis.records.packed import Key, json_of
 from snapkit.investigate.triage.changed_values import is_tuning
 from snapkit.investigate.triage.routines import Routines
 from snapkit.snapshot import Snapshot
@@ -79,6 +80,13 @@ class ClusterActions:
         """Return the details of an action, unmasked if `reveal` is set."""
         return self._revealed.get(action, action.detail)
 
+    def name(self, action: Action, *, with_purpose: bool = True) -> str:
+        """Return the name of an action's object. A binding rule has only an ID, so its purpose can be added."""
+        if action.table == "acl_binding_rules" and action.key and (purpose := purpose_of_rule(action)):
+            name = f"binding rule {action.key[0]!s:.8}"
+            return f"{name} {purpose}" if with_purpose else name
+        return name_of(action, self.tokens)
+
     def items(self, variable: Buffer | None) -> Mapping[str, str]:
         """Return the items of a packed variable; empty if they can't be decrypted."""
         return self._variables.items(variable) or {}
@@ -128,6 +136,31 @@ class ClusterActions:
         deletion = self.deletions.get((table, key))
         return deletion if deletion and deletion.latest_index > action.latest_index else None
 
+    @cached_property
+    def recreations(self) -> Mapping[Action, Action]:
+        """The deletion of a policy or a role -> the next creation of one with its name.
+
+        Tokens refer to a policy by name, and binding rules to a role. So for them, the two actions are one change.
+        """
+        deleted: dict[str, Action] = {}
+        creations = {}
+        actions = [action for action in self.actions if action.table in ("acl_policies", "acl_roles")]
+        for action in sorted(actions, key=lambda action: action.limits[0]):
+            name = self.name(action)
+            if action.action == Verb.DELETED and action.before is not None:
+                deleted[name] = action
+            elif action.action == Verb.CREATED and name in deleted:
+                creations[deleted.pop(name)] = action
+        return creations
+
+    def former_version(self, action: Action) -> bytes | None:
+        """Return the object before an action. For a policy or a role that returns, it is the one that was deleted."""
+        return self._replaced.get(action, action.before)
+
+    @cached_property
+    def _replaced(self) -> Mapping[Action, bytes | None]:
+        return {creation: deletion.before for deletion, creation in self.recreations.items()}
+
     # -- tokens
 
     @cached_property
@@ -145,6 +178,22 @@ class ClusterActions:
         routine = Routines((action.accessor, action.between[0]) for action in self.actions)
         unused = {str(key[0]) for key in self.snapshots[0].records("acl_tokens")} & self.management - active
         return {accessor for accessor in unused if accessor not in routine}
+
+
+def purpose_of_rule(action: Action) -> str:
+    """Return `of sso for role ops`, for an action on a binding rule. Empty if its content is unknown."""
+    rule = json_of("acl_binding_rules", action.after or action.before)
+    if not rule.get("AuthMethod"):
+        return ""
+    target = f" for {rule.get('BindType')} {rule['BindName']}" if rule.get("BindName") else ""
+    return str(Excerpt("of {}", f"{rule['AuthMethod']}{target}", public=True))
+
+
+def token_in_version(action: Action) -> str:
+    """Return the accessor ID that a new job version records, or `anonymous`. Empty for other actions."""
+    if action.action != Verb.REGISTERED or action.after is None:
+        return ""
+    return text_field(pick(action.after, {"NomadTokenID": None}).get(b"NomadTokenID"))
 
 
 def is_first_version(action: Action) -> bool:

@@ -5,20 +5,21 @@ from __future__ import annotations
 import re
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cached_property
 from itertools import takewhile
 
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.display.text import listed
+from snapkit._internal.display.text import counted, listed
 from snapkit._internal.raftlog.verbs import Verb, with_object
 from snapkit._internal.schema.codec import EMPTY_MAP, Buffer, GoTime, entries, pick, text_field
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.shortening import shorten, shorten_to_range
 from snapkit._internal.time_units import SECOND
-from snapkit.analysis.actions import Action, ActionTimes, author_of, name_of, summary, time_text
+from snapkit.analysis.actions import Action, ActionTimes, author_of, summary, time_text
+from snapkit.analysis.actions.details import REPLICATION
 from snapkit.analysis.actions.summaries import is_by_nomad
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
 from snapkit.analysis.records.field_diff import FieldChange
@@ -26,6 +27,7 @@ from snapkit.analysis.records.packed import Key, job_of, number, time_of
 from snapkit.investigate.triage.deciding_values import DecidingValues, permission_changes
 from snapkit.investigate.triage.findings import Event, RecordedToken
 from snapkit.investigate.triage.indicators import INDICATORS, SELF_EVIDENT, Indicator
+from snapkit.investigate.triage.lines import Relation
 from snapkit.investigate.triage.rule_files import FactFinder, Rule
 from snapkit.investigate.triage.scoring import Match
 from snapkit.investigate.triage.settings import changed_settings
@@ -33,7 +35,7 @@ from snapkit.snapshot.ids import job_of_run
 
 MAX_LINES = 8  # of the changes of one action
 MAX_NAMES = 10  # of other objects with the same change
-MAX_STEPS = 12  # of the trail of a token
+MAX_STEPS = 12  # of a trail
 MAX_LENGTH = 120  # characters of a value
 CONTEXT = 20  # characters before the first difference between two long strings
 MAX_REMARKS = 3  # indicators of an action in its line
@@ -102,21 +104,16 @@ class ActionTexts:
     def _summary(self, action: Action) -> str:
         return summary(replace(action, detail=self._cluster.detail(action)), self._cluster.tokens)
 
-    def trail(self, accessor: str, steps: Sequence[Action], described: Sequence[Action]) -> list[str]:
-        """Return a line for each step in the trail of a token. A long trail is trimmed around `described`."""
-        if set(steps) <= set(described):
-            return []
-        first = next((position for position, step in enumerate(steps) if step in described), 0)
-        start = max(0, min(first - MAX_STEPS // 3, len(steps) - MAX_STEPS))
-        shown = steps[start : start + MAX_STEPS]
-        part = f", steps {start + 1} to {start + len(shown)} of {len(steps)}" if len(shown) < len(steps) else ""
-        lines = [f'actions and grants of "{self._cluster.tokens.get(accessor) or accessor[:8]}"{part}:']
-        for step in shown:
-            author = "this token"
-            if step.accessor != accessor:
-                author = self._author(step) if step.accessor or step.sender else "unknown user"
-            lines.append(f"  {self._time(step)}: {author} {shorten(self._summary(step), MAX_LENGTH)}")
-        return list(map(plain_line, lines))
+    def trail(self, steps: Mapping[Action, Relation], telling: Container[Action]) -> str:
+        """Return a line for each step of a trail. A long one keeps the steps that are `telling`, or match a rule."""
+        by_weight = sorted(steps, key=lambda step: (step not in telling, step not in self._suspicious))
+        lines = []
+        for step in sorted(by_weight[:MAX_STEPS], key=lambda step: step.latest_index):
+            author = self._author(step) if step.accessor or step.sender else "unknown user"
+            lines.append(f"{self._time(step)}: {author} {shorten(self._summary(step), MAX_LENGTH)} ({steps[step]})")
+        if len(steps) > MAX_STEPS:
+            lines.append(f"and {counted(len(steps) - MAX_STEPS, 'more action')}")
+        return "\n".join(map(plain_line, lines))
 
     def sentence(self, action: Action) -> str:
         """Return an action with its author, its time, and where a job ran."""
@@ -227,7 +224,7 @@ class ActionTexts:
         lines: list[str] = []
         has_one_author = len(set(map(self._author, actions))) == 1
         for action in actions:
-            line = with_object(action.action, name_of(action, self._cluster.tokens))
+            line = with_object(action.action, self._cluster.name(action))
             if action.action == Verb.REGISTERED and action.version is not None:
                 line += f", version {action.version}"
             if not has_one_author:
@@ -239,7 +236,7 @@ class ActionTexts:
 
     def names_with_times(self, actions: Sequence[Action], first: Action) -> str:
         """Return the objects of actions, each with its time. See `_time_after()` for `first`."""
-        names = [f"{name_of(each, self._cluster.tokens)} ({self._time_after(first, each)})" for each in actions]
+        names = [f"{self._cluster.name(each)} ({self._time_after(first, each)})" for each in actions]
         return plain_line(listed(names, MAX_NAMES))
 
     def _details(self, action: Action) -> Iterator[str]:
@@ -313,13 +310,13 @@ class ActionTexts:
         detail = self._cluster.detail(action)
         if action.table == "variables" or action.action in (Verb.SCALED, Verb.STOPPED):
             return [detail]  # clearer than a list of fields
+        if action.table == "acl_policies" and action.after and (former := self._cluster.former_version(action)):
+            return _changed_permissions(former, action.after) or [detail]
         if action.before and action.after:
-            if action.table == "acl_policies":
-                return _changed_permissions(action.before, action.after) or [detail]
             return list(self._changed_fields(action))
         if action.table == "jobs" and action.action == Verb.REGISTERED:
             return self._programs(action.after)
-        if action.action == Verb.CREATED and not detail:
+        if action.action == Verb.CREATED and detail in ("", REPLICATION):
             return list(self._initial_values(action.table, action.after or EMPTY_MAP))
         if action.action == Verb.CREATED and action.table == "acl_tokens":
             return [self.values.detail(action)]  # It names the roles.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 from functools import cached_property
@@ -24,6 +25,7 @@ MAX_VALUES = 3  # programs of a job, or parameters of a run
 MAX_SETTINGS = 5  # that a job version changed
 MAX_GRANTS = 6  # policies or roles
 MIN_RUNS = 2  # other runs of a job that show what its parameters usually are
+_BEFORE_OPERATOR = re.compile(r" (?=(?:and|or) )")
 _WRITES = (Verb.CREATED, Verb.CHANGED)
 
 
@@ -48,10 +50,14 @@ class DecidingValues:
             return detail
         if action.table == "variables" and self._cluster.mask is not None:
             return detail.replace(" to a new value", "")  # That is the usual case.
-        if action.table == "acl_policies" and action.before is not None:
-            return self._policy_change(action.before, action.after) or detail
+        if action.table == "acl_policies" and (former := self._cluster.former_version(action)):
+            return self._policy_change(former, action.after) or detail
         if action.before is not None and not action.changes:
             return detail
+        selectors = [change.values(self._cluster.mask) for change in action.changes if change.path == "Selector"]
+        if selectors:  # This comes first, because a long line is cut.
+            was, now = selectors[0]
+            return f"{_selector_change(str(was or ''), str(now or ''))}; {self.grant(action)}"
         return self.grant(action) or detail
 
     def grant(self, action: Action) -> str:
@@ -151,6 +157,16 @@ def binding_of(rule: Mapping[str, object]) -> str:
     granted = f"{rule.get('BindType')} {rule.get('BindName') or ''}".strip()
     condition = f" if {rule['Selector']}" if rule.get("Selector") else ""
     return f"logins with {rule.get('AuthMethod')} get {granted}{condition}"
+
+
+def _selector_change(was: str, now: str) -> str:
+    """Return the conditions in which two selectors differ: `selector gained: or "guests" in list.groups`."""
+    old, new = (_BEFORE_OPERATOR.split(" ".join(selector.split())) for selector in (was, now))
+    parts = []
+    for verb, terms, others in (("gained", new, old), ("lost", old, new)):
+        if differing := [term for term in terms if term and term not in others]:
+            parts.append(f"{verb}: {' '.join(differing)}")
+    return f"selector {'; '.join(parts) or 'rearranged'}"
 
 
 def permission_changes(before: bytes, after: bytes) -> tuple[str, str]:

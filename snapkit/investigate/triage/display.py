@@ -10,6 +10,7 @@ from typing import NamedTuple
 from snapkit._internal.display.html import display, render
 from snapkit._internal.display.incident_picture import Axis, Cell, Column, Mark, key_of
 from snapkit._internal.display.text import counted
+from snapkit._internal.raftlog.verbs import Verb
 from snapkit.investigate.triage.findings import Event, TriageContent, TriageFinding
 from snapkit.investigate.triage.questions import questions
 
@@ -104,6 +105,8 @@ def _lane(finding: TriageFinding, start: Event, axis: Axis) -> list[Cell]:
     if end is None:
         return axis.change_lane(first, lasts=finding.outcome == "no later change seen")
     label = end.verb
+    if end.verb == Verb.COLLECTED:
+        label = "expired" if finding.place.startswith("acl_tokens/") else "removed"
     if end.verb == start.verb:
         label = "reverted" if finding.outcome == "undone" else "changed again"
     return axis.change_lane(first, Mark(axis.position(end.raft_index), label, is_open=True))

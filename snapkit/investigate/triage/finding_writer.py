@@ -12,7 +12,7 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action, name_of
 from snapkit.errors import SnapshotError
 from snapkit.findings import Severity
-from snapkit.investigate.triage.action_index import ClusterActions
+from snapkit.investigate.triage.action_index import ClusterActions, purpose_of_rule
 from snapkit.investigate.triage.action_texts import MAX_NAMES, ActionTexts
 from snapkit.investigate.triage.exposures import Exposure, Exposures
 from snapkit.investigate.triage.findings import Event, TriageFinding
@@ -47,7 +47,7 @@ class FindingWriter:
         actions = self._described_actions(group[0])
         others = [score.matches[0].action for score in group[1:]]
 
-        subject = name_of(action, cluster.tokens)
+        subject = cluster.name(action)
         named_title = rule.title_for(_short_name(action) or subject)
         message = " ".join(map(texts.sentence, actions))
         what = texts.what(actions)
@@ -178,7 +178,9 @@ def title_match(score: ObjectScore, cluster: ClusterActions) -> Match:
 
 
 def _short_name(action: Action) -> str:
-    """Return the name of a job without the default namespace. Empty for other objects."""
+    """Return a job without the default namespace, or a binding rule without its ID. Empty for other objects."""
+    if action.table == "acl_binding_rules" and (purpose := purpose_of_rule(action)):
+        return f"binding rule {purpose}"
     if action.table != "jobs" or not action.key:
         return ""
     return f"job {short_job_name(key_text(action.key))}"

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple, Protocol
 
 from snapkit._internal.display.html import plain_line
 from snapkit.findings import Finding
-from snapkit.investigate.triage.lines import Line
+from snapkit.investigate.triage.lines import FollowUp, Line
 
 if TYPE_CHECKING:
     from snapkit.analysis.actions import Action
@@ -71,7 +71,7 @@ class TriageFinding(Finding):
     subject: str = ""  # the display name of the object: `job shop/web and 2 more`
     code: str = ""  # `advice` as Python. Empty: there is none
     actions: tuple[Action, ...] = field(default=(), compare=False)  # those that the finding describes
-    trail: str = ""  # a suspect token's actions and grants, one line each
+    trail: str = ""  # what else its author wrote, and the uses of the access that it granted; one line each
     #: Whether the actions that give its severity happened up to the first of several snapshots.
     in_baseline: bool = False
     named_title: str = ""  # the title with the name of the object: `Job shop/web was stopped (and 2 like it)`
@@ -85,6 +85,8 @@ class TriageFinding(Finding):
     exposure: Exposure | None = None  # the tokens whose secrets the object had
     links: tuple[Link, ...] = ()
     token_made: tuple[int, ...] = ()  # the numbers of the findings that its exposed or flagged token made
+    follow_ups: tuple[FollowUp, ...] = field(default=(), compare=False)  # of an error: the main steps of `trail`
+    is_by_pipeline: bool = False  # whether the token of `start` routinely writes jobs
 
     @property
     def is_history(self) -> bool:
@@ -126,5 +128,7 @@ class TriageContent(Protocol):
     def routine(self) -> tuple[tuple[str, int], ...]: ...
     @property
     def limits(self) -> tuple[str, ...]: ...
+    @property
+    def lacks_authors(self) -> bool: ...
     @property
     def skipped_rules(self) -> tuple[str, ...]: ...

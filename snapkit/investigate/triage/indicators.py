@@ -91,6 +91,7 @@ INDICATORS: Mapping[str, str] = {
     "workload-saves-snapshots": "lets {} save snapshots",
     "bootstrap-reset": "the ACL bootstrap was reset at {}",
     "older-token-valid": "the older management token {} is still valid",
+    "returned-wider": "replaces a deleted one that granted less",
     "duplicate-name": "another token has the same name",
     "more-than-namesakes": "has a policy, role or type that a token with a similar name lacks",
     "outlives-namesakes": "never expires, unlike tokens with a similar name",

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 
 from snapkit.findings import Severity
 
 if TYPE_CHECKING:
     from snapkit.analysis.actions import Action
+
+#: How an action belongs to the trail of a finding.
+Relation: TypeAlias = Literal["same token", "same login name", "its token", "exposed token", "granted access"]
 
 
 class ActionDetail(NamedTuple):
@@ -36,6 +39,13 @@ class Line(NamedTuple):
 
     def __repr__(self) -> str:
         return f"<Line {self.what}>"  # An action has unmasked records.
+
+
+class FollowUp(NamedTuple):
+    """A row below an urgent finding: the actions of its trail on one object."""
+
+    relation: Relation
+    line: Line  # It has a number if another finding describes these actions.
 
 
 def count_kinds(lines: Iterable[Line]) -> tuple[tuple[str, int], ...]:

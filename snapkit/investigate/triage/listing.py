@@ -6,7 +6,8 @@ The rules only decide the order. The findings come first, and then the objects w
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 from snapkit._internal.display.html import plain_line
@@ -19,7 +20,7 @@ from snapkit.analysis.records.packed import Key
 from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.action_texts import ActionTexts
 from snapkit.investigate.triage.findings import TriageFinding
-from snapkit.investigate.triage.lines import ActionDetail, Line
+from snapkit.investigate.triage.lines import ActionDetail, FollowUp, Line, Relation
 from snapkit.investigate.triage.routine_actions import RoutineActions
 from snapkit.investigate.triage.settings import changed_settings
 
@@ -27,6 +28,7 @@ MAX_PHRASES = 6  # different actions in one line
 MAX_PHRASE = 200  # characters of the details of one action
 MAX_OBJECTS = 10  # with the same change, which the line of a finding names
 MAX_AUTHORS = 3
+MAX_FOLLOW_UPS = 5  # rows below an urgent finding
 MANY_OBJECTS = 10  # with the same kind of change, which is then probably automation
 
 
@@ -60,6 +62,29 @@ class ListWriter:
         lines += map(self._object_line, self._ranked(_by_object(unusual)))
         return Listing(tuple(lines), tuple(map(self._object_line, _by_object(routine))))
 
+    def with_follow_ups(
+        self, findings: Sequence[TriageFinding], trails: Sequence[Mapping[Action, Relation]], lines: Sequence[Line]
+    ) -> Iterator[TriageFinding]:
+        """Give each error the steps of its trail that rank highest in `lines`. No line is cited twice."""
+        positions = {action: position for position, line in enumerate(lines) for action in line.actions}
+        cited = {position for position, line in enumerate(lines) if line.severity == "error"}
+        for finding, trail in zip(findings, trails, strict=True):
+            if finding.severity != "error":
+                yield finding
+                continue
+            steps: dict[int, list[Action]] = defaultdict(list)
+            for action in trail:
+                if action in positions and positions[action] not in cited:
+                    steps[positions[action]].append(action)
+            chosen = sorted(steps)[:MAX_FOLLOW_UPS]
+            cited.update(chosen)
+            rows = []
+            for position in filter(chosen.__contains__, steps):
+                actions = _by_object(steps[position])[0]
+                line = self._object_line(actions)._replace(number=lines[position].number)
+                rows.append(FollowUp(trail[actions[0]], line))
+            yield replace(finding, follow_ups=tuple(rows))
+
     def _ranked(self, objects: Sequence[Sequence[Action]]) -> list[Sequence[Action]]:
         """Order the objects that no rule matches, so that a limit on the lines cuts automation and releases first."""
         objects_with: Counter[Hashable] = Counter()
@@ -85,7 +110,7 @@ class ListWriter:
         others = others[:MAX_OBJECTS]  # The rest get lines of their own.
         what = self._what(own)
         if others:
-            names = [name_of(action, self._cluster.tokens) for action in others]
+            names = [self._cluster.name(action) for action in others]
             what += f"; same change: {', '.join(names)}"
         if finding.outcome == "undone" and finding.end is not None:
             what += "; undone later"
@@ -117,8 +142,12 @@ class ListWriter:
             actions=tuple(in_order),
         )
 
+    def _name(self, action: Action) -> str:
+        has_details = action.after is not None and not action.has_same_content and not action.was_overwritten
+        return self._cluster.name(action, with_purpose=not has_details)
+
     def _step(self, action: Action) -> ActionDetail:
-        what = with_object(action.action, name_of(action, self._cluster.tokens))
+        what = with_object(action.action, self._name(action))
         if details := self._details(action, limit=None):
             what += f": {details}"
         return ActionDetail(
@@ -141,7 +170,7 @@ class ListWriter:
                 phrases.append(f"then {details}{by_author}")  # They begin with the version.
                 continue
             if not phrases:
-                phrase = with_object(verb, name_of(same[0], self._cluster.tokens))
+                phrase = with_object(verb, self._name(same[0]))
             elif verb.value.endswith((" of", " for")):
                 phrase = f"then {verb} it"
             else:

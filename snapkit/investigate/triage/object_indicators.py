@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from functools import cache, cached_property, lru_cache
-from typing import NamedTuple
+from functools import cache, cached_property
 
+from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import EMPTY_MAP, maps, pick, text
 from snapkit.analysis.access.acl import Acl
@@ -16,7 +16,14 @@ from snapkit.analysis.records.packed import Key, index_of, json_of
 from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.changed_values import changed_tenfold, is_other_account, is_tuning, without_numbers
 from snapkit.investigate.triage.indicators import Indicator, public
-from snapkit.investigate.triage.permissions import acl_of, permission_indicators, workload_indicators
+from snapkit.investigate.triage.logins import Logins, TokenProfile, token_profile
+from snapkit.investigate.triage.permissions import (
+    Permission,
+    acl_of,
+    gained,
+    permission_indicators,
+    workload_indicators,
+)
 
 BULK_DELETION = 3  # tokens deleted between two snapshots
 _NUMBER = re.compile(r"\d+(?:\.\d+)? ?[a-zA-Z%]{0,3}")
@@ -27,19 +34,12 @@ _VARIABLE_READ = re.compile(rb'nomadVar "([^"]+)"')
 _META_REFERENCE = re.compile(rb"\$\{meta\.([^{}]*)\}")
 
 
-class TokenProfile(NamedTuple):
-    """The attributes by which tokens are compared."""
-
-    name: str
-    grants: frozenset[str]  # its type, policies and roles
-    expires: bool
-
-
 class ObjectIndicators:
     """Finds the indicators of actions in one cluster, except for those on jobs."""
 
     def __init__(self, cluster: ClusterActions) -> None:
         self._cluster = cluster
+        self.logins = Logins(cluster)
         self._older_tokens = cache(self._find_older_tokens)
         self._tokens_by_name = cache(self._group_tokens)
 
@@ -70,9 +70,21 @@ class ObjectIndicators:
 
     def _of_permissions(self, action: Action) -> Iterator[Indicator]:
         """Yield indicators for the permissions that a policy or a role gained or lost."""
-        yield from permission_indicators(*(self._acl(action.table, each) for each in (action.before, action.after)))
+        was = self._acl(action.table, action.before)
+        if successor := self._cluster.recreations.get(action):
+            indicators = permission_indicators(was, self._acl(action.table, successor.after))
+            yield from (indicator for indicator in indicators if indicator.id == "write-lost")
+            return
+        yield from permission_indicators(was, self._acl(action.table, action.after))
+        if action.before is None and self._cluster.former_version(action) and self.gained_by(action):
+            yield Indicator("returned-wider")
         if action.table == "acl_policies":
             yield from workload_indicators(action)
+
+    def gained_by(self, action: Action) -> set[Permission]:
+        """Return the permissions that an action added to a policy or a role."""
+        was = self._acl(action.table, self._cluster.former_version(action))
+        return gained(was, self._acl(action.table, action.after))
 
     def _acl(self, table: str, record: bytes | None) -> Acl:
         """Return the ACL of a packed policy or role."""
@@ -132,10 +144,14 @@ class ObjectIndicators:
 
     def _of_new_token(self, action: Action) -> Iterator[Indicator]:
         """Yield indicators for how a token differs from others whose names are equal, apart from digits."""
-        token = _token_profile(action.after)
+        accessor = key_text(action.key)
+        if self.logins.is_repeated(accessor):
+            return
+        token = token_profile(action.after)
         others = self._other_tokens(action.key, token.name, without_numbers)
         same = self._other_tokens(action.key, token.name, str)
-        if same:
+        is_one_of_many_logins = accessor in self.logins and all(other.expires for other in same)
+        if same and not is_one_of_many_logins:
             yield Indicator("duplicate-name")
         has_more = others and all(other.grants < token.grants for other in others)
         if has_more or any(token.grants - other.grants for other in same):
@@ -145,7 +161,7 @@ class ObjectIndicators:
 
     @cached_property
     def _tokens(self) -> Mapping[Key, TokenProfile]:
-        return {key: _token_profile(bytes(record)) for key, record in self._cluster.newest("acl_tokens").items()}
+        return {key: token_profile(bytes(record)) for key, record in self._cluster.newest("acl_tokens").items()}
 
     def _other_tokens(self, key: Key, name: str, normalize: Callable[[str], str]) -> list[TokenProfile]:
         """Return the distinct profiles of the other tokens whose normalized name equals that of this token."""
@@ -238,11 +254,3 @@ class ObjectIndicators:
 def _expires(token: bytes | None) -> bool:
     """Whether a packed token expires. An unknown token is assumed to expire."""
     return token is None or bool(json_of("acl_tokens", token).get("ExpirationTime"))
-
-
-@lru_cache(maxsize=10_000)
-def _token_profile(packed: bytes | None) -> TokenProfile:
-    token = json_of("acl_tokens", packed)
-    roles = [str(role.get("ID")) for role in maps(token, "Roles")]
-    grants = frozenset((str(token.get("Type")), *map(str, token.get("Policies") or ()), *roles))
-    return TokenProfile(str(token.get("Name")), grants, bool(token.get("ExpirationTime")))

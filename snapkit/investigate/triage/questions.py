@@ -31,6 +31,8 @@ def questions(findings: Mapping[int, TriageFinding]) -> dict[tuple[int, ...], st
             changes += f" ({shorten(first.subject, MAX_NAME)})"
         if first.is_exposure:
             sentences[*numbers, *first.token_made] = _about_exposure(first)
+        elif first.is_by_pipeline:
+            sentences[tuple(numbers)] = f"Look for the pipeline run behind {changes}: {author} deploys routinely."
         elif author:
             sentences[tuple(numbers)] = f"Ask who used {author} for {changes}."
         else:

@@ -15,12 +15,14 @@ from snapkit._internal.schema.codec import pack
 from snapkit.analysis.actions import Action
 from snapkit.analysis.log import LogSource, enter_log
 from snapkit.analysis.records.changed_fields import content_of, split_path
+from snapkit.analysis.records.packed import has_tokens
 from snapkit.errors import SnapshotError
 from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.action_texts import ActionTexts
 from snapkit.investigate.triage.exposures import Exposures
 from snapkit.investigate.triage.finding_writer import FindingWriter, title_match
 from snapkit.investigate.triage.findings import ExaminedSnapshot, TriageFinding
+from snapkit.investigate.triage.lines import Relation
 from snapkit.investigate.triage.links import linked
 from snapkit.investigate.triage.listing import ListWriter
 from snapkit.investigate.triage.matching import find_matches
@@ -98,8 +100,12 @@ def _examine(cluster: ClusterActions, source: str, rules: Sequence[Rule]) -> Tri
     exposures = Exposures(finder)
     matches = discounted(list(map(exposures.as_of_last_snapshot, matches)), cluster)
     texts = ActionTexts(finder, matches)
-    findings = linked(list(_findings(finder, matches, texts, exposures)), finder.jobs)
-    listing = ListWriter(cluster, texts, finder.routine).listing(findings)
+    ranked = list(_findings(finder, matches, texts, exposures))
+    findings = linked([finding for finding, _ in ranked], finder.jobs)
+    writer = ListWriter(cluster, texts, finder.routine)
+    listing = writer.listing(findings)
+    findings = tuple(writer.with_follow_ups(findings, [trail for _, trail in ranked], listing.lines))
+    has_unknown_author = not all(step.who for line in listing.lines for step in line.steps)
     return Triage(
         source,
         findings,
@@ -109,11 +115,14 @@ def _examine(cluster: ClusterActions, source: str, rules: Sequence[Rule]) -> Tri
         routine_lines=listing.routine_lines,
         limits=tuple(_limits(cluster, skipped)),
         skipped_rules=tuple(rule.id for rule in skipped),
+        lacks_authors=has_unknown_author and cluster.log is None and has_tokens(cluster.snapshots),
     )
 
 
 def _limits(cluster: ClusterActions, skipped: Sequence[Rule]) -> Iterator[str]:
-    """Yield a sentence on what needs more snapshots."""
+    """Yield a sentence on each thing that needs more evidence."""
+    if any(action.is_replicated for action in cluster.actions):
+        yield "Some changes were replicated from the authoritative region. Only its Raft log has their authors."
     if skipped:
         by_weight = sorted(skipped, key=lambda rule: rule.weight or POINTS[rule.level], reverse=True)
         names = listed([rule.id for rule in by_weight], MAX_RULES)
@@ -128,8 +137,8 @@ def _examined(snapshot: Snapshot) -> ExaminedSnapshot:
 
 def _findings(
     finder: FactFinder, matches: Sequence[Match], texts: ActionTexts, exposures: Exposures
-) -> Iterator[TriageFinding]:
-    """Yield the findings, the most urgent first."""
+) -> Iterator[tuple[TriageFinding, dict[Action, Relation]]]:
+    """Yield the findings, the most urgent first, each with the telling steps of its trail."""
     cluster = finder.cluster
     scores = score_objects(matches)
     suspects = find_suspects(scores, cluster)
@@ -137,20 +146,23 @@ def _findings(
     for score in scores:
         urgency = score.urgency(suspects)
         groups[urgency, _grouping_key(score, urgency, cluster)].append(score)
-    trails = Trails(cluster)
+    trails = Trails(finder)
     holders = find_holders([title_match(group[0], cluster).action for group in groups.values()], cluster.snapshots)
     writer = FindingWriter(finder, texts, holders, exposures)
     for (urgency, _), group in sorted(groups.items(), key=lambda item: item[0][0], reverse=True):
         finding = writer.finding(group[0].severity(urgency), group)
         # An exposure follows the exposed token, and not the one that stored it.
-        followed = [token for token in group[0].tokens if token in suspects and not finding.is_exposure]
-        suspects.difference_update(followed)  # Each trail is shown once, under the token's first finding.
-        trail = [line for token in followed for line in texts.trail(token, trails.of(token), finding.actions)]
-        for exposed in finding.exposure.tokens if finding.exposure else ():
-            if exposed.accessor not in followed:
-                trail += texts.trail(exposed.accessor, exposed.uses, finding.actions)
-                suspects.discard(exposed.accessor)
-        yield replace(finding, trail="\n".join(trail))
+        followed = [] if finding.is_exposure else list(filter(None, group[0].tokens))
+        if finding.severity != "error":  # A suspect's trail is shown once, under its first finding.
+            followed = [token for token in followed if token in suspects]
+        suspects.difference_update(followed)
+        trail: dict[Action, Relation] = {}
+        if followed or finding.exposure or finding.severity == "error":
+            trail = trails.of(finding, followed)
+        telling = {action: relation for action, relation in trail.items() if trails.is_telling(action)}
+        token = finding.start.token if finding.start else None
+        is_by_pipeline = token is not None and trails.is_pipeline(token.accessor)
+        yield replace(finding, trail=texts.trail(trail, telling), is_by_pipeline=is_by_pipeline), telling
 
 
 def _grouping_key(score: ObjectScore, urgency: Urgency, cluster: ClusterActions) -> Hashable:

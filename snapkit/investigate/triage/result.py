@@ -32,6 +32,7 @@ class Triage(Report):
     routine_lines: tuple[Line, ...] = field(default=(), compare=False)  # one for each object with routine actions
     limits: tuple[str, ...] = ()  # sentences on what could not be examined
     skipped_rules: tuple[str, ...] = ()  # the IDs of the rules that could not run without an earlier snapshot
+    lacks_authors: bool = False  # whether some authors are unknown, and a Raft log could name them
 
     def __repr__(self) -> str:
         return plain_line(f"<Triage {self.source}: {self.summary}>")
@@ -71,7 +72,7 @@ class Triage(Report):
             if finding.severity == "warning" and not finding.is_history:
                 return plain_line(f"No rule found hard evidence. Review first: {finding.named_title or finding.title}.")
         if any(finding.is_history for finding in self.finding_list):
-            return "Nothing is urgent: the exposed tokens were revoked. Rules miss some attacks, so read the list."
+            return "No finding is urgent: the exposed tokens were revoked. Rules miss some attacks, so read the list."
         if self.lines:
             return "No rule gave a warning. Rules miss some attacks, so read the list."
         if self.routine_lines:

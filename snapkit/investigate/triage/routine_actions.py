@@ -13,13 +13,14 @@ from functools import lru_cache
 
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit._internal.schema.codec import Buffer, as_list, entries, maps, pick
+from snapkit._internal.schema.codec import Buffer, entries, pick
 from snapkit.analysis.actions import Action, name_of
 from snapkit.analysis.records.changed_fields import task_settings
 from snapkit.analysis.records.packed import json_of, time_of
 from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.changed_values import changed_tenfold
 from snapkit.investigate.triage.job_contents import payload_text
+from snapkit.investigate.triage.logins import token_profile
 from snapkit.investigate.triage.routines import Routines
 from snapkit.investigate.triage.settings import changed_settings
 
@@ -83,7 +84,8 @@ class RoutineActions:
         elif action.table == "jobs" and action.action == Verb.DISPATCHED:
             yield from _dispatch_traits(action)
         elif action.table == "acl_tokens" and (action.after or action.before):
-            yield action.action, *_token_profile(action.after or action.before)
+            token = token_profile(action.after or action.before)
+            yield action.action, token._replace(name=shape(token.name))
         elif action.key or action.table == "scheduler_config":
             name = name_of(action, self._cluster.tokens)
             if action.action in _COMING_AND_GOING:  # such as `preview-17` after `preview-16`
@@ -142,13 +144,6 @@ def form_of_parameter(value: str) -> str:
 
 def _expires(token: Buffer) -> bool:
     return time_of(pick(token, {"ExpirationTime": None}), "ExpirationTime") is not None
-
-
-def _token_profile(record: bytes | None) -> tuple[Hashable, ...]:
-    token = json_of("acl_tokens", record)
-    policies = frozenset(map(str, as_list(token.get("Policies"))))
-    roles = frozenset(str(role.get("ID")) for role in maps(token, "Roles"))
-    return shape(str(token.get("Name"))), str(token.get("Type")), policies, roles, bool(token.get("ExpirationTime"))
 
 
 def _new_value(was: object, now: object) -> str | None:

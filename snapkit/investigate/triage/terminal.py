@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from snapkit._internal.display.dates import DATE
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
+from snapkit._internal.shortening import shorten
 from snapkit.investigate.triage.findings import TriageContent, TriageFinding
 from snapkit.investigate.triage.lines import Line, count_kinds
 
@@ -16,6 +17,7 @@ MAX_FINDING_LINES = 60
 MAX_OTHER_LINES = 80
 ALWAYS_LISTED = 10  # the first lines of each part
 MAX_IN_FULL = 10  # errors
+MAX_FOLLOW_UP = 160  # characters; the object has its own line further down
 MAX_TITLES = 3  # of additional rules in the text of a finding
 
 
@@ -35,6 +37,9 @@ class _Text:
     def lines(self) -> Iterator[str]:
         triage = self._triage
         yield triage.answer
+        errors = [finding for finding in triage.finding_list if finding.severity == "error"]
+        if errors and all(finding.in_baseline for finding in errors):
+            yield "The exit status is 0, because what is urgent was already so in the first snapshot."
         times = ""
         if triage.lines:
             times = f". Times are UTC ({self._date.rstrip('- ')})" if self._date else ". Times are UTC"
@@ -59,6 +64,10 @@ class _Text:
         for line in shown:
             finding = self._triage.finding_list[(line.number or 1) - 1]
             yield f"{line.number:>{width}}  {line.severity:<7}  {_title(finding)}: {line.what} {self._origin(line)}"
+            for relation, step in finding.follow_ups:
+                reference = f" (finding {step.number})" if step.number else ""
+                what = shorten(step.what, MAX_FOLLOW_UP)
+                yield f"{'':>{width}}    - {relation}{reference}: {what} {self._origin(step)}"
         if left_out:
             titles = Counter(line.title for line in left_out).most_common()
             yield f"Not listed: {counted(len(left_out), 'more finding')}{self._hint}. {_counts(titles)}"

@@ -1,53 +1,71 @@
-"""Builds the audit trail of a token: its actions, and the changes to its permissions. They need not match a rule."""
+"""Follows a finding: what else its author wrote, under any login, and what the granted access was used for."""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 
-from snapkit._internal.schema.codec import as_list, maps
+from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
-from snapkit.analysis.records.packed import Key, json_of
-from snapkit.investigate.triage.action_index import ClusterActions
+from snapkit.investigate.triage.action_index import token_in_version
+from snapkit.investigate.triage.findings import TriageFinding
+from snapkit.investigate.triage.granted_access import GrantedAccess
+from snapkit.investigate.triage.lines import Relation
+from snapkit.investigate.triage.rule_files import FactFinder
+
+PIPELINE_RELEASES = 5  # routine job versions. The other jobs of such an author say nothing about a finding
+MAX_DEPTH = 2  # from a grant to a token, and on to what that token granted
 
 
 class Trails:
-    """Finds the trails of the tokens in one cluster."""
+    """Finds the trails of the findings in one cluster."""
 
-    def __init__(self, cluster: ClusterActions) -> None:
-        self._cluster = cluster
+    def __init__(self, finder: FactFinder) -> None:
+        self._cluster = finder.cluster
+        self._routine = finder.routine
+        self._logins = finder.objects.logins
+        self._access = GrantedAccess(finder)
 
-    def of(self, accessor: str) -> Sequence[Action]:
-        """Return the actions by a token, and those on it, its roles and its policies, in order."""
-        steps = list(self._by_token.get(accessor, ()))
-        for grant in self._grants(accessor):
-            steps += [each for each in self._cluster.history.get(grant, ()) if self._cluster.is_recent(each)]
-        return sorted(dict.fromkeys(steps), key=lambda each: each.latest_index)
+    def of(self, finding: TriageFinding, accessors: Iterable[str]) -> dict[Action, Relation]:
+        """Return the actions that a finding and some of its tokens lead to, in order."""
+        trail: dict[Action, Relation] = {}
+        for token in finding.exposure.tokens if finding.exposure else ():
+            trail.update(dict.fromkeys(token.uses, "exposed token"))
+        for accessor in accessors:
+            for action in self._by_owner.get(self._logins.owner(accessor), ()):
+                trail.setdefault(action, "same token" if action.accessor == accessor else "same login name")
+            for action in filter(self._cluster.is_recent, self._cluster.history.get(("acl_tokens", (accessor,)), ())):
+                trail.setdefault(action, "its token")
+        grants = [*finding.actions, *filter(self.is_telling, trail)]
+        for _ in range(MAX_DEPTH):
+            grants = list(dict.fromkeys(use for grant in grants for use in self._access.uses(grant)))
+            for use in grants:
+                trail.setdefault(use, "granted access")
+        in_order = sorted(trail, key=lambda action: action.latest_index)
+        return {action: trail[action] for action in in_order if action not in finding.actions}
 
-    def _grants(self, accessor: str) -> list[tuple[str, Key]]:
-        """Return the table and key of a token, and of each role and policy that it ever had."""
-        roles = [
-            str(role.get("ID")) for token in self._versions("acl_tokens", accessor) for role in maps(token, "Roles")
-        ]
-        policies = [name for token in self._versions("acl_tokens", accessor) for name in as_list(token.get("Policies"))]
-        for id_ in roles:
-            policies += [
-                each.get("Name") for role in self._versions("acl_roles", id_) for each in maps(role, "Policies")
-            ]
-        return [
-            ("acl_tokens", (accessor,)),
-            *(("acl_roles", (id_,)) for id_ in roles),
-            *(("acl_policies", (str(name),)) for name in policies),
-        ]
+    def is_telling(self, action: Action) -> bool:
+        """Whether an action of a trail is more than the ordinary work of its author."""
+        if not self._cluster.is_recent(action) or action in self._routine:
+            return False
+        if action.table == "acl_tokens" and action.key and self._logins.is_repeated(str(action.key[0])):
+            return False
+        return action.table != "jobs" or not self.is_pipeline(action.accessor)
 
-    def _versions(self, table: str, name: str) -> list[Mapping[str, object]]:
-        actions = self._cluster.history.get((table, (name,)), ())
-        return [json_of(table, each.after or each.before) for each in actions]
+    def is_pipeline(self, accessor: str) -> bool:
+        return bool(accessor) and self._routine_releases[self._logins.owner(accessor)] >= PIPELINE_RELEASES
 
     @cached_property
-    def _by_token(self) -> Mapping[str, Sequence[Action]]:
+    def _routine_releases(self) -> Counter[str]:
+        """The number of routine job versions by owner. A token that a version may have inherited counts, too."""
+        releases = [each for each in self._cluster.actions if each.action == Verb.REGISTERED and each in self._routine]
+        return Counter(self._logins.owner(release.accessor or token_in_version(release)) for release in releases)
+
+    @cached_property
+    def _by_owner(self) -> Mapping[str, Sequence[Action]]:
         actions = defaultdict(list)
         for action in self._cluster.actions:
-            actions[action.accessor].append(action)
+            if action.accessor:
+                actions[self._logins.owner(action.accessor)].append(action)
         return actions

@@ -205,9 +205,7 @@ def test_a_version_did_not_run_before_it_was_registered():
 def test_a_suspect_token_has_a_trail_with_steps_that_match_no_rule():
     steps = [policy("read"), token("bob", "team"), job("plain", by="bob"), variable(), job(by="bob", sh=MINER)]
     [finding] = findings(scheduler(), steps)
-    assert [line.split(": ")[1] for line in finding.trail.splitlines()[1:]] == [
-        "unknown user created policy team",
+    assert [line.split(": ")[1] for line in finding.trail.splitlines()] == [
         "unknown user created token bob",
-        "this token registered job default/plain",
-        "this token registered job default/web",
+        '"bob" registered job default/plain',
     ]
