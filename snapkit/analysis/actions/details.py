@@ -75,6 +75,8 @@ class Describer:
             return ""
         was, now = self._variables.items(action.before), self._variables.items(action.after)
         if was is None or now is None:
+            if self._variables.needs_kms(action.before if was is None else action.after):
+                return "its items are unknown, because a KMS wraps the root key"
             return "its items are unknown, because the root key is missing"
         if self._mask is None:
             names = [name for name in sorted({*was, *now}) if was.get(name) != now.get(name)]

@@ -44,7 +44,6 @@ class StartCheck:
 
     def __init__(self, evidence: Evidence, nodes: Iterable[Node] | None = None) -> None:
         self._evidence = evidence
-        self._has_own_nodes = nodes is None
         self._nodes = list(evidence.nodes.values() if nodes is None else nodes)
         # Many task groups need the same.
         self._fitting: dict[Hashable, list[Node]] = {}
@@ -67,14 +66,14 @@ class StartCheck:
 
     def fitting_nodes(self, job: Job, group: JobGroup) -> list[Node]:
         """Return the nodes that could take one allocation of a task group if they were empty."""
-        demand = _Demand(self._evidence, job, group, has_own_nodes=self._has_own_nodes)
+        demand = _Demand(self._evidence, job, group)
         if demand.key not in self._fitting:
             self._fitting[demand.key] = list(filter(demand.fits, self._nodes))
         return self._fitting[demand.key]
 
     def obstacles(self, job: Job, group: JobGroup, count: int, likely: Iterable[Node] = ()) -> list[Obstacle]:
         """Return what keeps `count` allocations from running at once. To save time, `likely` nodes are tried first."""
-        demand = _Demand(self._evidence, job, group, has_own_nodes=self._has_own_nodes)
+        demand = _Demand(self._evidence, job, group)
         wanted = 1 if job.is_system else count
         key = demand.key, wanted
         if key not in self._placements:
@@ -117,7 +116,8 @@ class StartCheck:
                 return Obstacle(kind, f"no node has {need.text}", need.text)
         text = " and ".join(need.text for need in needs_of_closest)
         subject = "no node" if needs_of_closest == needs else "no matching node"
-        return Obstacle(kind, f"{subject} has {text}", text)
+        verb = "has both" if len(needs_of_closest) == 2 else "has"
+        return Obstacle(kind, f"{subject} {verb} {text}", text)
 
     # -- variables
 
@@ -154,9 +154,8 @@ def _has_possible_writer(reader: Task, tasks: Sequence[Task]) -> bool:
 class _Demand:
     """What one allocation of a task group needs of an empty node."""
 
-    def __init__(self, evidence: Evidence, job: Job, group: JobGroup, *, has_own_nodes: bool) -> None:
+    def __init__(self, evidence: Evidence, job: Job, group: JobGroup) -> None:
         self._feasibility = Feasibility(evidence, job, group)
-        self._has_own_nodes = has_own_nodes
         self._sizes = {name: amount for name, amount in evidence.resources.ask(group).items() if name in UNITS}
         self._ports = [port for network in group.networks for port in network.ReservedPorts or ()]
         self.distinct = [each for each in self._feasibility.constraints if each.distinct_limit]
@@ -174,8 +173,8 @@ class _Demand:
         return next(self.unmet(node), None) is None
 
     def unmet(self, node: Node) -> Iterator[Need]:
-        # A CSI plugin is a job itself. It starts on a new node, and returns to one after its maintenance.
-        yield from self._feasibility.unmet(node, with_csi_plugins=self._has_own_nodes and node.is_eligible)
+        # A CSI plugin is a job itself. It starts on a new node, and comes and goes on the others.
+        yield from self._feasibility.unmet(node, with_csi_plugins=False)
         for constraint in self.distinct:
             if constraint.operand == "distinct_property" and resolve(constraint.left, node) is None:
                 yield Need(Check.DISTINCT, constraint.operand, constraint.attribute)

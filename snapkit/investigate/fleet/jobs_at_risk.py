@@ -14,7 +14,6 @@ from typing import NamedTuple
 import msgspec
 
 from snapkit._internal import formats
-from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.files import atomic
 from snapkit.analysis.health.cluster_health import ClusterHealth
@@ -63,7 +62,7 @@ def find_risks(catalog: Catalog, clusters: Sequence[Cluster]) -> Risks:
                 continue
         jobs = risks.jobs[cluster.name] = by_hash[good.sha256]
         if jobs:
-            details = f"Details: `{shell_line(['snapkit', 'overview', '--', good.file])}`"
+            details = f"The overview of {good.name} has the reasons."
             risks.notes.append(f"{cluster.name}: {risk_headline(len(jobs))}: {listed(jobs, LISTED)}. {details}")
     if by_hash != cached:
         _save(catalog, by_hash)

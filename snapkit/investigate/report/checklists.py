@@ -70,7 +70,7 @@ def _repairs(incident: Incident, files: Sequence[EvidenceFile]) -> list[Checklis
         if explanation is None or not explanation.advice:
             without_advice.append(job)
             continue
-        problem = explanation.cause.headline if explanation.cause else job.reason
+        problem = explanation.cause.headline if explanation.cause else explanation.diagnosis or job.reason
         if explanation.cause and explanation.cause.verb == "changed" and explanation.cause.difference:
             problem += f" ({explanation.cause.difference})"
         groups.setdefault((problem, explanation.advice, explanation.command), []).append(job)

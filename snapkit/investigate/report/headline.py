@@ -208,6 +208,8 @@ def _certainty(jobs: Sequence[JobFacts]) -> str:
     for job in jobs:
         if job.explanation is None:
             counts["not examined"] += 1
+        elif job.explanation.diagnosis:
+            counts["with a likely cause"] += 1
         elif job.explanation.cause is None:
             counts["not traced"] += 1
         else:

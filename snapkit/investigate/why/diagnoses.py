@@ -110,13 +110,16 @@ def _expired_tokens(outage: Outage) -> Iterator[Diagnosis]:
 
 def _restarted_node(outage: Outage) -> Iterator[Diagnosis]:
     """Yield the restart of a node, if an allocation from before it has failed ever since."""
-    failure = outage.failures[0] if outage.failures else Attempt()
-    alloc = outage.evidence.allocs_by_id.get(failure.alloc)
-    node = outage.evidence.nodes.get(failure.node)
+    first = outage.failures[0] if outage.failures else Attempt()
+    alloc = outage.evidence.allocs_by_id.get(first.alloc)
+    node = outage.evidence.nodes.get(first.node)
     if alloc is None or node is None:
         return
+    times = set(_restarts(outage, node.ID))
+    # The event of the restart ends an attempt too, but the task can run well after it.
+    failure = next((each for each in outage.failures if each.ended not in times), first)
     worked = max(alloc.CreateTime, outage.last_good.time if outage.last_good else 0)
-    restarts = [time for time in _restarts(outage, node.ID) if worked < time <= failure.ended + RESTORE_TIME]
+    restarts = [time for time in times if worked < time <= failure.ended + RESTORE_TIME]
     if not restarts:
         return
     restart = max(restarts)
