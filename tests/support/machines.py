@@ -58,7 +58,7 @@ def unprivileged(nomad: str) -> Iterator[tuple[Path, str]]:
 
 
 @contextmanager
-def transit_keyring(folder: Path) -> Iterator[list[dict[str, Any]]]:
+def transit_keyring(folder: Path) -> Iterator[dict[str, Any]]:
     """Start Vault with a transit key, and yield the `keyring` block for it."""
     listener = f"127.0.0.1:{free_port()}"
     token = str(uuid.uuid4())
@@ -78,7 +78,7 @@ def transit_keyring(folder: Path) -> Iterator[list[dict[str, Any]]]:
             until(lambda: is_created("sys/mounts/transit", type="transit"))
             until(lambda: is_created("transit/keys/nomad"))
             key = {"address": f"http://{listener}", "token": token, "key_name": "nomad", "mount_path": "transit/"}
-            yield [{"transit": [{"active": True, **key}]}]
+            yield {"transit": {"active": True, **key}}
         finally:
             vault.kill()
 
