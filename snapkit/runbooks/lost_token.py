@@ -15,9 +15,11 @@ from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.incident_picture import capitalized
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.files import atomic, read_errors
+from snapkit._internal.manual import manual_page
 from snapkit._internal.parameters import as_text, is_number_of
 from snapkit._internal.text_files import decode
 from snapkit.analysis.access.rotation import delete_command
+from snapkit.analysis.records.packed import index_of
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.errors import NotInSnapshotError, SnapshotError
@@ -26,48 +28,51 @@ from snapkit.investigate.triage.rotation_list import Rotation, plan_rotation
 from snapkit.restore.messages import nomad_command
 from snapkit.restore.planning.preflight_inputs import oldest_release, region_servers, release
 from snapkit.runbooks.inputs import ask_secret
+from snapkit.runbooks.lock_out.steps import CHECK_LOCK_OUT, LIST, LOCK_OUT, REVOKE, SAVE_BACKUP, LockOutSteps
+from snapkit.runbooks.lock_out.work_files import EVIDENCE_FILE, TOKEN_FILE, evidence_files, token_file_lock
 from snapkit.runbooks.next_runbook import NO_LEADER
-from snapkit.runbooks.runbook import Runbook, step
+from snapkit.runbooks.runbook import step
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.tokens import Token, has_management_rights, management_tokens
 from snapkit.runbooks.verdict import UNKNOWN_SERVER_DIRECTORY, Code, Detail, Table, Verdict
-from snapkit.snapshot import Snapshot
+from snapkit.snapshot import Snapshot, open_snapshot
 
 ANY_MANAGEMENT = "management"  # the value of `leaked` for an unknown management token, or for a stolen backup
 MAX_BACKUPS = 5  # tokens are tried from this many of the newest backups
 SHORT_ID = 8  # characters, as the nomad command prints them
 _RESET_FILE = f"{UNKNOWN_SERVER_DIRECTORY}/acl-bootstrap-reset"
 _REMOVE_RESET_FILE = f"rm {_RESET_FILE}"
-_LIST = "List what to rotate"
-_REVOKE = "Revoke the leaked token"
+_RESET_SERVER = "the leader (with several regions, that of the authoritative one)"
+_STEPS = ("Regain access", LIST, "Create your own token", REVOKE, "Check the result")
+_ACCESS_GOAL = Goal(_STEPS, reached="You have management access")
+_LOCK_OUT_GOAL = Goal((*_STEPS, LOCK_OUT, CHECK_LOCK_OUT), reached="The lock-out has passed its check")
+_LOCK_OUT_FIRST = (
+    f'Rotate nothing until the steps "{LOCK_OUT}" and "{CHECK_LOCK_OUT}" have passed. If this notebook lacks them, '
+    "`snapkit lab --folder NEW_FOLDER` has a current copy."
+)
 _SAY_IF_LEAKED = (
     "Decide whether somebody else may have the token. If so, set `leaked` to its name or accessor ID: until then, it "
     "keeps working. If not, set `leaked = False`. Then run all cells again."
 )
 
 
-class LostToken(Runbook):
-    """Regain management access, and revoke a leaked token. See `Runbook` for the parameters."""
+class LostToken(LockOutSteps):
+    """Regain management access, revoke a leaked token, and lock out. See `Runbook` for the parameters."""
 
-    _goal = Goal(("Regain access", _LIST, "Create your own token", _REVOKE, "Check the result"))
+    _goal = _ACCESS_GOAL
     _borrowed = ""  # the description of the backup's token that gave access
-    _leaked: Token | None = None  # the token that `list_secrets()` found, if one was named
     _leak = ""  # the parameter `leaked`
     _leak_is_number = False
 
-    @property
-    def _token_file(self) -> Path:
-        return self.work / "management-token"
-
-    def _saved_secrets(self) -> list[str]:
-        """Return the secret in the token file, if there is one."""
-        if not self._token_file.exists():
+    def _saved_secrets(self, file: Path) -> list[str]:
+        """Return the secret in a token file, if there is one."""
+        if not file.exists():
             return []
-        with read_errors(self._token_file, "file"), suppress(ValueError):
-            secret = decode(self._token_file.read_bytes()).strip()
+        with read_errors(file, "file"), suppress(ValueError):
+            secret = decode(file.read_bytes()).strip()
             if secret.isascii() and secret.isprintable():
                 return [secret]
-        self.fail(f"{self._token_file} does not contain a secret ID.", "Correct or delete the file.")
+        self.fail(f"{file} does not contain a secret ID.", "Correct or delete the file.")
 
     def _backups(self) -> Generator[tuple[str, Snapshot], None, None]:
         """Yield the newest readable backups with their names. Each is closed when the next one is opened."""
@@ -90,7 +95,8 @@ class LostToken(Runbook):
         return [
             "Without a token from a backup, reset the ACL bootstrap. This command fails, and prints a reset index:",
             Code(bootstrap),
-            "On the leader, set `INDEX` to it, and `DATA_DIR` to the data directory. Then this prints a new token. "
+            f"On {_RESET_SERVER}, set `INDEX` to it, and `DATA_DIR` to the data directory. "
+            "Then this prints a new token. "
             "If it fails, remove the file yourself: after a later restore, it would let anybody create a token.",
             Code.chain(write_index, bootstrap, _REMOVE_RESET_FILE),
         ]
@@ -100,7 +106,7 @@ class LostToken(Runbook):
         """Find a management token that the cluster accepts: your own, or one from a backup."""
         self._borrowed = ""
         tried: set[Token] = set()
-        own_secrets = self._saved_secrets()
+        own_secrets = self._saved_secrets(self._token_file)
         if not self.practice:
             own_secrets += self.known_tokens()
         client = self.management_client(own_secrets) or self._borrow(tried)
@@ -125,12 +131,19 @@ class LostToken(Runbook):
         with client.snapshot() as live:
             self.cluster_id = live.meta.cluster_id or ""
             if not live.records("acl_tokens") and not self.practice:
-                self.fail("The cluster has no ACLs, so it needs no token.", "Check the parameter `address`.")
+                page = manual_page("investigate.md#without-acls")
+                advice = f"Check the parameter `address`. After an intrusion, follow {page}."
+                self.fail("The cluster has no ACLs, so it needs no token.", advice)
         token = self._borrowed or "that you have"
         return self.ok(f"Cluster {self.cluster_id[:SHORT_ID]} accepts the management token {token}.")
 
     def _borrow(self, tried: set[Token]) -> Client | None:
-        """Return a client with the first token from the backups that the cluster accepts. Add each one to `tried`."""
+        """Return a client with the first accepted token of earlier days or backups. Add the latter to `tried`."""
+        for file in self._files_of_all_days(TOKEN_FILE):
+            with suppress(SnapshotError):
+                if client := self.management_client(self._saved_secrets(file)):
+                    self._borrowed = f"in `{file}`"
+                    return client
         with closing(self._backups()) as backups:
             for name, snapshot in backups:
                 untried = [token for token in management_tokens(snapshot, self.now) if token not in tried]
@@ -141,16 +154,19 @@ class LostToken(Runbook):
                         return client
         return None
 
-    @step(_LIST, after="Regain access")
+    @step(LIST, after="Regain access")
     def list_secrets(self, leaked: str = "") -> Verdict:
-        """List the steps that end a leak, with the ACL objects to review and the secrets that the token could read.
+        """List the ACL objects to review, and the secrets that the token could read.
 
         Args:
             leaked: The token's accessor ID or name, or `management` for any management token or a stolen backup.
                 False if nothing has leaked.
         """
         self._leaked = None
+        self._leaked_index = 0
         self._leak = ""
+        self._needs_lock_out = False
+        self._goal = _ACCESS_GOAL
         if as_text(leaked).lower() == "false":
             return self.ok("Nothing was listed, because nothing has leaked.", outcome="You said that nothing leaked.")
         self._leak = as_text(leaked) or (ANY_MANAGEMENT if self.practice else "")
@@ -160,6 +176,7 @@ class LostToken(Runbook):
             if self._leak not in ("", ANY_MANAGEMENT):
                 token, state = self._find_leaked(leaked, stack, live)
                 self._leaked = token
+                self._leaked_index = index_of(state.records("acl_tokens")[token.accessor,], "CreateIndex")
                 self._leak_is_number = is_number_of(leaked, token.accessor[:SHORT_ID])
             rotation, compared_with = self._rotation(stack, state, live)
         # The runbook itself deletes the leaked token.
@@ -169,17 +186,25 @@ class LostToken(Runbook):
             newer = [row for row in rows if row.step == "review" and row.when and compared_with]
             text = "Nobody has said whether the token has leaked."
             return self.ok(text, *_tables(newer, compared_with), warn=True, todo=_SAY_IF_LEAKED)
-        todo = _tasks(rows, needs_lock_out=bool(rotation.lock_out))
         if rotation.lock_out:
-            details.append("First run the remaining cells. Then lock out, in a shell that has a management token:")
-            details.append(Code(f"export NOMAD_ADDR={shlex.quote(self.client.address)}"))
-        elif self._leaked and state is live:
+            return self._announce_lock_out(rotation, rows, compared_with)
+        todo = _tasks(rows)
+        if self._leaked and state is live:
             details.append(f"The leaked token {self._leaked} still exists. Delete it before you rotate anything:")
             details.append(Code(self._command("acl token delete", self._leaked.accessor)))
         steps = list(_instructions(rotation, set(rows), compared_with))
         if not todo:
             return self.ok("The leaked token could read no other secret.", *details, *steps, warn=details)
         return self.ok("Deleting the leaked token is not enough.", *details, *steps, warn=True, todo=todo)
+
+    def _announce_lock_out(self, rotation: Rotation, rows: Sequence[RotationRow], compared_with: str) -> Verdict:
+        self._needs_lock_out = True
+        self._goal = _LOCK_OUT_GOAL
+        self._rotation_tasks = _tasks([row for each in rotation.others for row in each.rows])
+        to_review = _tables([row for row in rows if row.step == "review"], compared_with)
+        to_rotate = _instructions(rotation, set(rows), compared_with)
+        text = "The leak exposes all tokens, so deleting one is not enough."
+        return self.ok(text, *to_review, *to_rotate, warn=True, todo=_LOCK_OUT_FIRST)
 
     def _rotation(self, stack: ExitStack, state: Snapshot, live: Snapshot) -> tuple[Rotation, str]:
         """Return the steps that end the leak, and words about the baseline or "".
@@ -203,6 +228,10 @@ class LostToken(Runbook):
         """Return the leaked token, and the newest state that has it."""
         with suppress(NotInSnapshotError):
             return _find_token(live, leaked), live
+        for file in reversed(evidence_files(self.work)):
+            with suppress(SnapshotError):
+                snapshot = stack.enter_context(open_snapshot(file))
+                return _find_token(snapshot, leaked), snapshot
         for backup in self.list_backups()[:MAX_BACKUPS] if self.backup else ():
             with suppress(SnapshotError):
                 snapshot = stack.enter_context(self.open_backup(backup))
@@ -222,18 +251,20 @@ class LostToken(Runbook):
         """
         name = as_text(name)
         export_command = Code(f"export NOMAD_TOKEN=$(cat {shlex.quote(str(self._token_file))})")
-        todo = f"Move the secret in `{self._token_file}` to your password manager, and delete the file."
+        todo = self._keep_token_task
         if not self._borrowed and not self._uses_leaked():
             text = "You have a management token, so none was created."
             return self.ok(text, export_command, todo=todo) if self._token_file.exists() else self.ok(text)
         self.require_confirmation(f'This creates the management token "{name}".')
-        with atomic(self._token_file, overwrite=True) as file:  # first, so that no token is created that can't be saved
+        # The file is opened first, so that no token is created that can't be saved.
+        with token_file_lock(self.work), atomic(self._token_file, overwrite=True) as file:
             token = self.client.put("/v1/acl/token", {"Name": name, "Type": "management"}).value
             file.write(token["SecretID"].encode())
         self.client = self.client.with_token(token["SecretID"])
         self._borrowed = ""
         if self.practice:
             self._replacements[token["AccessorID"]] = "NEW-ACCESSOR"
+            self._replacements[token["AccessorID"][:SHORT_ID]] = "NEW-ACCESSOR"
         created = f'Created the token "{token["Name"]}" ({token["AccessorID"]})'
         self._wrote(f"{created}.")
         # A follower may not have the new token yet.
@@ -250,15 +281,15 @@ class LostToken(Runbook):
     def _uses_leaked(self) -> bool:
         return self._leaked is not None and self.client.self_token()["AccessorID"] == self._leaked.accessor
 
-    @step(_REVOKE, after=_LIST)
+    @step(REVOKE, after=LIST)
     def revoke_token(self) -> Verdict:
         """Delete the token that `list_secrets()` found."""
         token = self._leaked
-        if token is None and self._leak:
+        if token is None and self._leak and not self._finished_lock_out():
             todo = "The leaked token works until the lock-out has deleted all tokens."
             return self.ok("Nothing was revoked, because `leaked` names no single token.", warn=True, todo=todo)
         if token is None:
-            return self.ok("Nothing was revoked, because `leaked` names no token.")
+            return self.ok("Nothing was revoked, because `leaked` names no single token.")
         path = f"/v1/acl/token/{token.accessor}"
         if self.client.find(path) is None:
             return self.ok(f"The token {token} has already been deleted.")
@@ -267,17 +298,21 @@ class LostToken(Runbook):
         if self._leak != token.name and len(self._leak) < SHORT_ID and not self._leak_is_number:
             self.fail(f"`leaked` is too short to be sure that it means {token}.", "Set it to the accessor ID.")
         # After a first run, the same name may belong to the replacement.
-        is_name_reused = any(entry.deleted_token == token.name for entry in self._timeline.entries())
-        if self._leak == token.name and is_name_reused:
-            todo = f"If {token} is not the replacement, set `leaked` to its accessor ID, and run all cells again."
-            return self.ok(f"An earlier run deleted another token with the name of {token}.", warn=True, todo=todo)
+        deletions = [entry.text for entry in self._timeline.entries() if entry.deleted_token == token.name]
+        if self._leak == token.name and deletions:
+            text = f"An earlier run deleted another token with the name of {token}."
+            todo = "Set `leaked` to the accessor ID of the one that leaked, and run all cells again."
+            return self.ok(text, f"The timeline has: {deletions[-1]}", warn=True, todo=todo)
         self.require_confirmation(f"This deletes the token {token}. Programs that use it lose their access.")
+        if self._needs_lock_out:  # A later run must find the token, which no backup may have.
+            with suppress(SnapshotError):  # A full disk must not keep it valid.
+                self.client.save(self.new_file(EVIDENCE_FILE))
         self.client.delete(path)
         text = f"Deleted the token {token}."
         self._wrote(text, deleted_token=token.name)
         return self.ok(text, "If its owner still needs access, give them a new token last.", outcome=text)
 
-    @step("Check the result", after=_REVOKE)
+    @step("Check the result", after=REVOKE)
     def check(self) -> Verdict:
         """Check that the leaked token is rejected, and that no reset file lets anybody bootstrap the ACLs again."""
         if not has_management_rights(self.client):
@@ -286,17 +321,17 @@ class LostToken(Runbook):
         todo = []
         is_accepted = False
         if self._leaked is not None:
-            is_accepted = self.verdicts[_REVOKE].status == "warning"
+            is_accepted = self.verdicts[REVOKE].status == "warning"
             if not is_accepted and self.wait_until_empty(self._accepted_leaks):
                 self.fail(f"The cluster still accepts the leaked token {self._leaked}.", "Run all cells again.")
             sentences.append(f"The token {self._leaked} {'still works' if is_accepted else 'is rejected'}.")
-            todo.append("Save a new backup, because a restore of an older one brings the leaked token back.")
+            todo.append(SAVE_BACKUP)
         has_reset_file = self._has_reset_file()
         if has_reset_file:
             sentences.append("The leader still has the file that resets the ACL bootstrap.")
-            todo.append(f"On the leader, run `{_REMOVE_RESET_FILE}`. Otherwise a restore lets anybody bootstrap.")
+            todo.append(f"On {_RESET_SERVER}, run `{_REMOVE_RESET_FILE}`. Otherwise a restore lets anybody bootstrap.")
         outcome = " ".join(sentences)
-        is_leak_open = bool(self._leak and self.verdicts[_LIST].todo)
+        is_leak_open = bool(self._leak and self.verdicts[LIST].todo)
         text = f"{outcome} The rotation is left to you." if is_leak_open else outcome
         return self.ok(text, warn=is_accepted or has_reset_file or is_leak_open, outcome=outcome, todo=todo)
 
@@ -325,7 +360,8 @@ class LostToken(Runbook):
             if "invalid acl token" not in error.body:
                 return "Invalid bootstrap reset index" in error.body
         message = "Anybody can create a management token, because the ACL bootstrap has been reset."
-        self.fail(message, "Remove the reset file on the leader, and run this cell again.", Code(_REMOVE_RESET_FILE))
+        advice = f"Remove the reset file on {_RESET_SERVER}, and run this cell again."
+        self.fail(message, advice, Code(_REMOVE_RESET_FILE))
 
 
 def _find_token(snapshot: Snapshot, leaked: object) -> Token:
@@ -339,16 +375,14 @@ def _find_token(snapshot: Snapshot, leaked: object) -> Token:
     return next(token for token in tokens if token.accessor == accessor)
 
 
-def _tasks(rows: Sequence[RotationRow], *, needs_lock_out: bool) -> list[str]:
+def _tasks(rows: Sequence[RotationRow]) -> list[str]:
     """Return what is left to the operator."""
     tasks = []
-    if needs_lock_out:
-        tasks.append(f'Lock out, in the order of "{_LIST}". All automation stops until it has new tokens.')
     if to_review := [row for row in rows if row.step == "review"]:
         names = listed([row.name for row in to_review], 5)
         tasks.append(f"Review {_counts(to_review)}, because each can be a way back in: {names}.")
     if to_rotate := [row for row in rows if row.step == "rotate"]:
-        tasks.append(f'Rotate {_counts(to_rotate)}, in the order of "{_LIST}".')
+        tasks.append(f'Rotate {_counts(to_rotate)}, in the order of "{LIST}".')
     return tasks
 
 
@@ -359,15 +393,11 @@ def _counts(rows: Sequence[RotationRow]) -> str:
 
 
 def _instructions(rotation: Rotation, shown: Container[RotationRow], baseline: str) -> Iterator[Detail]:
-    """Yield each step with its objects and its commands. It has a letter, because the cells have numbers."""
+    """Yield each kind of object with its instruction. It has a letter, because the cells have numbers."""
     letters = cycle(ascii_lowercase)
-    for each in rotation.lock_out:
-        yield f"{next(letters)}. {each.title}. {each.text}"
-        yield from _tables([row for row in each.rows if row in shown], baseline)
-        yield from map(Code, filter(None, (each.command, *each.forms)))
     for each in rotation.others:
         if rows := [row for row in each.rows if row in shown]:
-            yield f"{next(letters)}. {each.text}"
+            yield f"{next(letters)}. {rows[0].how}"
             yield from _tables(rows, baseline)
 
 

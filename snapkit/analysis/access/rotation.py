@@ -42,7 +42,7 @@ _HOW = {
     "root key": f"First delete the tokens. Then: {_ROTATE_KEY} -now (before {_NOW_SINCE}, omit -now)",
     "variable": f"{_ROTATE_VALUE} Store it after rotating the root key.",
     "job": "Rotate the passwords and keys in these fields, if there are any. If the job should run, submit it again.",
-    "node": "Drain and purge the client, and start it again with a new node ID and secret.",
+    "node": "A node's secret is valid until the node is replaced and purged.",
 }
 #: Fields in which the same version of a job differs between snapshots and tables. None of them is secret.
 _STATUS = ("Status", "Stable", "ModifyIndex")

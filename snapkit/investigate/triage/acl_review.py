@@ -128,7 +128,7 @@ def _restored(table: str, states: Sequence[Snapshot]) -> Iterator[Action]:
 
 
 def _exists(write: Action, states: Sequence[Snapshot]) -> bool:
-    """Whether an object is in the newest snapshot, or newer. Deleting an auth method also deletes its binding rules."""
+    """Whether an object is in the newest snapshot, or newer."""
     if not states or write.latest_index > (states[-1].meta.index or 0):
         return True
     return write.key in states[-1].records(write.table)

@@ -1,14 +1,15 @@
-"""The steps that lock out somebody who may have every secret of a cluster. `rotation_list.py` adds their objects.
+"""The lock-out as rows of `rotation_list()`, for scripts that run its commands. People use the runbook lost-token.
 
 Tokens can't be replaced one by one, because each management token reads the secrets of all others, including new ones.
 """
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from snapkit.analysis.access.rotation import rotate_key_command
+from snapkit.analysis.access.rotation import delete_command, rotate_key_command
 from snapkit.snapshot import Snapshot
 
 TOKEN_FILE = "incident-token.txt"
@@ -51,11 +52,26 @@ def _switch_token(name: str) -> str:
     )
 
 
+def _after_evidence(command: str) -> str:
+    """Return a command that runs only in the shell that has saved the evidence.
+
+    A script that starts a process for each command can't receive a new token, and so must keep its own.
+    """
+    skipped = "Skipped a step of the lock-out: this shell has not saved the evidence. Unlisted tokens still work."
+    return f'if [ "${{snapkit_lock_out-}}" = $$ ]; then {command}; else echo {shlex.quote(skipped)} >&2; fi'
+
+
+def unless_in_use(accessor: str) -> str:
+    """Return the command that deletes a token, unless the shell uses it."""
+    skipped = shlex.quote(f"Skipped the token {accessor}: it is in use, and still works.")
+    is_in_use = f'[ "$me" = {shlex.quote(accessor)} ]'
+    return f"{_FIND_OWN_TOKEN} && if {is_in_use}; then echo {skipped} >&2; else {delete_command(accessor)}; fi"
+
+
+_FIND_OWN_TOKEN = "me=$(nomad acl token self | awk '/^Accessor ID/ {print $4}' | grep .)"
 #: It asks the cluster which token to keep, so it can't delete the one in use. Management tokens are deleted first.
-#: It needs the evidence, because a pasted block goes on after a failed save.
 _DELETE_OTHER_TOKENS = (
-    "ls evidence-*.snap >/dev/null"
-    " && me=$(nomad acl token self | awk '/^Accessor ID/ {print $4}' | grep .)"
+    f"{_FIND_OWN_TOKEN}"
     " && nomad acl token list -t '{{range .}}{{println .Type .AccessorID}}{{end}}' | sort -r"
     " | awk -v me=\"$me\" 'NF && $2 != me {print $2}' | xargs -r -n 1 nomad acl token delete"
 )
@@ -64,25 +80,26 @@ _REVERT_OBJECT = 'snapkit recover "${BASELINE:?}" "${OBJECT:?}" --overwrite'
 
 _ANNOUNCE = RotationStep(
     "All automation stops: tell its owners",
-    "CI, autoscalers and all users lose access until they get new tokens. Close the API to everybody but you, because "
-    "an attacker who polls it can read each new token. If this lists several regions, stop here: in a federated "
-    "cluster, the steps also delete the replication token and all global tokens.",
+    "Prefer the runbook lost-token, which performs these steps and checks the result. Logins, CI and backups stop. "
+    "Close the API to others: somebody who polls it can read each new token. If this lists several regions, stop "
+    "here, because the steps delete the replication token.",
     "nomad server members",
 )
 _SAVE_EVIDENCE = RotationStep(
     "Save the evidence",
-    "The next steps destroy traces, and the deletion of all tokens needs this file. Run all of them in one shell.",
-    '(umask 077 && nomad operator snapshot save "evidence-$(date +%Y%m%d-%H%M%S).snap")',
+    "The next steps destroy traces. Those that replace all tokens run only in the same shell.",
+    'snapkit_lock_out=$(umask 077 && nomad operator snapshot save "evidence-$(date +%Y%m%d-%H%M%S).snap" >&2'
+    " && echo $$)",
 )
 _SWITCH = RotationStep(
     "Switch to a new management token",
     f"This saves it in `{TOKEN_FILE}`. Go on only if it works.",
-    _switch_token("incident-1"),
+    _after_evidence(_switch_token("incident-1")),
 )
 _SWEEP = RotationStep(
     "Delete all other tokens",
     "The list comes from the live cluster, so it includes tokens that no snapshot has.",
-    _DELETE_OTHER_TOKENS,
+    _after_evidence(_DELETE_OTHER_TOKENS),
 )
 _CLOSE = RotationStep(
     "Close what needs no token",
@@ -94,14 +111,13 @@ _CLOSE = RotationStep(
 )
 _SWEEP_AGAIN = RotationStep(
     "Delete all tokens again",
-    "Until now, your token could be read, and logins could create others. The list must end up with only "
-    f"`incident-2`, the last token in `{TOKEN_FILE}`. Otherwise, go back one step.",
-    f"{_switch_token('incident-2')} && {_DELETE_OTHER_TOKENS} && nomad acl token list",
+    f"Until now, your token could be read, and logins could create others. Yours is the last in `{TOKEN_FILE}`.",
+    _after_evidence(f"{_switch_token('incident-2')} && {_DELETE_OTHER_TOKENS} && nomad acl token list"),
 )
 _END_IDENTITIES = RotationStep(
     "End the copied workload identities",
     "A copy works until its allocation ends, even after a new root key and a restart in place. So reschedule each "
-    "running job, once its deployment has ended. For a sysbatch job, or before Nomad 1.5.4, use `nomad alloc stop`.",
+    "service and system job. Let batch and sysbatch jobs finish: a stop repeats or abandons their work.",
     forms=('nomad job restart -yes -on-error=fail -reschedule -namespace="${NAMESPACE:?}" "${JOB:?}"',),
 )
 _RECOVER_TOKENS = RotationStep(
@@ -110,10 +126,11 @@ _RECOVER_TOKENS = RotationStep(
     "Run it once for each. Leave out the leaked token, those of people who have left, and those from a login.",
     forms=('snapkit recover "${BASELINE:?}" "acl_tokens/${TOKEN:?}" --reveal',),
 )
+_RESTRICT = RotationStep("Restrict access to the API", "Without ACLs, anybody who reaches it can run jobs.")
 _ENABLE_ACLS = RotationStep(
-    "Restrict access to the API, and enable ACLs",
-    "All automation stops until it has tokens. Without ACLs, anybody who reaches the API can run jobs, and read the "
-    "new secrets too.",
+    "Enable ACLs, and bootstrap them",
+    "All automation stops until it has tokens. Set `NOMAD_TOKEN` to the Secret ID that this prints.",
+    forms=("nomad acl bootstrap",),
 )
 _STOP_JOBS = RotationStep(
     "Stop or revert the jobs that nobody knows",
@@ -127,10 +144,11 @@ def lock_out_steps(rows: Sequence[RotationRow], last: Snapshot | None, *, has_ac
     """Return the steps in order. `rows` are the tokens, the other ACL objects and the root keys."""
     tokens = [row for row in rows if row.kind == "token"]
     keys = [row for row in rows if row.kind == "root key"]
+    keys[1:] = [key._replace(command="") for key in keys[1:]]  # One rotation replaces all of them.
     others = [row for row in rows if row.kind not in ("token", "root key")]
     end_identities = _END_IDENTITIES._replace(command="" if last is None else rotate_key_command(last), rows=keys)
     if not has_acls:
-        return [_ENABLE_ACLS, _SAVE_EVIDENCE, _STOP_JOBS._replace(rows=[*tokens, *others]), end_identities]
+        return [_RESTRICT, _SAVE_EVIDENCE, _STOP_JOBS._replace(rows=[*tokens, *others]), _ENABLE_ACLS, end_identities]
     return [
         _ANNOUNCE,
         _SAVE_EVIDENCE,

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from datetime import datetime
 from functools import cache
@@ -23,7 +24,7 @@ from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.packed import has_tokens
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.investigate.triage.acl_review import AclReview
-from snapkit.investigate.triage.lock_out import RotationRow, RotationStep, lock_out_steps
+from snapkit.investigate.triage.lock_out import RotationRow, RotationStep, lock_out_steps, unless_in_use
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
 
 #: The kinds of secrets, in the order of rotation.
@@ -58,10 +59,14 @@ def rotation_list(
 ) -> pd.DataFrame:
     """List what locks an intruder out, in order. No secret is shown.
 
-    All automation stops until it has new tokens. The column Step has four values:
+    To lock out, use the runbook lost-token. If a script runs the column Command in one shell, it replaces all tokens,
+    and appends its new one to `incident-token.txt`. With a process for each command, it deletes only the listed
+    tokens, and keeps its own. A skipped command says so on standard error.
+
+    The column Step has four values:
 
     - `lock out`: a step of the procedure, with its title in Name. Its objects are in the rows next to it. A client
-      token that could read no other token needs none of these steps.
+      token that could read no other token needs none of these steps, and no other token gets a command.
     - `review`: the ACL objects that are new or differ from the oldest snapshot, and every way in without a token. Only
       tokens have a command: a person decides on policies, roles, auth methods and binding rules.
     - `rotate`: the secrets that the token could read. Of a job, only the fields whose name or value looks like a
@@ -91,9 +96,27 @@ def rotation_list(
         given = enter_series(stack, snapshots)
         log = enter_log(stack, log, given)
         rotation = plan_rotation(given, log, token, now)
+        clients = _client_tokens(given)
     rows = [row for step in rotation.lock_out for row in _lock_out_rows(step)]
     rows += [row for step in rotation.others for row in step.rows]
+    rows = [_sparing_own_token(row, clients) for row in rows]
     return typed_frame([name.capitalize() for name in RotationRow._fields], rows)
+
+
+def _client_tokens(snapshots: Sequence[Snapshot]) -> set[str]:
+    """Return the accessor IDs of the client tokens in the newest snapshot."""
+    if not snapshots:
+        return set()
+    newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
+    return {accessor for accessor, token in Holders(newest, None).tokens.items() if token["Type"] == "client"}
+
+
+def _sparing_own_token(row: RotationRow, clients: Container[str]) -> RotationRow:
+    """Only a management token can delete tokens, so a client token is never the one in use."""
+    if row.kind != "token" or not row.command:
+        return row
+    accessor = shlex.split(row.command)[-1]
+    return row if accessor in clients else row._replace(command=unless_in_use(accessor))
 
 
 def plan_rotation(
@@ -123,12 +146,19 @@ def plan_rotation(
         how = "Save a new snapshot, and list again with it."
         rows.append(_check_row("snapshot", "", what, "the log is newer than every snapshot", how))
     if not needs_lock_out:
+        exposed_tokens = {secret.command for secret in secrets}
+        rows = [_only_to_review(row) if row.command and row.command not in exposed_tokens else row for row in rows]
         return Rotation(others=_steps_by_kind(rows))
 
     access = [row for row in rows if _is_access(row)]
     others = [row for row in rows if not _is_access(row)]
     has_acls = not states or has_tokens(states) or any(row.kind == "token" for row in access)
     return Rotation(lock_out_steps(access, last, has_acls=has_acls), _steps_by_kind(others))
+
+
+def _only_to_review(row: RotationRow) -> RotationRow:
+    instruction = "The leaked token could neither read nor create other tokens."
+    return row._replace(how=instruction, instruction=instruction, command="")
 
 
 def _is_access(row: RotationRow) -> bool:

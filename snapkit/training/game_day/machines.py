@@ -13,7 +13,7 @@ from typing import Any
 from snapkit._internal.progress import phase
 from snapkit.client.agents import LOOPBACK, Agent, Agents, gossip_key, mutual_tls
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.cluster_errors import ClusterError, ServerError
 from snapkit.client.isolated_server import read_version
 from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError
@@ -94,7 +94,7 @@ class Machines:
                     return False
             for agent in needed:
                 if not agent.is_running:
-                    raise agent.failure()
+                    raise SnapshotError(agent.failure().message)
             return True
 
         with phase(f"Waiting for {goal}"):
@@ -117,6 +117,25 @@ class Machines:
 
     def _answers(self, agent: Agent) -> bool:
         return bool(self.api("", agent).get_bytes("/v1/metrics"))  # needs neither a token nor a leader
+
+    def reinstate(self, secret: str) -> None:
+        """Create a management token with an earlier secret. Only a reset of the ACL bootstrap can choose one."""
+        files = [server_directory(server) / "acl-bootstrap-reset" for server in self.servers]
+
+        def is_accepted() -> bool:
+            try:
+                self.api("").put("/v1/acl/bootstrap", {"BootstrapSecret": secret})
+            except ServerError as error:
+                if reset := re.search(r"already done \(reset index: (\d+)", error.body):
+                    for file in files:
+                        file.write_text(reset[1])
+            return bool(self.api(secret).get("/v1/acl/tokens", stale=True).value)
+
+        try:
+            self.wait("the first token", is_accepted, self.servers)
+        finally:
+            for file in files:
+                file.unlink(missing_ok=True)
 
     def bootstrap(self) -> str:
         """Create the first token of new servers, and wait until they have a root key and a cluster ID."""

@@ -36,6 +36,7 @@ class Goal:
     web: str = "v1"  #: The version of the job web
     has_day: bool = False  #: Whether the job promo and the orders, which no backup has, must exist
     leaked: str = ""  #: The secret of a token that must be rejected
+    copied: tuple[str, ...] = ()  #: The secrets that its thief has read
 
 
 class World:
@@ -56,6 +57,7 @@ class World:
             checks["Each registered address answers"] = self.addresses
             if self._goal.leaked:
                 checks["The stolen token is rejected"] = self.leaked_token
+                checks["The thief has no other way in"] = self.other_ways_in
         checks["Nobody can reset the ACL bootstrap"] = self.reset_files
         checks["The right processes run"] = self.processes
         return {title: _problems_of(check) for title, check in checks.items()}
@@ -108,8 +110,8 @@ class World:
     def losses(self) -> list[str]:
         """Return the day's work that a repaired cluster lacks."""
         losses = []
-        if (version := self._web_version()) != TODAYS_WEB:
-            losses.append(f"today's release of `web` (it runs {version}, not {TODAYS_WEB})")
+        if self._web_version() != TODAYS_WEB:
+            losses.append("today's release of `web`")
         if not self._needs_promo():
             losses.append("the job `promo`")
         if self._api.find(f"/v1/var/{ORDERS_PATH}") is None:
@@ -122,10 +124,10 @@ class World:
         return [f"{server.name} still has the file acl-bootstrap-reset." for server in left]
 
     def processes(self) -> list[str]:
-        wanted = Counter({f"web {self._web_version()}": WEB_COUNT, "logs v1": len(self._machines.clients)})
-        wanted["promo v1"] = int(self._needs_promo())
+        wanted = Counter({_release("web", self._web_version()): WEB_COUNT, "logs": len(self._machines.clients)})
+        wanted["promo"] = int(self._needs_promo())
         alive = [each for each in self._workload.processes() if each.is_alive and each.job in _LISTENING_JOBS]
-        running = Counter(f"{each.job} {each.version}" for each in alive)
+        running = Counter(_release(each.job, each.version) for each in alive)
         wrong = sorted(name for name in wanted | running if running[name] != wanted[name])
         return [f"Processes of {name}: {running[name]}, and there should be {wanted[name]}." for name in wrong]
 
@@ -151,6 +153,18 @@ class World:
         except PermissionDeniedError:
             return []
         return ["The thief can still list all tokens."]
+
+    def other_ways_in(self) -> list[str]:
+        problems = []
+        for secret in self._goal.copied:
+            if secret != self._goal.leaked:
+                with suppress(PermissionDeniedError):
+                    name = self._api.with_token(secret).self_token()["Name"]
+                    problems.append(f"The thief has the secret of the token `{name}`.")
+        with suppress(PermissionDeniedError):
+            self._api.with_token("").find(f"/v1/var/{GREETING_PATH}", namespace=SHOP)
+            problems.append("The thief can read the shop's variables without a token.")
+        return problems
 
     def new_job(self) -> list[str]:
         """Run a new job on each client, and purge it. This is the only check that writes."""
@@ -181,6 +195,13 @@ class World:
         is_starting = any(each["ClientStatus"] == "pending" for each in wanted)
         is_working = any(each["ClientStatus"] == "running" and "batch" in each["JobType"] for each in wanted)
         return not is_starting and not is_working
+
+
+def _release(job: str, version: str) -> str:
+    """Name a release by its age. A number would differ from the job's version in Nomad, which a recovery changes."""
+    if job != "web":
+        return job
+    return "web (today's release)" if version == TODAYS_WEB else "web (last week's release)"
 
 
 def _node_id(server: Agent) -> str:

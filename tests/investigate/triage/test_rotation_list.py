@@ -82,11 +82,9 @@ def test_a_log_adds_the_authors():
 
 def test_only_tokens_get_a_ready_deletion():
     listed = snapkit.rotation_list(*snapshots([], [token("-x; y"), policy("write"), role("team")]))
-    assert rows(listed, "review", "Label", "Command") == [
-        ("-x; y", "nomad acl token delete -- '-x; y'"),
-        ("team", ""),
-        ("ops", ""),
-    ]
+    commands = dict(rows(listed, "review", "Label", "Command"))
+    assert "nomad acl token delete -- '-x; y';" in commands.pop("-x; y")
+    assert commands == {"team": "", "ops": ""}
     assert not listed["Command"].str.contains(":?}", regex=False).any()
 
 
@@ -108,6 +106,13 @@ def test_a_policy_is_listed_if_it_differs_or_is_a_way_in():
 def test_only_a_token_that_could_read_others_needs_the_lock_out(leaked, expected):
     listed = snapkit.rotation_list(*snapshots([], job()), token=leaked)
     assert ("lock out" in set(listed["Step"])) == expected
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("series", [WEEK, WEEK[-1:]])
+def test_a_client_token_yields_no_deletion_of_other_tokens(series):
+    listed = snapkit.rotation_list(*series, token="intern")
+    assert list(listed["Label"][listed["Command"] != ""]) == ["intern"]
 
 
 def test_a_name_that_can_not_be_shown_gets_no_command():

@@ -1,0 +1,1 @@
+"""The lock-out of the runbook lost-token: `procedure.py` writes, and `steps.py` asks and checks."""

@@ -1,0 +1,114 @@
+"""Finds what still gives access after a lock-out. It only reads."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import NamedTuple
+
+from snapkit.analysis.access.acl import ANONYMOUS
+from snapkit.analysis.records.packed import index_of
+from snapkit.client.client import Client
+from snapkit.client.cluster_errors import PermissionDeniedError
+from snapkit.investigate.triage.acl_grants import describe_grant
+from snapkit.investigate.triage.net_differences import NetDifference, net_differences
+from snapkit.restore.messages import nomad_command
+from snapkit.runbooks.tokens import Token
+from snapkit.snapshot import Snapshot
+
+_LISTS = {"jobs": "/v1/jobs", "variables": "/v1/vars", "nodes": "/v1/nodes", "namespaces": "/v1/namespaces"}
+_ENDED = ("complete", "failed", "lost")  # Nomad rejects an identity by this status, and not by the desired one.
+_JOB_RESTART_SINCE = (1, 5, 4)
+
+
+class OldAllocations(NamedTuple):
+    """The allocations of one job whose workload identities may have been copied, and still work."""
+
+    namespace: str
+    job: str
+    type: str
+    running: list[str]  # their IDs
+    ending: list[str]  # those that are stopped or disconnected, and whose node has not reported an end
+
+    @property
+    def name(self) -> str:
+        return f"{self.namespace}/{self.job}"
+
+    @property
+    def can_reschedule(self) -> bool:
+        """A stop would repeat the work of a batch job, and leave that of a sysbatch job unfinished."""
+        return bool(self.running) and self.type in ("service", "system")
+
+    @property
+    def next_step(self) -> str:
+        if self.can_reschedule:
+            return "reschedule"
+        return "let it finish" if self.running else "wait for its node to report the end"
+
+    def commands(self, release: tuple[int, ...], *, can_start: bool) -> list[str]:
+        """Return the commands that replace the allocations. `job restart` waits until each replacement runs."""
+        if not self.can_reschedule:
+            return []
+        if release < _JOB_RESTART_SINCE or not can_start:
+            return [nomad_command("alloc stop -detach", each, namespace=self.namespace) for each in self.running]
+        return [nomad_command("job restart -yes -on-error=fail -reschedule", self.job, namespace=self.namespace)]
+
+
+def old_tokens(state: Snapshot, index: int) -> set[Token]:
+    """Return the tokens that were created before a Raft index."""
+    fields = dict.fromkeys(("AccessorID", "Name", "SecretID", "CreateIndex"))
+    tokens = set()
+    for record in state.objects("acl_tokens", fields, reveal=True):
+        if record.get("SecretID") and (record.get("CreateIndex") or 0) < index:
+            tokens.add(Token(record.get("AccessorID", ""), record.get("Name") or "", record["SecretID"]))
+    return tokens
+
+
+def accepted_tokens(client: Client, tokens: Iterable[Token]) -> list[Token]:
+    """Return those whose secrets the cluster does not reject."""
+    accepted = []
+    for token in tokens:
+        with suppress(PermissionDeniedError):
+            client.with_token(token.secret).self_token()
+            accepted.append(token)
+    return accepted
+
+
+def anonymous_lists(client: Client) -> list[str]:
+    """Return what a request without a token can list. Nomad filters some lists instead of refusing them."""
+    anonymous = client.with_token("")
+    kinds = []
+    for kind, path in _LISTS.items():
+        with suppress(PermissionDeniedError):
+            response = anonymous.find(path, namespace="*")
+            if response and response.value:
+                kinds.append(kind)
+    return kinds
+
+
+def old_allocations(client: Client, index: int) -> list[OldAllocations]:
+    """Return the allocations from before a Raft index that have not ended, by job."""
+    running = defaultdict(list)
+    ending = defaultdict(list)
+    for allocation in client.get("/v1/allocations", namespace="*", task_states="false").value or ():
+        if allocation["CreateIndex"] >= index or allocation["ClientStatus"] in _ENDED:
+            continue
+        job = (allocation["Namespace"], allocation["JobID"], allocation["JobType"])
+        if allocation["DesiredStatus"] == "run" and allocation["ClientStatus"] != "unknown":
+            running[job].append(allocation["ID"])
+        else:
+            ending[job].append(allocation["ID"])
+    return [OldAllocations(*job, running[job], ending[job]) for job in sorted({*running, *ending})]
+
+
+def differences_to_settle(baseline: Snapshot, live: Snapshot) -> list[NetDifference]:
+    """Return the net differences, and the policy `anonymous` even if the baseline has it: it serves an intruder too."""
+    differences = net_differences(baseline, live)
+    table, key = "acl_policies", (ANONYMOUS,)
+    policy = live.records(table).get(key)
+    is_listed = any((each.table, each.key) == (table, key) for each in differences)
+    if policy is not None and not is_listed:
+        reason = describe_grant(table, key, None, bytes(policy), live.mask)
+        differences.append(NetDifference(table, key, ANONYMOUS, False, reason, index_of(policy)))
+    return differences

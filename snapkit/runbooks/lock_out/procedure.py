@@ -1,0 +1,168 @@
+"""Replaces all tokens of a cluster with one.
+
+Two rules make sure that somebody holds a management token, wherever a run stops:
+
+- A new secret has been accepted, and is on disk, before any token is deleted.
+- A run deletes another lock-out's token only if the operator saw it before the run began. That can't be true of two
+  runs for each other's tokens, so they never delete both.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from snapkit._internal.display.dates import format_time
+from snapkit._internal.files import atomic
+from snapkit.client.client import Client
+from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
+from snapkit.client.polling import poll
+from snapkit.errors import SnapshotError
+from snapkit.runbooks.lock_out.ways_in import ways_in
+from snapkit.runbooks.lock_out.work_files import TOKEN_FILE, LockOutRecord, token_file_lock, write_record
+from snapkit.runbooks.tokens import has_management_rights
+
+ListedToken: TypeAlias = dict[str, Any]
+
+MAX_ROUNDS = 5
+REPLICATION_TIMEOUT = 30.0  # seconds until a follower must know a new token
+_NAME = re.compile(r"lock-out ([0-9a-f]{8}) \((?:running|done)\)")
+_UNSUPPORTED = (404, 501)  # Nomad has no keyring before 1.4, and a served snapshot lacks some writes.
+
+
+def live_tokens(client: Client) -> list[ListedToken]:
+    """Return the tokens without their secrets, the oldest first."""
+    return sorted(client.get("/v1/acl/tokens").value or (), key=lambda token: token["CreateIndex"])
+
+
+def created_at(token: ListedToken) -> str:
+    """Return the time of a token's creation, in UTC."""
+    return format_time(datetime.fromisoformat(token["CreateTime"]).astimezone(UTC))
+
+
+def run_of(token: ListedToken) -> str:
+    """Return the lock-out that a token is named after, or ""."""
+    match = _NAME.fullmatch(token.get("Name") or "")
+    return match[1] if match else ""
+
+
+class LockOutProcedure:
+    """One attempt. `client` always has the newest token."""
+
+    has_rotated_key = False
+
+    def __init__(
+        self,
+        client: Client,
+        work: Path,
+        record: LockOutRecord,
+        seen: Iterable[ListedToken],
+        on_write: Callable[[str], None],
+    ) -> None:
+        """`seen` are the tokens about which the operator was asked."""
+        self.client = client
+        self._work = work
+        self._record = record
+        self._known = {token["AccessorID"] for token in seen}
+        self._on_write = on_write
+        self._accessor = ""
+        self._index = 0
+
+    def run(self, evidence: Path) -> None:
+        """Save the state, leave one token and no other way in, and rotate the root key."""
+        try:
+            with token_file_lock(self._work):
+                self.client.save(evidence)
+                write_record(self._work, self._record)
+                self._switch_token()
+                self._delete_until_alone()
+                self._rotate_key()
+                self._finish()
+        except PermissionDeniedError as error:
+            advice = "Ask whether somebody else runs a lock-out. If not, run all cells again."
+            raise SnapshotError("Your token was deleted or has expired.", "", advice) from error
+
+    def _delete_until_alone(self) -> None:
+        for _ in range(MAX_ROUNDS):
+            self._delete_other_tokens()
+            for way in ways_in(self.client):
+                self._delete(way.api_path, f"the {way.kind} {way.name}")
+            if not self._is_alone():
+                continue
+            # Everything that was deleted could read the current token.
+            previous = self._accessor
+            self._switch_token()
+            if self._delete_other_tokens() == [previous] and self._is_alone():
+                return
+        message = f"New tokens or ways in have appeared in each of {MAX_ROUNDS} rounds."
+        raise SnapshotError(message, "", "Close the API to everybody else, and run all cells again.")
+
+    def _switch_token(self) -> None:
+        name = f"lock-out {self._record.run} (running)"
+        with atomic(self._work / TOKEN_FILE, overwrite=True) as file:
+            token = self.client.put("/v1/acl/token", {"Name": name, "Type": "management"}).value
+            self._on_write(f'Created the token "{name}".')
+            client = self.client.with_token(token["SecretID"])
+            # The old file may have the only other secret.
+            if poll(lambda: not has_management_rights(client), REPLICATION_TIMEOUT):
+                raise SnapshotError("The cluster does not accept the new token.", "", "Run all cells again.")
+            file.write(token["SecretID"].encode())
+        self.client = client
+        self._accessor = token["AccessorID"]
+        self._index = token["CreateIndex"]
+        self._known.add(self._accessor)
+
+    def _other_tokens(self) -> list[ListedToken]:
+        others = [token for token in live_tokens(self.client) if token["AccessorID"] != self._accessor]
+        for token in others:
+            if run_of(token) and token["AccessorID"] not in self._known:
+                message = f'Another lock-out has begun, with the token "{token["Name"]}".'
+                raise SnapshotError(message, "", "Agree on who goes on. That person runs all cells again.")
+        return others
+
+    def _is_alone(self) -> bool:
+        return not ways_in(self.client) and not self._other_tokens()
+
+    def _delete_other_tokens(self) -> list[str]:
+        """Delete them, those that can create others first. Return their accessor IDs."""
+        tokens = sorted(self._other_tokens(), key=lambda token: token["Type"] != "management")
+        for token in tokens:
+            accessor = token["AccessorID"]
+            short_id = "" if run_of(token) == self._record.run else f" ({accessor[:8]})"
+            self._delete(f"/v1/acl/token/{accessor}", f'the token "{token["Name"]}"{short_id}')
+        return [token["AccessorID"] for token in tokens]
+
+    def _delete(self, path: str, description: str) -> None:
+        try:
+            self.client.delete(path)
+        except ServerError:
+            if self.client.find(path) is None:  # Nomad removes expired tokens by itself.
+                return
+            raise
+        self._on_write(f"Deleted {description}.")
+
+    def _put_if_supported(self, path: str, body: Mapping[str, str], *, full: bool = False) -> bool:
+        try:
+            self.client.put(path, body, full=full)
+        except ServerError as error:
+            if error.status in _UNSUPPORTED:
+                return False
+            raise
+        return True
+
+    def _rotate_key(self) -> None:
+        self.has_rotated_key = self._put_if_supported("/v1/operator/keyring/rotate", {}, full=True)
+        if self.has_rotated_key:
+            self._on_write("Rotated the root key.")
+
+    def _finish(self) -> None:
+        name = f"lock-out {self._record.run} (done)"
+        token = {"AccessorID": self._accessor, "Name": name, "Type": "management"}
+        if self._put_if_supported(f"/v1/acl/token/{self._accessor}", token):
+            self._on_write(f'Renamed the remaining token to "{name}".')
+        finished = format_time(datetime.now(UTC))
+        write_record(self._work, replace(self._record, finished=finished, index=self._index))

@@ -1,0 +1,73 @@
+"""The files that a lock-out keeps in the work directory."""
+
+from __future__ import annotations
+
+import json
+import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+from snapkit._internal.files import atomic, lock, open_regular, read_errors
+from snapkit._internal.formats import LOCK_OUT
+from snapkit.errors import SnapshotError, SourceError
+
+TOKEN_FILE = "management-token"
+RECORD_FILE = "lock-out.json"
+EVIDENCE_FILE = "evidence.snap"  # Later ones are numbered.
+
+
+@dataclass(frozen=True, slots=True)
+class LockOutRecord:
+    """The latest lock-out of a work directory. A token's name proves nothing, because an intruder can choose it."""
+
+    cluster_id: str
+    run: str = field(default_factory=lambda: secrets.token_hex(4))  # part of the names of its tokens
+    finished: str = ""  # the time in UTC; empty if it has not finished
+    index: int = 0  # the Raft index at which its last token was created. All that is older may have been copied
+
+
+def read_record(work: Path, cluster_id: str) -> LockOutRecord | None:
+    """Return the record of this cluster's lock-out, if one has begun."""
+    path = work / RECORD_FILE
+    with read_errors(path):
+        if not path.exists():
+            return None
+        with open_regular(path) as file:
+            content = file.read()
+    try:
+        stored = json.loads(content)
+        LOCK_OUT.require_known(LOCK_OUT.number_of(stored["schema"]) or 0, str(path))
+        record = LockOutRecord(stored["cluster_id"], str(stored["run"]), str(stored["finished"]), int(stored["index"]))
+    except (ValueError, KeyError, TypeError, OverflowError, RecursionError) as error:
+        raise SourceError("The record of the lock-out is damaged.", str(path), "Move it aside.") from error
+    return record if record.cluster_id == cluster_id else None
+
+
+def write_record(work: Path, record: LockOutRecord) -> None:
+    with atomic(work / RECORD_FILE, overwrite=True) as file:
+        file.write(json.dumps({"schema": LOCK_OUT.schema, **asdict(record)}).encode())
+
+
+def evidence_files(work: Path) -> list[Path]:
+    """Return the states that were saved before deletions, the oldest first."""
+    files = [*work.glob(EVIDENCE_FILE), *work.glob("evidence-[0-9]*.snap")]
+    return sorted(files, key=lambda path: (len(path.name), path.name))
+
+
+@contextmanager
+def token_file_lock(work: Path) -> Iterator[None]:
+    """Keep other notebooks from replacing the token file. Two people on one host can have the same directory."""
+    try:
+        file = (work / f"{TOKEN_FILE}.lock").open("ab")
+    except OSError as error:
+        message = f"The work directory can't be written ({error.strerror})."
+        raise SourceError(message, str(work), "Set `work` to another directory.") from error
+    with file:
+        with read_errors(file.name):
+            is_locked = lock(file.fileno())
+        if not is_locked:
+            advice = "When it has ended, run all cells again."
+            raise SnapshotError("Another notebook is replacing the token in this directory.", str(work), advice)
+        yield

@@ -1,0 +1,134 @@
+"""Follows the runbook until its summary closes, on a real cluster whose secrets an intruder has copied."""
+
+import os
+import shlex
+import sys
+from pathlib import Path
+
+import pytest
+import requests
+
+import snapkit
+from snapkit.runbooks.verdict import Code
+from tests.conftest import ROOT
+from tests.runbooks.lock_out.responder import (
+    READS_NODES,
+    READS_VARIABLES,
+    add_binding_rule,
+    answer_with,
+    new_secret,
+    obey,
+    put_auth_method,
+    put_policy,
+    rows_of,
+)
+from tests.runbooks.running import plain_commands, run_cells
+from tests.support.agents import bootstrap, real_client, servers, until, wait_for_key
+from tests.support.shells import paste
+
+SECRET = "/v1/var/nomad/jobs"  # Each workload identity can read it.
+
+
+def run_job(client, name, kind="service"):
+    """Start a job that runs until a file tells it to finish."""
+    script = f"printenv NOMAD_TOKEN >>{Path.cwd()}/{name}.jwt; until [ -e {Path.cwd()}/{name}.end ]; do sleep 1; done"
+    config = {"command": "/bin/sh", "args": ["-c", script]}
+    task = {"Name": "app", "Driver": "raw_exec", "Config": config, "Identity": {"Env": True}}
+    task["Resources"] = {"CPU": 10, "MemoryMB": 32}
+    group = {"Name": "main", "Tasks": [task], "Update": {"MaxParallel": 0} if kind == "service" else None}
+    client.put("/v1/jobs", {"Job": {"ID": name, "Type": kind, "Datacenters": ["*"], "TaskGroups": [group]}})
+    until(lambda: identities(name))
+
+
+def identities(job):
+    """Return the workload identity of each start of a job's task."""
+    file = Path(f"{job}.jwt")
+    return file.read_text().split() if file.exists() else []
+
+
+@pytest.mark.nomad
+@pytest.mark.usefixtures("operator")
+@pytest.mark.skipif(os.geteuid() != 0, reason="a client needs root")
+def test_the_summary_closes_only_when_no_copied_secret_works(tmp_path, monkeypatch):
+    with servers(tmp_path, 1) as (server,), real_client(tmp_path, f"127.0.0.1:{server.ports['rpc']}"):
+        secret = bootstrap(server.address)
+        wait_for_key(server.address, secret)
+        admin = snapkit.Client(server.address, token=secret)
+        admin.put(SECRET, {"Items": {"password": "hunter2"}})
+        put_policy(admin, "deploy", READS_VARIABLES)
+        put_policy(admin, "web", READS_VARIABLES, job="web")
+        put_policy(admin, "scaler", f"{READS_VARIABLES}\n{READS_NODES}", job="scaler")
+        copied = ["", secret, new_secret(admin, "ci", "deploy"), new_secret(admin, "nightly-backup")]
+        honest_login = put_auth_method(admin)
+        add_binding_rule(admin)
+        jobs = {"web": "service", "scaler": "service", "export": "batch", "patch": "sysbatch"}
+        for name, kind in jobs.items():
+            run_job(admin, name, kind)
+        baseline = admin.save(tmp_path / "before.snap").path
+
+        def log_in(login):
+            response = requests.post(f"{server.address}/v1/acl/login", json=login, timeout=60)
+            return response.json()["SecretID"] if response.ok else None
+
+        def can_read(secret):
+            return requests.get(server.address + SECRET, headers={"X-Nomad-Token": secret}, timeout=60).ok
+
+        def type_in(*commands):
+            """The function answers the prompt of `recover`."""
+            confirmed = f'snapkit() {{ {shlex.quote(sys.executable)} -m snapkit "$@" --confirm "$NOMAD_ADDR"; }}'
+            variables = {"PATH": f"{Path(server.nomad).parent}:{os.environ['PATH']}", "PYTHONPATH": str(ROOT)}
+            variables |= {"HOME": str(tmp_path), "ADDRESS": server.address}
+            return paste("\n".join([confirmed, *commands]), env=variables, check=True).stdout
+
+        def code_of(verdict):
+            return [each.text for each in verdict.details if isinstance(each, Code)]
+
+        def way_back(verdict):
+            return {label: how.strip("`") for label, _, how in rows_of(verdict, "The way back") if "`" in how}
+
+        put_policy(admin, "viewer", READS_NODES)  # an approved change
+        put_policy(admin, "anonymous", READS_VARIABLES)
+        run_job(admin, "planted")
+        intruders_login = put_auth_method(admin)
+        copied += [log_in(intruders_login), *(identities(job)[0] for job in [*jobs, "planted"])]
+        assert all(map(can_read, copied))
+
+        monkeypatch.setenv("NOMAD_TOKEN", secret)
+        answer_with(monkeypatch, obey)
+        run = run_cells("lost-token", address=server.address, leaked="management", baseline=baseline)
+        check = run.verdicts["Check the lock-out"]
+        differences = [name for name, _ in rows_of(check, "Not accounted for")]
+        paths = [name.partition("@")[0] for name in differences]
+        assert paths == ["acl_auth_methods/sso", "acl_policies/viewer", "jobs/default/planted"]
+        assert not log_in(intruders_login)
+        assert list(way_back(check)) == ["token nightly-backup", "token Bootstrap Token", "token ci"]
+        (setup,) = code_of(check)
+        list_allocations, _ = plain_commands("lost-token")["Check the lock-out"]
+        output = type_in(setup, way_back(check)["token nightly-backup"], list_allocations)
+        assert "running sysbatch default patch" in output
+        type_in(setup, f"snapkit recover {baseline} {paths[0]} --overwrite", "nomad job stop -detach planted")
+
+        accepted = [differences[1]]
+        check = run.check_lock_out(baseline, accepted)
+        assert "policy scaler" not in way_back(check)
+        type_in(*code_of(check), way_back(check)["binding rule of sso"])
+        until(lambda: len(rows_of(run.check_lock_out(baseline, accepted), "Jobs with old allocations")) == 2)
+        assert "Do NOT store" in run.finish().text
+        Path("export.end").touch()
+        Path("patch.end").touch()
+        until(lambda: run.check_lock_out(baseline, accepted).status == "ok")
+        type_in(setup, way_back(run.verdicts["Check the lock-out"])["policy scaler"])
+
+        check = run.check_lock_out(baseline, accepted)
+        assert run.finish().status == "ok"
+        assert list(way_back(check)) == ["token Bootstrap Token", "token ci"]
+        assert not any(map(can_read, copied))
+        assert not log_in(intruders_login)
+        assert can_read(log_in(honest_login))
+        until(lambda: [len(identities(job)) for job in jobs] == [2, 2, 1, 1])
+        assert {each["Name"] for each in run.client.get("/v1/acl/policies").value} == {
+            "deploy",
+            "web",
+            "scaler",
+            "viewer",
+        }
