@@ -38,7 +38,6 @@ class RotationStep(NamedTuple):
     command: str = ""  # ready to paste
     forms: Sequence[str] = ()  # commands for objects that a person chooses. A shell rejects an unset placeholder
     rows: Sequence[RotationRow] = ()  # its objects
-    stops_jobs: bool = False  # whether the intruder's jobs are stopped in this step
 
 
 def _switch_token(name: str) -> str:
@@ -107,7 +106,6 @@ _CLOSE = RotationStep(
     "has your new token. `BASELINE` is a snapshot that you know to be clean, and `OBJECT` a path such as "
     "`acl_policies/NAME`. `KIND` is `policy`, `role`, `auth-method` or `binding-rule`; roles and rules go by ID.",
     forms=(_REVERT_OBJECT, 'nomad acl "${KIND:?}" delete "${NAME:?}"', _STOP_JOB),
-    stops_jobs=True,
 )
 _SWEEP_AGAIN = RotationStep(
     "Delete all tokens again",
@@ -136,7 +134,6 @@ _STOP_JOBS = RotationStep(
     "Stop or revert the jobs that nobody knows",
     "`BASELINE` is a snapshot that you know to be clean, and `OBJECT` a path such as `jobs/NAMESPACE/JOB`.",
     forms=(_REVERT_OBJECT, _STOP_JOB),
-    stops_jobs=True,
 )
 
 

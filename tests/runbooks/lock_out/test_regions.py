@@ -1,0 +1,61 @@
+"""In two regions, the runbook refuses, and the manual's order ends all old tokens."""
+
+import json
+
+import pytest
+
+from snapkit import Client
+from snapkit.runbooks.tokens import has_management_rights
+from tests.runbooks.lock_out.responder import answer_with, before_lock_out, insist, new_secret, token_names
+from tests.support.agents import bootstrap, servers, until
+
+
+def switched(client, name):
+    return client.with_token(new_secret(client, name))
+
+
+def delete_tokens(client, *kept, only_local=False):
+    for token in client.get("/v1/acl/tokens").value:
+        if token["Name"] not in kept and not (only_local and token["Global"]):
+            client.delete(f"/v1/acl/token/{token['AccessorID']}")
+
+
+@pytest.mark.nomad
+@pytest.mark.usefixtures("operator")
+def test_the_runbook_refuses_and_the_manual_locks_out(tmp_path, monkeypatch):
+    for region in ("east", "west"):
+        (tmp_path / region).mkdir()
+    with servers(tmp_path / "east", 1, region="east") as (primary,):
+        root = bootstrap(primary.address)
+        east = Client(primary.address, token=root)
+        replication = new_secret(east, "replication", Global=True)
+        join = {"retry_join": [f"127.0.0.1:{primary.ports['serf']}"]}
+        settings = {"server": {"authoritative_region": "east", "server_join": join}}
+        settings["acl"] = {"replication_token": replication}
+        with servers(tmp_path / "west", 1, region="west", **settings) as (secondary,):
+            west = Client(secondary.address, token=root)
+            until(lambda: has_management_rights(west))
+            old = [root, replication, new_secret(east, "intruder"), new_secret(west, "intruder")]
+
+            answer_with(monkeypatch, insist)
+            for client in (east, west):
+                verdict = before_lock_out(client.address, root, "work").lock_out()
+                assert "the regions east, west" in verdict.text
+                assert token_names(client) == ["Bootstrap Token", "intruder", "replication"]
+
+            east, west = switched(east, "east-1"), switched(west, "west-1")
+            delete_tokens(east, "east-1", "replication")
+            until(lambda: "Bootstrap Token" not in token_names(west))
+            delete_tokens(west, "west-1", only_local=True)
+            east = switched(east, "east-2")
+            delete_tokens(east, "east-2")
+            config = json.loads(secondary.config.read_text())
+            config["acl"]["replication_token"] = new_secret(east, "replication-2", Global=True)
+            secondary.config.write_text(json.dumps(config))
+            secondary.stop()
+            secondary.start()
+            until(lambda: token_names(west) == ["replication-2", "west-1"])
+            west = switched(west, "west-2")
+            delete_tokens(west, "west-2", only_local=True)
+            for client in (east, west):
+                assert not [secret for secret in old if has_management_rights(client.with_token(secret))]
