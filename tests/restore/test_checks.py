@@ -22,7 +22,7 @@ from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.options import Options
-from snapkit.restore.planning import node_effects, preflight, preflight_inputs
+from snapkit.restore.planning import key_checks, node_effects, preflight, preflight_inputs, replication, token_checks
 from snapkit.restore.planning.impact import MANAGED, Effect
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, RegionServer
 from snapkit.restore.state import after_restore, client_status, state_check
@@ -94,7 +94,7 @@ def _files(_):
 def _tokens(opened):
     backup = opened({"acl_tokens": [{"AccessorID": "a", "SecretID": "old", "Type": "management"}]})
     for kind, secret in (("client", "old"), ("management", "old"), ("management", "new")):
-        yield from preflight._token(
+        yield from token_checks.token_findings(
             inputs_of(token={"Type": kind, "AccessorID": "b", "SecretID": secret}, backup=backup)
         )
 
@@ -103,11 +103,12 @@ def _tokens(opened):
 def _keys(_):
     path = path_of("v1.8.4/monday")
     with snapkit.open(path) as backup:
-        yield from preflight._keys(backup, None, None)
-        yield from preflight._keys(backup, None, path.with_name("keystore"))
-        yield from preflight._keys(backup, backup, None)
+        with_keystore = inputs_of()
+        with_keystore.options = Options(keystore=path.with_name("keystore"))
+        for inputs in (inputs_of(), with_keystore, inputs_of(live=backup)):
+            yield from key_checks.key_findings(inputs, backup)
         in_a_kms = backup.keyring().assign(Material="external", Providers="awskms")
-    yield from preflight._keys(SimpleNamespace(keyring=lambda _: in_a_kms), None, None)
+    yield from key_checks.key_findings(inputs_of(), SimpleNamespace(keyring=lambda _: in_a_kms))
 
 
 @example("preflight", "node-vanishes node-ghost node-secret")
@@ -136,10 +137,10 @@ def _history(opened):
         yield from preflight._watchers(friday, thursday)
 
 
-@example("preflight", "autopilot volume-claims region federation periodic")
+@example("preflight", "autopilot volume-claims region periodic")
 def _surroundings(opened):
     claim = dict.fromkeys(("TaskGroupName", "VolumeName", "VolumeID", "Namespace", "JobID"), "x")
-    inputs = inputs_of(autopilot={"MinQuorum": 3}, claims=[claim], region="east", regions=["east", "west"])
+    inputs = inputs_of(autopilot={"MinQuorum": 3}, claims=[claim], region="east")
     nightly = job("nightly", Region="west", Dispatched=False, ParameterizedJob=None, Stop=False)
     nightly["Periodic"] = {"Enabled": True, "Spec": "@daily"}
     launch = {"Namespace": "default", "ID": "nightly", "Launch": samples.GO_TIME}
@@ -155,6 +156,15 @@ def _objects(_):
 
 
 # -- after the restore
+
+
+@example("preflight", "federation")
+@example("check", "region-differs region-unread")
+def _regions(_):
+    yield from replication.federation_findings(inputs_of(region="east", regions=["east", "west"]))
+    yield from replication.compare_regions(failing(ClusterError("No path to region.")), ["west"])
+    client = SimpleNamespace(region="east", find=lambda _, region: SimpleNamespace(value=[{"Hash": region}]))
+    yield from replication.compare_regions(client, ["west"])
 
 
 @example("check", "leader unreadable autopilot variable")

@@ -52,6 +52,8 @@ class Effect:
     what: str  # the fields that change, in the form that the plan ID hashes
     #: The same for display, as `diff` shows it: `web Count 2 → 4`. Plans of earlier versions lack it.
     values: str = field(default="", compare=False)
+    #: In a secondary region: whether replication takes this effect back
+    is_replicated: bool = field(default=False, compare=False)
 
     @property
     def text(self) -> str:
@@ -60,7 +62,9 @@ class Effect:
 
     @property
     def has_finding(self) -> bool:
-        """Whether the check of its table reports it. Other checks report the cluster's ID, and missing clients."""
+        """Whether the check of its table reports it. Others report the cluster's ID, clients and replication."""
+        if self.is_replicated:
+            return False
         return self.table != "cluster_metadata" and (self.table != "nodes" or self.happens == "changes")
 
     @property

@@ -121,7 +121,7 @@ class Plan:
     @property
     def summary(self) -> str:
         """Such as `3 objects will be restored, 1 deleted, 2 changed`."""
-        counts = Counter(str(effect.happens) for effect in self.effects)
+        counts = Counter(str(effect.happens) for effect in self.effects if not effect.is_replicated)
         parts: list[str] = []
         for happens, participle in PARTICIPLES.items():
             if counts[happens]:
@@ -153,6 +153,8 @@ class Plan:
             line = f"  {PARTICIPLES[effect.happens]}: {effect.place}{effect.label}"
             if effect.text:
                 line += f": {effect.text}"
+            if effect.is_replicated:
+                line += " (replication takes this back)"
             yield line
         yield "Records that servers and clients write:"
         for name, live, restored in self.counts:
@@ -344,8 +346,10 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         "server_ids": sorted(inputs.server_ids or server_ids(live.meta.servers)),
         "new_servers": are_new_servers(live, backup),
         "empty": not live.records("jobs") and not live.records("variables"),
+        "secondary": inputs.is_secondary,
+        "followers": inputs.followers,
     }
-    predicted = predict(live, backup)
+    predicted = predict(live, backup, is_secondary=inputs.is_secondary)
     report = run_checks(inputs, predicted)
     return Plan(archive_facts, live_facts, predicted.effects, _counts(live, backup), report, predicted.jobs)
 

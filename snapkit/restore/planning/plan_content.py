@@ -25,7 +25,7 @@ class PlannedArchive(TypedDict, total=False):
 
 
 class PlannedCluster(TypedDict, total=False):
-    """What a plan records of the live cluster. Plans of earlier versions lack the last four keys."""
+    """What a plan records of the live cluster. Plans of earlier versions lack `autopilot` and later keys."""
 
     address: str
     region: str
@@ -37,6 +37,8 @@ class PlannedCluster(TypedDict, total=False):
     server_ids: list[str]
     new_servers: bool
     empty: bool  #: Whether it has no jobs and no variables
+    secondary: bool  #: Whether the region replicates its ACLs from another one
+    followers: list[str]  #: The regions that may replicate from this one
 
 
 class PlanContent(Protocol):

@@ -15,7 +15,6 @@ from snapkit._internal.display.text import counted, duration_text
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.progress import phase
 from snapkit._internal.raftlog.continuity import RAISED_INDEX
-from snapkit._internal.remedies import remedy
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.periodic_jobs import next_run
 from snapkit.analysis.health.records import Periodic
@@ -27,15 +26,16 @@ from snapkit.restore.messages import CHECKS
 from snapkit.restore.options import Options, PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, VOLUME_MESSAGES, ChangeKind, Effect, effects
 from snapkit.restore.planning.job_effect import JobEffect
+from snapkit.restore.planning.key_checks import key_findings
 from snapkit.restore.planning.node_effects import has_ready_clients, job_effects
 from snapkit.restore.planning.node_findings import node_findings
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs, release, settings_text
+from snapkit.restore.planning.replication import federation_findings, is_replicated
+from snapkit.restore.planning.token_checks import token_findings
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids
 
 if TYPE_CHECKING:
-    import os
-
     import pandas as pd
 
 MAX_FINDINGS = 20  # per check
@@ -53,9 +53,13 @@ class Predicted(NamedTuple):
     jobs: tuple[JobEffect, ...]
 
 
-def predict(live: Snapshot, backup: Snapshot) -> Predicted:
+def predict(live: Snapshot, backup: Snapshot, *, is_secondary: bool = False) -> Predicted:
     """Return the effects of a restore on the objects and on the jobs."""
     changes = tuple(effects(live, backup))
+    if is_secondary:
+        changes = tuple(
+            replace(each, is_replicated=is_replicated(each.table, each.key, live, backup)) for each in changes
+        )
     return Predicted(changes, job_effects(live, backup, changes, are_new_servers=are_new_servers(live, backup)))
 
 
@@ -74,16 +78,16 @@ def run_checks(inputs: PreflightInputs, predicted: Predicted | None = None) -> R
     is_ok = all(finding.severity != "error" for finding in verified)
     if is_ok and backup is not None and (kind := backup.archive.kind) != "archive":
         findings.append(CHECKS["preflight.not-an-archive"].finding(inputs.source.name, f"This is a {kind}."))
-    findings += [*_token(inputs), *_disk(live, Path(options.folder))]
+    findings += [*token_findings(inputs), *_disk(live, Path(options.folder))]
     on_nodes: list[Finding] = []  # Only these findings name them, so none is left out.
     if backup is not None:
         jobs = backup.table("jobs", ["Region", "Stop"])
-        findings += [*_keys(backup, live, options.keystore), *_region(inputs, jobs)]
+        findings += [*key_findings(inputs, backup), *_region(inputs, jobs), *federation_findings(inputs)]
         findings += _periodic(backup, jobs, inputs.now)
         if live is not None:
             findings += [*_recovery_point(inputs, live, backup), *_clients(live, backup)]
             findings += [*_watchers(live, backup), *_unsaved(inputs)]
-            changes, on_jobs = predicted or predict(live, backup)
+            changes, on_jobs = predicted or predict(live, backup, is_secondary=inputs.is_secondary)
             has_unknown_clients = are_new_servers(live, backup) and has_ready_clients(backup)
             on_nodes += node_findings(on_jobs, has_unknown_clients=has_unknown_clients)
             findings += _effects(changes)
@@ -132,56 +136,6 @@ def _servers(inputs: PreflightInputs) -> Iterator[Finding]:
         yield CHECKS["preflight.versions"].finding("the servers", message)
 
 
-def _token(inputs: PreflightInputs) -> Iterator[Finding]:
-    token = inputs.token
-    if token and token.get("Type") != "management":
-        name = token.get("Name") or token.get("AccessorID")
-        message = f"{name!r} is a {token.get('Type')} token, and a restore needs a management token."
-        yield CHECKS["preflight.token"].finding("the token", message)
-    elif token and inputs.backup is not None:
-        yield _token_after(inputs, inputs.backup)
-
-
-def _token_after(inputs: PreflightInputs, backup: Snapshot) -> Finding:
-    """Return the finding on which token works after the restore."""
-    token = inputs.token
-    token_after = (inputs.options.token_after or "").strip()
-    tokens = backup.table("acl_tokens", ["SecretID", "Type", "ExpirationTime"], reveal=True)
-    valid = tokens[(tokens["Type"] == "management") & ~(tokens["ExpirationTime"] <= inputs.now)]
-    accessor = str(token.get("AccessorID") or "")
-    is_in_state = inputs.live is None or accessor in inputs.live.table("acl_tokens", ["Type"]).index
-    token_stays = CHECKS["preflight.token-stays"]
-    token_lost = CHECKS["preflight.token-lost"]
-    # Nomad finds a token by its secret. `nomad acl bootstrap FILE` gives an old secret a new accessor.
-    if (valid["SecretID"] == token.get("SecretID")).any():
-        return token_stays.finding("the token", "Your token is a management token in the backup, too.")
-    if valid.empty and accessor and is_in_state:
-        return token_lost.finding("the token", "The backup has no valid management token.", _bootstrap_advice(backup))
-    if token_after:
-        successors = valid.index[valid["SecretID"] == token_after]
-        if successors.empty:
-            message = "The token to use after the restore is not a management token in the backup."
-            return token_lost.finding("the token", message)
-        message = f"Your token is not in the backup. Token {successors[0]} from the backup will be used."
-        return token_stays.finding("the token", message)
-    if not accessor or not is_in_state:  # such as the token of a cluster without ACLs
-        return token_stays.finding(
-            "the token", "Your token is not part of the state, so the restore does not change it."
-        )
-    message = "The backup does not have this token."
-    if accessor in tokens.index:
-        message = "In the backup, this token has a different secret or different permissions, or it has expired."
-    return token_lost.finding(f"token {accessor}", message)
-
-
-def _bootstrap_advice(backup: Snapshot) -> str:
-    """Return how to get access to a state without a management token, as from a cluster without ACLs."""
-    bootstrap = "run `nomad acl bootstrap FILE`, with the secret of your token in FILE"
-    if ("acl_token_bootstrap",) in backup.records("indexes"):
-        bootstrap = f"reset the ACL bootstrap as the runbook lost-token does, {bootstrap}"
-    return f"Accept this error. After the restore, {bootstrap}, and {remedy('check_again')}."
-
-
 def _disk(live: Snapshot | None, directory: Path) -> Iterator[Finding]:
     check = CHECKS["preflight.disk"]
     try:
@@ -194,36 +148,6 @@ def _disk(live: Snapshot | None, directory: Path) -> Iterator[Finding]:
         yield check.finding(str(directory), message)
 
 
-def _keys(backup: Snapshot, live: Snapshot | None, keystore: str | os.PathLike[str] | None) -> Iterator[Finding]:
-    """Yield the root keys that the backup needs but does not contain. See `Snapshot.keyring()` for the columns."""
-    live_keys: set[Any] = set()
-    if live is not None:
-        live_keys = {*live.table("root_key_meta", ["State"]).index, *live.table("root_keys", ["State"]).index}
-    keyring = backup.keyring(keystore)
-    for key_id, row in keyring[keyring["Orphaned"] != "unused"].iterrows():
-        counts = {name[:-1].lower(): int(row[name]) for name in ("Variables", "Allocs", "Nodes") if row[name]}
-        uses = " and ".join(counted(count, noun) for noun, count in counts.items()) or "New variables"
-        need = f"{uses} {'needs' if sum(counts.values()) == 1 else 'need'} this key"
-        if row["Material"] == "external":
-            check = "key-external"
-            message = f"{need}, and {row['Providers']} has to unwrap it."
-        elif row["Material"] == "here" and "state" in str(row["Places"]).split(", "):
-            continue
-        elif key_id in live_keys:
-            check = "key-on-disk"
-            message = f"{need}, and the live servers have it."
-        elif row["Material"] == "here":
-            check = "key-in-keystore"
-            message = f"{need}, and the live servers do not have it."
-        elif row["Material"] == "damaged":
-            check = "key-missing"
-            message = f"{need}, and its only copy is damaged."
-        else:
-            check = "key-missing"
-            message = f"{need}, and no copy of it was found."
-        yield CHECKS[f"preflight.{check}"].finding(f"root key {key_id}", message)
-
-
 def _region(inputs: PreflightInputs, jobs: pd.DataFrame) -> Iterator[Finding]:
     if inputs.region:
         other_regions = Counter(str(region) for region in jobs["Region"][~jobs["Stop"]] if region)
@@ -231,13 +155,6 @@ def _region(inputs: PreflightInputs, jobs: pd.DataFrame) -> Iterator[Finding]:
         for region, count in other_regions.items():
             message = f"{counted(count, 'job')} of region {region} will start in region {inputs.region}."
             yield CHECKS["preflight.region"].finding("table jobs", message)
-    if len(inputs.regions) > 1:
-        subject = "The agent does not report which one is"
-        if inputs.authoritative:
-            subject = f"{inputs.authoritative} is"
-        current = inputs.region or "one of them"
-        message = f"The regions are {', '.join(inputs.regions)}. {subject} authoritative. This is {current}."
-        yield CHECKS["preflight.federation"].finding("the regions", message)
 
 
 def _periodic(backup: Snapshot, jobs: pd.DataFrame, now: datetime) -> Iterator[Finding]:

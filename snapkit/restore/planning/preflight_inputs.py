@@ -9,9 +9,11 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
+from urllib.parse import quote
 
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy
+from snapkit.analysis.records.packed import replicates_acls
 from snapkit.archive import RereadableSource
 from snapkit.checks import verify
 from snapkit.client.client import ACLS_DISABLED, Client
@@ -65,6 +67,41 @@ class PreflightInputs:
     def target(self) -> str:
         """The release of the oldest live server, as a `verify` target; empty if it is unknown."""
         return oldest_release(self.servers)
+
+    @property
+    def _shares_acls(self) -> bool:
+        return len(self.regions) > 1 and self.token != NO_ACLS  # Without ACLs, Nomad replicates nothing.
+
+    @property
+    def is_secondary(self) -> bool:
+        """Whether the region replicates its ACLs from another one."""
+        if not self._shares_acls:
+            return False
+        if self.authoritative and self.region:
+            return self.authoritative != self.region
+        return self.live is not None and replicates_acls(self.live)  # A client agent lacks the setting.
+
+    @property
+    def followers(self) -> list[str]:
+        """The regions that may replicate their ACLs from this one."""
+        if not self._shares_acls or self.is_secondary:
+            return []
+        return [region for region in self.regions if region != self.region]
+
+    def decrypts_with(self, key_id: str) -> bool | None:
+        """Ask the servers for a variable with this root key. None if there is none, or they did not try."""
+        if self.live is None or not self.leader:
+            return None
+        keys = self.live.table("variables", ["KeyID"])["KeyID"]
+        variables = keys.index[keys == key_id]
+        if variables.empty:
+            return None
+        namespace, path = variables[0]
+        try:
+            self.client.get(f"/v1/var/{quote(path)}", namespace=namespace)
+        except ClusterError as error:
+            return False if isinstance(error, ServerError) and key_id in error.body else None
+        return True
 
     def add(self, check: str, message: str, advice: str = "", severity: Severity | None = None) -> None:
         self.findings.append(CHECKS[check].finding(self.client.address, as_sentence(message), advice, severity))

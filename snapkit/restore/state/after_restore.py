@@ -44,6 +44,8 @@ from snapkit.restore.options import TIMEOUT
 from snapkit.restore.planning.impact import MANAGED
 from snapkit.restore.planning.preflight import decreased_indexes
 from snapkit.restore.planning.preflight_inputs import AUTOPILOT, autopilot_settings, settings_text
+from snapkit.restore.planning.replication import is_replicated
+from snapkit.restore.planning.token_checks import way_to_access
 from snapkit.snapshot import Snapshot
 
 BLOCKED = "check.blocked"
@@ -107,6 +109,7 @@ def check_cluster(
     work: ClientWork | None = None,
     following: Collection[str] = (),
     may_have_newer: bool = False,
+    is_secondary: bool = False,
     autopilot: Mapping[str, Any] | None = None,
     timeout: float = TIMEOUT,
     now: datetime | None = None,
@@ -145,7 +148,7 @@ def check_cluster(
             on_live(live)
             drift = compare(expected, live)
             findings += _indexes(live, expected, before)
-            findings += _objects(drift, live, expected, now)
+            findings += _objects(drift, live, expected, now, is_secondary=is_secondary)
             findings += _counts(drift, live, expected)
             findings += _variables(client, expected, live)
             findings += _nodes(live, expected, before, silent)
@@ -160,10 +163,7 @@ def check_cluster(
     except SnapshotError as error:
         advice = ""
         if isinstance(error, PermissionDeniedError):
-            access = "Set NOMAD_TOKEN to a management token from the restored state"
-            if not expected.records("acl_tokens"):
-                access = "Run `nomad acl bootstrap FILE`, with the secret of your token in FILE"
-            advice = f"{access}, then {remedy('check_again')}"
+            advice = f"To go on, {way_to_access(expected, now)}, and {remedy('check_again')}"
         findings.append(CHECKS["check.unreadable"].finding(client.address, error.message, advice))
     findings.sort(key=lambda finding: SEVERITIES.index(finding.severity))
     report = Report(
@@ -250,7 +250,9 @@ def _indexes(live: Snapshot, expected: Snapshot, before: Snapshot | None) -> Ite
         yield CHECKS["check.index-table"].finding(f"table {name}", message)
 
 
-def _objects(changes: Changes, live: Snapshot, expected: Snapshot, now: datetime) -> Iterator[Finding]:
+def _objects(
+    changes: Changes, live: Snapshot, expected: Snapshot, now: datetime, *, is_secondary: bool = False
+) -> Iterator[Finding]:
     """Report user-managed objects that differ. It is only drift if they were written after the restore."""
     backup_index = expected.meta.index or 0  # each later write has a higher index
     write_indexes = cache(partial(last_writes, live))
@@ -263,7 +265,9 @@ def _objects(changes: Changes, live: Snapshot, expected: Snapshot, now: datetime
     objects = changes.objects[changes.objects["Table"].isin(MANAGED.keys() - _CONVERTED)]
     for table, key, change in zip(objects["Table"], objects["Key"], objects["Change"], strict=True):
         place = f"table {table}, {'/'.join(map(str, key))}"
-        if change == "removed":
+        if is_secondary and is_replicated(table, key, expected, live):
+            yield CHECKS["check.drift"].finding(place, f"Replication has {change} it.")
+        elif change == "removed":
             if table == "acl_tokens" and expires[key[0]] <= now:
                 yield CHECKS["check.drift"].finding(place, "The token has expired.")
             else:
@@ -318,7 +322,14 @@ def _variables(client: Client, expected: Snapshot, live: Snapshot) -> Iterator[F
                 # The server did not try to decrypt it, so this says nothing about root keys. Other reads fail too.
                 yield CHECKS["check.unreadable"].finding(place, error.message)
                 return
-            yield CHECKS["check.variable"].finding(place, error.message)
+            message = as_sentence(error.message) + _about_kms(expected, keys[namespace, path])
+            yield CHECKS["check.variable"].finding(place, message)
+
+
+def _about_kms(snapshot: Snapshot, key_id: str) -> str:
+    keyring = snapshot.keyring()
+    providers = keyring["Providers"][keyring["Material"] == "external"].get(key_id)
+    return f" A KMS ({providers}) wraps this key, so the servers need its `keyring` block." if providers else ""
 
 
 def _nodes(live: Snapshot, expected: Snapshot, before: Snapshot | None, silent: Collection[str]) -> Iterator[Finding]:
@@ -356,7 +367,7 @@ def _evaluations(live: Snapshot, expected: Snapshot, now: datetime) -> Iterator[
     if count := int(later.sum()):
         last = f"{format_time(pending['WaitUntil'].max(), seconds=False)} UTC"
         message = f"Delayed evaluations: {count:,}, the last one until {last}."
-        yield CHECKS["check.evals-pending"].finding("table evals", message, "Nothing to do", "note")
+        yield CHECKS["check.evals-pending"].finding("table evals", message, severity="note")
     known = expected.table("evals", ["Status"]).index
     for row in evals[(evals["Status"] == "failed") & ~evals.index.isin(known)].itertuples():
         yield CHECKS["check.evals-failed"].finding(f"job {row.Namespace}/{row.JobID}", str(row.StatusDescription))
@@ -364,7 +375,7 @@ def _evaluations(live: Snapshot, expected: Snapshot, now: datetime) -> Iterator[
 
 def blocked_findings(jobs: Iterable[JobKey]) -> Iterator[Finding]:
     for job in jobs:
-        advice = f"See `{status_command(job)}` for the missing resources"
+        advice = f"See `{status_command(job)}` for the reason"
         yield CHECKS[BLOCKED].finding(f"job {key_text(job)}", "An evaluation of this job is blocked.", advice)
 
 

@@ -1,0 +1,55 @@
+"""Checks whether the servers will have the root keys that a backup needs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+from snapkit._internal.display.text import counted
+from snapkit._internal.procedures import BRING_KEYS
+from snapkit._internal.remedies import remedy
+from snapkit.findings import Finding
+from snapkit.restore.messages import CHECKS
+from snapkit.restore.planning.preflight_inputs import PreflightInputs
+from snapkit.snapshot import Snapshot
+
+
+def key_findings(inputs: PreflightInputs, backup: Snapshot) -> Iterator[Finding]:
+    """Yield the root keys that the backup needs but does not contain. See `Snapshot.keyring()` for the columns."""
+    keyring = backup.keyring(inputs.options.keystore)
+    for key_id, row in keyring[keyring["Orphaned"] != "unused"].iterrows():
+        if row["Material"] != "here" or "state" not in str(row["Places"]).split(", "):
+            yield _finding(inputs, str(key_id), row)
+
+
+def _finding(inputs: PreflightInputs, key_id: str, row: Any) -> Finding:
+    counts = {name[:-1].lower(): int(row[name]) for name in ("Variables", "Allocs", "Nodes") if row[name]}
+    uses = " and ".join(counted(count, noun) for noun, count in counts.items()) or "New variables"
+    need = f"{uses} {'needs' if sum(counts.values()) == 1 else 'need'} this key"
+    is_listed = inputs.live is not None and _lists_key(inputs.live, key_id)
+    works = inputs.decrypts_with(key_id) if is_listed else None
+
+    def finding(check: str, fact: str, advice: str = "") -> Finding:
+        return CHECKS[f"preflight.{check}"].finding(f"root key {key_id}", f"{need}, and {fact}.", advice)
+
+    if row["Material"] == "external":
+        fact = f"{row['Providers']} has to unwrap it"
+        if works:
+            return replace(finding("key-external", f"{fact}. The live servers decrypt a variable with it"), advice="")
+        return finding("key-external", fact)
+    if works:
+        return finding("key-on-disk", "the backup lacks it. The live servers decrypt a variable with it")
+    if is_listed and works is None:
+        return finding("key-on-disk", "the backup lacks it. The live servers list it, but may lack its file")
+    if row["Material"] == "here":
+        return finding("key-in-keystore", "the live servers do not use it")
+    if is_listed:  # The cluster has this fault already, so it does not block the restore.
+        return replace(finding("key-missing", "the live servers can't decrypt a variable with it"), severity="warning")
+    fact = "its only copy is damaged" if row["Material"] == "damaged" else "no copy of it was found"
+    advice = f"{BRING_KEYS.reference} Then {remedy('new_plan_with_keystore')} a copy of the keystore"
+    return finding("key-missing", fact, advice)
+
+
+def _lists_key(snapshot: Snapshot, key_id: str) -> bool:
+    return any((key_id,) in snapshot.records(table) for table in ("root_key_meta", "root_keys"))

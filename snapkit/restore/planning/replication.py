@@ -1,0 +1,84 @@
+"""What a restore means for the objects that the authoritative region replicates to the others.
+
+A secondary's leader compares all of them when it takes office, and after a restore of its own region. Later it fetches
+only the changes with a higher index, so it misses a restore of the authoritative region.
+Source: diffACLPolicies() and its siblings in nomad/leader.go.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+
+from snapkit._internal.schema.codec import pick
+from snapkit.analysis.records.packed import REPLICATED
+from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ClusterError
+from snapkit.findings import Finding
+from snapkit.restore.messages import CHECKS
+from snapkit.restore.planning.preflight_inputs import PreflightInputs
+from snapkit.snapshot import Snapshot
+
+REGION_DIFFERS = "check.region-differs"
+REGION_UNREAD = "check.region-unread"
+_LISTS = {
+    "policies": "/v1/acl/policies",
+    "global tokens": "/v1/acl/tokens",
+    "roles": "/v1/acl/roles",
+    "auth methods": "/v1/acl/auth-methods",
+    "binding rules": "/v1/acl/binding-rules",
+    "namespaces": "/v1/namespaces",
+    "node pools": "/v1/node/pools",
+}
+_COMPARED = ("ID", "AccessorID", "Name", "Hash")
+
+
+def is_replicated(table: str, key: tuple[str, ...], *states: Snapshot) -> bool:
+    """Whether a secondary region gets this object of some states from the authoritative one."""
+    if table != "acl_tokens":
+        return table in REPLICATED
+    for state in states:
+        if (token := state.records(table).get(key)) is not None:
+            return bool(pick(token, {"Global": None}).get(b"Global"))
+    return False
+
+
+def federation_findings(inputs: PreflightInputs) -> Iterator[Finding]:
+    if len(inputs.regions) < 2:
+        return
+    subject = f"{inputs.authoritative} is" if inputs.authoritative else "The agent does not report which one is"
+    current = inputs.region or "one of them"
+    message = f"The regions are {', '.join(inputs.regions)}. {subject} authoritative. This is {current}."
+    advice = ""
+    if inputs.is_secondary:
+        advice = (
+            "Replication overwrites the restored ACLs, namespaces and node pools, except local tokens. "
+            "Until it does, revoked global tokens of the backup are valid here"
+        )
+    elif inputs.followers:
+        advice = "A region that replicates from this one keeps its newer ACLs until its leader restarts"
+    yield CHECKS["preflight.federation"].finding("the regions", message, advice)
+
+
+def compare_regions(client: Client, followers: Iterable[str]) -> Iterator[Finding]:
+    """Yield a finding for each region that is not known to have the replicated objects of the client's region."""
+    for region in followers:
+        place = f"region {region}"
+        try:
+            differing = [name for name, path in _LISTS.items() if _differs(client, path, region)]
+        except (ClusterError, AttributeError, TypeError) as error:
+            reason = error.message.rstrip(".") if isinstance(error, ClusterError) else "unexpected response"
+            yield CHECKS[REGION_UNREAD].finding(place, f"Its ACLs were not compared ({reason}).")
+            continue
+        if differing:
+            yield CHECKS[REGION_DIFFERS].finding(place, f"These differ from the restored ones: {', '.join(differing)}.")
+
+
+def _differs(client: Client, path: str, region: str) -> bool:
+    return _versions(client, path, client.region) != _versions(client, path, region)
+
+
+def _versions(client: Client, path: str, region: str | None) -> set[str]:
+    response = client.find(path, region=region)  # Older releases lack some lists.
+    stubs = response.value if response is not None else None
+    return {json.dumps([stub.get(name) for name in _COMPARED]) for stub in stubs or () if stub.get("Global", True)}
