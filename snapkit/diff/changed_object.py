@@ -12,9 +12,10 @@ from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import key_text
 from snapkit._internal.schema.codec import NIL, is_list, is_map, pick, split_map, text_field, unpack
 from snapkit._internal.schema.types import RecordType, names_set_by_server, set_by_server
+from snapkit._internal.schema.types import fields as struct_fields
 from snapkit.analysis.actions.objects import USER_CREATED_TABLES, USER_TABLES
 from snapkit.analysis.records.changed_fields import user_changes
-from snapkit.analysis.records.field_diff import FieldChange, differences
+from snapkit.analysis.records.field_diff import FieldChange, differences, is_same_time
 from snapkit.analysis.records.packed import index_of
 from snapkit.errors import RecordError
 from snapkit.snapshot.ids import RUN, job_of_run
@@ -117,6 +118,9 @@ class ChangedObject:
                 continue
             was, now = bytes(fields_before.get(name, NIL)), bytes(packed)
             if any(is_map(value[0]) or is_list(value[0]) for value in (was, now)):
+                continue
+            field = struct_fields(self.kind.struct).get(name)
+            if field is not None and is_same_time(was, now, field.type):
                 continue
             if unpack(was) != unpack(now) and (unpack(was) or unpack(now)):
                 return True

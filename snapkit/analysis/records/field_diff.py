@@ -19,6 +19,7 @@ from snapkit._internal.schema.codec import (
     MSGSPEC_ERRORS,
     Buffer,
     Mask,
+    go_time,
     hides_items,
     is_list,
     is_map,
@@ -116,8 +117,18 @@ def _compare(before: Buffer | None, after: Buffer | None, location: _Location) -
         yield from _compare_maps(was, now, location)
     elif is_list(was[0]) and is_list(now[0]):
         yield from _compare_lists(was, now, location)
-    elif _canonical(was) != _canonical(now):
+    elif _canonical(was) != _canonical(now) and not is_same_time(was, now, location.kind):
         yield FieldChange(location.path, "changed", was, now, location.kind, location.secret, location.time_unit)
+
+
+def is_same_time(before: bytes, after: bytes, kind: Type) -> bool:
+    """Whether two packed values are one time. Go writes UTC and a local zone without an offset differently."""
+    if kind.kind != "time":
+        return False
+    try:
+        return go_time(unpack(before)) == go_time(unpack(after))
+    except RecordError:
+        return False
 
 
 def certainly_equal(before: Buffer, after: Buffer, depth: int = MAX_DEPTH) -> bool:
