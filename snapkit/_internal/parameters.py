@@ -55,6 +55,14 @@ def as_text(value: object) -> str:
     return "" if value is None else str(value).strip()
 
 
+def require_text(example: str, **arguments: object) -> None:
+    """Raise unless each argument is a string. The `example` of a call shows the order, which is often the mistake."""
+    for name, value in arguments.items():
+        if not isinstance(value, str):
+            message = f"The argument {name} must be a string, but its type is {type(value).__name__}."
+            raise SnapshotError(message, "", f"Example: {example}")
+
+
 def as_list(value: object) -> list[str]:
     """Return a list parameter. `papermill -p` passes one string, with commas or spaces between the items."""
     if isinstance(value, Iterable) and not isinstance(value, str):

@@ -14,7 +14,7 @@ import pandas as pd
 
 from snapkit._internal.display.frames import own_frame
 from snapkit._internal.display.html import escaped, plain_line, table
-from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.parameters import normalize_arguments, require_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import Mask
 from snapkit._internal.schema.types import BY_TABLE, table_name
@@ -62,6 +62,7 @@ def history(name: str, *snapshots: Snapshots, log: LogSource | None = None, reve
         NotInSnapshotError: No snapshot or log has a write to this object.
         SnapshotError: A snapshot can't be read, or they are from different clusters.
     """
+    require_text('history("jobs/shop/web", "backups/")', name=name)
     with ExitStack() as stack:
         opened = enter_series(stack, snapshots)
         if not opened and log is None:

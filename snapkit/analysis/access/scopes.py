@@ -137,6 +137,10 @@ def required_right(
     )
 
 
+def is_capability(name: str) -> bool:
+    return name == MANAGEMENT or any(name in capabilities for capabilities in SCOPES.values())
+
+
 def _only_scope(capability: str) -> str:
     """Return the scope of a capability. It is an error if there are several or none."""
     scopes = [scope for scope, capabilities in SCOPES.items() if capability in capabilities]

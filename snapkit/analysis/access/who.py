@@ -20,13 +20,13 @@ import pandas as pd
 
 from snapkit._compat import with_old_arguments
 from snapkit._internal.display.frames import TIME, typed_frame
-from snapkit._internal.parameters import normalize_arguments
+from snapkit._internal.parameters import normalize_arguments, require_text
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.holders import Holder, Subject
 from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.access.possible_actors import PossibleActor, possible_actors, possible_actors_between, token_uses
-from snapkit.analysis.access.scopes import RequiredPermission, listed, required_right, short
+from snapkit.analysis.access.scopes import RequiredPermission, is_capability, listed, required_right, short
 from snapkit.analysis.access.submitters import with_submitters
 from snapkit.archive import Source
 from snapkit.errors import NotInSnapshotError, SnapshotError
@@ -94,6 +94,7 @@ def rights(snapshot: Snapshot, kind: str = ANONYMOUS, id: str = "", *, now: date
         NotInSnapshotError: There is no such subject.
         SnapshotError: Several subjects have that name.
     """
+    require_text('rights("friday.snap", "token", "ci-deploy")', kind=kind)
     access = Access(snapshot, now)
     holder = access.holders.named(kind, id)
     notes = {
@@ -259,6 +260,11 @@ def who_could(
         SnapshotError: The capability does not exist, has several scopes, or does not fit the other arguments. Or a
             snapshot can't be opened.
     """
+    optional = {"namespace": namespace, "path": path, "scope": scope, "name": name}
+    given = {parameter: value for parameter, value in optional.items() if value is not None}
+    require_text('who_could("friday.snap", "submit-job", "shop")', capability=capability, **given)
+    if isinstance(snapshot, str) and is_capability(snapshot) and not is_capability(capability):
+        raise SnapshotError("The arguments are swapped.", "", "Pass the snapshot first, and then the capability.")
     required = required_right(capability, namespace, path, scope, name)
     with ExitStack() as stack:
         access = Access(enter_snapshot(stack, snapshot), now)
