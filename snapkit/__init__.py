@@ -70,6 +70,7 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.investigate.redact.redactor import redact as redact_snapshot  # noqa: F401
     from snapkit.investigate.report.handout import handout as handout
     from snapkit.investigate.triage import triage as triage
+    from snapkit.investigate.triage.net_differences import baseline_differences as baseline_differences
     from snapkit.investigate.triage.rotation_list import rotation_list as rotation_list
     from snapkit.investigate.why import why as why
     from snapkit.jupyter.browse import browse as browse
@@ -152,6 +153,7 @@ _LAZY = {
     "rights": ("snapkit.analysis.access.who", "rights"),
     "rights_changes": ("snapkit.analysis.access.who", "rights_changes"),
     "rollback_restore": ("snapkit.restore.restore", "rollback"),
+    "baseline_differences": ("snapkit.investigate.triage.net_differences", "baseline_differences"),
     "rotation_list": ("snapkit.investigate.triage.rotation_list", "rotation_list"),
     "secrets_to_rotate": ("snapkit.analysis.access.rotation", "secrets_to_rotate"),
     "serve": ("snapkit.emulator.server", "serve"),

@@ -8,9 +8,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from contextlib import ExitStack
 from functools import cached_property
 from typing import Any, NamedTuple
 
+import pandas as pd
+
+from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.schema.codec import as_list, maps, pick
@@ -21,10 +25,11 @@ from snapkit.analysis.records.changed_fields import changes_of, describe_change,
 from snapkit.analysis.records.node_fields import is_configured
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import Key, Records, differing, index_of, is_dead, job_of, json_of
+from snapkit.errors import SnapshotError
 from snapkit.investigate.triage.acl_grants import describe_grant
 from snapkit.investigate.triage.job_differences import MAX_PARTS, changed_job_reason, new_job_reason
 from snapkit.investigate.triage.permissions import acl_of, gained
-from snapkit.snapshot import Snapshot
+from snapkit.snapshot import Snapshot, Snapshots, enter_series
 from snapkit.snapshot.ids import job_of_run
 
 #: A heartbeat changes the ModifyIndex of a node, and a new allocation can change that of a job.
@@ -56,6 +61,30 @@ class NetDifference(NamedTuple):
     def id(self) -> str:
         """The name under which a person accepts this version of the object."""
         return f"{self.path}@{self.raft_index}"
+
+
+def baseline_differences(*snapshots: Snapshots) -> pd.DataFrame:
+    """List what gives access or runs code, and differs between the oldest and the newest snapshot.
+
+    These are nodes, auth methods, binding rules, roles, policies, namespaces and jobs, in this order. Ordinary releases
+    are among them. The runbook lost-token checks the same list after a lock-out.
+
+    Args:
+        snapshots: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
+
+    Returns:
+        Kind, Name, Reason (str). Secrets are masked.
+
+    Raises:
+        SnapshotError: There are fewer than two snapshots, one can't be read, or they are from different clusters.
+    """
+    with ExitStack() as stack:
+        opened = sorted(enter_series(stack, snapshots), key=lambda snapshot: snapshot.meta.index or 0)
+        if len(opened) < 2:
+            raise SnapshotError("baseline_differences() needs at least two snapshots.")
+        require_one_cluster(opened)
+        rows = [(row.kind, row.name, row.reason) for row in net_differences(opened[0], opened[-1])]
+    return typed_frame(("Kind", "Name", "Reason"), rows)
 
 
 def net_differences(baseline: Snapshot, current: Snapshot) -> list[NetDifference]:
