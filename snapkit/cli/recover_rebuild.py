@@ -368,6 +368,12 @@ def _write_files(
 
 
 def _show_files(written: Sequence[ObjectFile], json_: bool) -> None:
+    """Print the commands. A pipe gets a script with comments, which a person could not paste into zsh."""
+    if sys.stdout.isatty() and not json_:
+        if remarks := [remark for file in written for remark in file.remarks]:
+            echo(*remarks, "")
+        echo(*(file.command for file in written if file.has_command))
+        return
     rows = []
     lines = []
     for file in written:

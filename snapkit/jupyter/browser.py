@@ -317,10 +317,11 @@ def recovered_files(snapshot: Snapshot, table: str, key: tuple[Any, ...]) -> Any
     write = partial(write_files, snapshot, [(table, *map(str, key))])
     folder, written = write_new(str(Path("recovered").absolute()), "", write)
     name = escaped(shorten("/".join([table, *map(str, key)])))
-    commands = "\n".join(escaped(line) for each in written for line in each.lines)
+    commands = "\n".join(escaped(each.command) for each in written if each.has_command)
+    remarks = "".join(f"<p>{escaped(remark)}</p>" for each in written for remark in each.remarks)
     return prose(
         f"<p>Wrote <b>{name}</b> from <b>{escaped(snapshot.meta.source)}</b> to the directory "
         f"<code>{escaped(str(folder))}</code>. Its files may contain secrets.</p>"
         "<p>Nothing was sent to a cluster. To recover the object, run this in a terminal:</p>"
-        f'<pre tabindex="0" style="white-space:pre-wrap">{commands}</pre>'
+        f'<pre tabindex="0" style="white-space:pre-wrap">{commands}</pre>{remarks}'
     )

@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -21,6 +22,7 @@ from snapkit.client import connection
 from snapkit.emulator.server import ServedCluster
 from snapkit.restore import recover as library
 from snapkit.restore.recover import RecoverError
+from tests.support.shells import paste
 
 from ..conftest import path_of
 from . import command, environment, failed, output_of, run
@@ -186,6 +188,14 @@ def test_to_writes_files_for_the_nomad_command(tmp_path: Path) -> None:
     assert "already exists" in failed(run("recover", "--to", folder, THURSDAY, *LOST))
     told = json.loads(output_of("recover", "--overwrite", "--json", "--to", folder, THURSDAY, *LOST[:3]))
     assert [set(one) for one in told] == [{"Path", "Table", "Key", "Command", "Notes"}] * 2
+
+
+def test_a_terminal_gets_the_notes_apart_from_the_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("snapkit.cli.recover_rebuild.sys", Mock(**{"stdout.isatty.return_value": True}))
+    notes, commands = output_of("recover", "--to", tmp_path, THURSDAY, *LOST).split("\n\n")
+    assert "nomad job plan" in notes
+    assert "outdated" in notes
+    assert paste(f'nomad() {{ echo "$1 $2"; }}\n{commands}', check=True).stdout == "var put\njob run\n"
 
 
 def test_a_folder_gives_the_last_snapshot_that_has_the_objects(tmp_path: Path) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -11,11 +10,13 @@ import pytest
 
 import snapkit
 from snapkit import archive as container
+from snapkit._internal.display.shell import shell_line
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.restore.messages import nomad_command
 from snapkit.restore.objects.object_files import write_files
 from snapkit.snapshot.edit import edited
 from tests.conftest import path_of
+from tests.support.shells import STRICTEST, each_shell, paste
 
 #: The field of each table that contains the object's name.
 NAMED = {
@@ -62,14 +63,19 @@ def test_a_hostile_name_is_a_single_argument(table: str, name: str, tmp_path: Pa
     fake.chmod(0o700)
     for written in write_files(snapshot, [(table, *key)], tmp_path / "out"):
         environment = {"PATH": f"{tmp_path}:/usr/bin:/bin"}
-        ran = subprocess.run(
-            written.command, shell=True, cwd=tmp_path, env=environment, capture_output=True, check=True
-        )
-        arguments = ran.stdout.decode().split("\0")[:-1]
+        shell = STRICTEST if written.has_command else "bash"  # Only scripts get the comments.
+        ran = paste(written.command, shell, cwd=tmp_path, env=environment, check=True)
+        arguments = ran.stdout.split("\0")[:-1]
         assert not (tmp_path / "INJECTED").exists()
         options = arguments[: arguments.index("--")] if "--" in arguments else arguments
         assert not any(argument.startswith("-address") for argument in options)
         assert arguments or written.command.startswith("# ")
+
+
+@each_shell
+def test_a_pasted_command_gets_exactly_its_words(shell: str) -> None:
+    words = ["=ls", "a!b", "#c", "*", "[d]", "~", "{e,f}", "it's", "two\nlines!x", "$(id)"]
+    assert paste(shell_line(["printf", "%s|", *words]), shell, check=True).stdout == "|".join([*words, ""])
 
 
 def test_arguments_are_quoted_if_needed() -> None:

@@ -19,9 +19,12 @@ def shell_line(words: Sequence[str]) -> str:
 
 def _quoted(word: str) -> str:
     """Quote a word. Displays replace a line feed, which would name another job, so `$'…'` spells out its bytes."""
-    if word.isprintable():
-        return shlex.quote(word)
-    return _escaped(word)
+    if not word.isprintable():
+        return _escaped(word)
+    quoted = shlex.quote(word)
+    if quoted.startswith("="):  # zsh replaces `=ls` with the path of that command
+        return f"'{word}'"
+    return quoted
 
 
 def _escaped(word: str) -> str:

@@ -49,8 +49,20 @@ class ObjectFile:
     notes: tuple[str, ...] = ()  #: What to know before you use the file, such as that the job is stopped
 
     @property
+    def has_command(self) -> bool:
+        """Whether `command` is more than a comment."""
+        return not self.command.startswith("#")
+
+    @property
+    def remarks(self) -> list[str]:
+        """The comment and the notes as text. Show them apart from the commands: zsh runs a pasted comment."""
+        comments = [] if self.has_command else [self.command.removeprefix("# ")]
+        name = f"{self.table} {'/'.join(self.key)}"
+        return [*comments, *(plain_line(f"{name}: {note}") for note in self.notes)]
+
+    @property
     def lines(self) -> list[str]:
-        """The command, and the notes as shell comments."""
+        """The command, and the notes as comments, for a shell script."""
         name = f"{self.table} {'/'.join(self.key)}"
         return [self.command, *(plain_line(f"# Note on {name}: {note}") for note in self.notes)]
 
