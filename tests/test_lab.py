@@ -172,6 +172,17 @@ def test_snapkit_lab_starts_jupyterlab(folder: str | None, tmp_path: Path, monke
     assert environment["JUPYTER_CONFIG_PATH"]
 
 
+@pytest.mark.parametrize(("options", "place"), [((), "notebooks"), (("--training",), "")])
+def test_copy_only_needs_and_starts_no_jupyterlab(options: tuple[str, ...], place: str, tmp_path, monkeypatch) -> None:
+    monkeypatch.delattr("os.execve")
+    for module in ("jupyterlab", "nbformat"):
+        monkeypatch.setitem(sys.modules, module, None)
+    words = ("lab", "--copy-only", "--folder", tmp_path, *options)
+    assert "'--trainig' has no effect" in failed(run(*words, "--trainig"))
+    assert run(*words).status == 0
+    assert (tmp_path / place / "00-start-here.ipynb").is_file()
+
+
 def test_snapkit_lab_trusts_only_the_notebooks_that_it_has_copied(tmp_path, monkeypatch) -> None:
     sign = pytest.importorskip("nbformat.sign")
     monkeypatch.setattr(os, "execve", lambda *_: None)

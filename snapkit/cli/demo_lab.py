@@ -81,17 +81,22 @@ def lab(
     reset: Annotated[
         str | None, option("With --training: reset this exercise, or `all`. Your work moves to old/.", "NUMBER")
     ] = None,
+    copy_only: Annotated[bool, option("Only copy the notebooks, for a Jupyter server that runs already.")] = False,
 ) -> None:
     """Open JupyterLab with your own copy of the notebooks.
 
     Other options are passed to JupyterLab, such as --no-browser or --port 8889.
     """
     from snapkit.jupyter import lab_command, lab_environment, prepare_lab
-    from snapkit.jupyter.lab import differing_runbooks, notebooks_in, require_lab, trust
+    from snapkit.jupyter.lab import START, differing_runbooks, notebooks_in, require_lab, trust
 
     if reset is not None and not training:
         raise SnapshotError("--reset requires --training.", advice="Example: snapkit lab --training --reset 2")
-    if reset is None:
+    if copy_only and context.args:
+        raise SnapshotError(
+            f"--copy-only starts no JupyterLab, so {context.args[0]!r:.40} has no effect.", "", "Omit it."
+        )
+    if reset is None and not copy_only:
         require_lab(context.args)  # before any file is copied
     if training:
         from snapkit._internal.bundled import IN_LAB
@@ -109,12 +114,15 @@ def lab(
     existing = notebooks_in(folder)
     first = prepare(folder)
     trust(notebooks_in(folder) - existing)  # Anybody may have written the others.
-    command = lab_command(first, context.args)
-    echo(f"{message}. Press Ctrl-C twice to stop JupyterLab.", err=True)
+    next_step = f"Open {START} there." if copy_only else "Press Ctrl-C twice to stop JupyterLab."
+    echo(f"{message}. {next_step}", err=True)
     if differing := differing_runbooks(existing):
         echo("snapkit: warning: These runbooks are from another version of snapkit, or were edited:", err=True)
         echo(*(f"  {path}" for path in differing), err=True)
         echo("They were kept. To get the current ones, rename them, and run this command again.", err=True)
+    if copy_only:
+        return
+    command = lab_command(first, context.args)
     with paused():
         os.execve(command[0], command, lab_environment())
 

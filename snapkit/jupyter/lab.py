@@ -58,10 +58,10 @@ def _fixed_cells(path: Path) -> set[str]:
 
 def trust(notebooks: Iterable[Path]) -> None:
     """Sign notebooks as `jupyter trust` does, so that JupyterLab shows their stored HTML and SVG at once."""
-    import nbformat
-    from nbformat.sign import NotebookNotary
+    with suppress(ImportError, OSError, sqlite3.Error):  # They also work unsigned.
+        import nbformat
+        from nbformat.sign import NotebookNotary
 
-    with suppress(OSError, sqlite3.Error):  # They also work unsigned.
         notary: Any = NotebookNotary()  # type: ignore[no-untyped-call]
         with closing(notary.store):
             for path in notebooks:
