@@ -8,7 +8,8 @@ FEATURES := lab,serve,s3,gcs,abfs,fleet,export,age
 READY := $(VENV)/.ready
 # The file that says that FEATURES and one more extra are installed.
 with = $(or $(wildcard $(READY)),$(VENV)/.with-$(1))
-PIP = PIP_CONSTRAINT=$(CURDIR)/constraints.txt PIP_BUILD_CONSTRAINT=$(CURDIR)/constraints.txt \
+# The paths are relative, because pip splits these variables at spaces.
+PIP = PIP_CONSTRAINT=constraints.txt PIP_BUILD_CONSTRAINT=constraints.txt \
   $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
 PYTEST = PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -q -n logical --maxprocesses 8 --dist loadfile \
@@ -19,7 +20,7 @@ NOMAD_RELEASES := 1.11.3 1.9.7 1.7.7 1.4.9
 define conda_forge
 @command -v micromamba >/dev/null || \
   { echo "make nomad needs micromamba. Without it, set NOMAD_BIN to a nomad binary and run: pytest -m nomad" >&2; exit 1; }
-micromamba create --quiet -y -p $(CURDIR)/$(1) -c conda-forge $(2)
+micromamba create --quiet -y -p "$(CURDIR)/$(1)" -c conda-forge $(2)
 endef
 
 .DEFAULT_GOAL := help
