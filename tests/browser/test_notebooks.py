@@ -74,9 +74,9 @@ def test_a_notebook_runs_and_shows_the_expected_outputs(lab: Lab, browser, noteb
             for text in EXPECTED[notebook]:
                 assert panel.locator(".jp-OutputArea-output").filter(has_text=text).count() > 0, text
             if notebook != "04-restore":
-                assert panel.locator(".jp-RenderedSVG img, .jp-RenderedSVG svg, .snapkit-picture svg").count() > 0
+                assert panel.locator(".jp-RenderedHTML > img, .snapkit-picture svg").count() > 0
             if notebook == "02-explore-state":
-                assert is_dark(panel.locator(".jp-RenderedSVG img").first) == theme.endswith("Dark")
+                assert is_dark(panel.locator(".jp-RenderedHTML > img").first) == theme.endswith("Dark")
             assert panel.locator('[data-mime-type="application/vnd.jupyter.error"]').count() == 0
             assert page.get_by_text("Jupyter news").count() == 0
             assert faint(panel.locator(".jp-OutputArea-output")) == []
@@ -113,14 +113,16 @@ def compare_two_nights(page, panel) -> None:
 
 
 def test_an_untrusted_notebook_shows_its_stored_outputs(lab: Lab, browser) -> None:
-    """JupyterLab does not trust notebooks from elsewhere. It shows neither their widgets nor their SVG."""
+    """JupyterLab does not trust notebooks from elsewhere. It shows no widgets, and sanitizes their HTML."""
     shutil.copyfile(ROOT / "notebooks" / "01-open-and-verify.ipynb", lab.folder / "not-run.ipynb")
     with lab.page(browser, "not-run.ipynb") as page:
         outputs = page.locator(f"{PANEL} .jp-OutputArea-output")
         picture_ = outputs.locator("img")
         picture_.first.scroll_into_view_if_needed()
         expect(picture_.first).to_be_visible()
+        assert picture_.first.evaluate("chart => chart.decode().then(() => chart.naturalWidth)") == 960
         expect(outputs.get_by_text("<Chart")).to_have_count(0)
+        expect(outputs.locator(".snapkit-unsupported:visible")).to_have_count(0)
         expect(outputs.locator(".snapkit-static").first).to_be_visible()
         expect(outputs.locator(".snapkit-static").get_by_text("exit code 137 (4x); not rescheduled")).to_be_visible()
         assert faint(outputs) == []
