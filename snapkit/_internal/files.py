@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import secrets
 import shutil
@@ -15,7 +14,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, BinaryIO, TypeVar
 
-from snapkit.errors import SourceError, TargetExistsError
+from snapkit.errors import SnapshotError, SourceError, TargetExistsError
+
+try:
+    import fcntl
+except ImportError:  # Whatever reads or writes a file imports this module.
+    raise SnapshotError("snapkit needs Linux or macOS.", "", "On Windows, use WSL.") from None
 
 Closable = TypeVar("Closable", bound=Any)  # has a method close()
 _FULL = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}
@@ -79,6 +83,13 @@ def lock(handle: int, timeout: float = 0, *, shared: bool = False) -> bool:
             if time.monotonic() >= deadline:
                 return False
             time.sleep(0.05)
+
+
+def require_file_mode(mode: int) -> None:
+    """Check that permissions let the owner read, and have no other bits than those for reading and writing."""
+    if not isinstance(mode, int) or mode & ~0o666 or not mode & stat.S_IRUSR:
+        advice = "Use read and write permissions, such as --mode 640 (in Python: mode=0o640)."
+        raise SourceError("The mode is not valid for a snapshot.", "", advice)
 
 
 def refuse_existing(path: str | os.PathLike[str], overwrite: bool, advice: str = HOW_TO_REPLACE) -> None:

@@ -167,7 +167,7 @@ def _run_on_dask(
                 except distributed.KilledWorker:
                     result = failed(item, KILLED)
                 yield result
-    except (CancelledError, OSError, ValueError, TypeError, ImportError, AttributeError) as error:
+    except (CancelledError, OSError, ValueError, TypeError, ImportError, AttributeError, RuntimeError) as error:
         reason = " ".join(str(error).split())[:200] or type(error).__name__
         advice = "Check that its scheduler and workers run and have the same snapkit version, then retry"
         raise SnapshotError(f"The Dask cluster does not respond ({reason})", "", advice) from error

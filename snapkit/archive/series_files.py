@@ -150,5 +150,7 @@ def time_taken(file: str, identity: Identity | None) -> int:
     try:
         with open_decrypted(file, identity) as stream:
             return created_milliseconds(str(read_meta(stream).get("ID", "")))
+    except SourceError:  # It names the cause, such as a missing permission.
+        raise
     except (OSError, SnapshotError) as error:
         raise SnapshotError("The time of this snapshot can't be read.", file, "Specify one file.") from error

@@ -26,6 +26,9 @@ def save(
         option("Encrypt with age for this recipient: age1…, an SSH public key, or a file of them.", "RECIPIENT"),
     ] = None,
     json_: Json = False,
+    mode: Annotated[
+        str | None, option("The permissions of a local file. 640 lets its group read it. Default: 600.", "OCTAL")
+    ] = None,
 ) -> None:
     """Save a snapshot of the cluster at NOMAD_ADDR, and verify it.
 
@@ -35,7 +38,11 @@ def save(
 
     if json_ and dest == "-":
         raise SnapshotError("The snapshot and --json can't both go to standard output.", "", "Specify a file.")
-    saved = Client.from_env().save(dest, stale=stale, overwrite=overwrite, encrypt_to=encrypt_to or ())
+    try:
+        bits = None if mode is None else int(mode, 8)
+    except ValueError:
+        raise SnapshotError("--mode needs an octal number.", "", "Example: --mode 640") from None
+    saved = Client.from_env().save(dest, stale=stale, overwrite=overwrite, encrypt_to=encrypt_to or (), mode=bits)
     if json_:
         result = {"Path": saved.path, "Size": saved.size, "SHA256": saved.sha256, "Digest": saved.digest_checked}
         print_json(result | {"Encrypted": saved.encrypted})

@@ -22,7 +22,7 @@ from typing import IO, TYPE_CHECKING, Any, Self, cast
 from snapkit import archive
 from snapkit._compat import with_old_attributes
 from snapkit._internal.display.dates import format_for_file_name
-from snapkit._internal.files import closed_on_error, publish, refuse_existing, temporary_name
+from snapkit._internal.files import closed_on_error, publish, refuse_existing, require_file_mode, temporary_name
 from snapkit._internal.parameters import as_text, normalize_arguments
 from snapkit._internal.progress import with_progress
 from snapkit.archive import Archive, Progress, Source, age_encryption
@@ -240,6 +240,7 @@ class Client:
         overwrite: bool = False,
         progress: Progress | None = None,
         encrypt_to: Recipient | Iterable[Recipient] = (),
+        mode: int | None = None,
     ) -> Saved:
         """Save a snapshot. It is verified during the download, and the file exists only if it is complete.
 
@@ -252,6 +253,7 @@ class Client:
             progress: Called with the bytes received, and the total (None: servers don't send it).
             encrypt_to: Recipients for age: `age1…`, an SSH public key, or the path of a file with these. The snapshot
                 is then never written to disk in plaintext. In a directory, the name ends in `.age`.
+            mode: The permissions of a local file, such as `0o640`, which lets its group read it. Default: `0o600`.
 
         Raises:
             TargetExistsError: The file exists, and `overwrite` is false.
@@ -265,9 +267,14 @@ class Client:
             age_encryption.parse_recipients(recipients)  # report an error before the download
         download = partial(self._download, stale=stale, progress=progress, recipients=recipients)
         target = os.fspath(path or ".")
+        is_url = "://" in target and not target.startswith("file://")
+        if mode is not None:
+            require_file_mode(mode)
+            if is_url or target == "-":
+                raise SourceError("Only a local file has a mode.", "", "Omit the mode.")
         if target == "-":
             return self._save_to_stdout(download)
-        if "://" in target and not target.startswith("file://"):
+        if is_url:
             return self._save_to_url(target, overwrite, download)
         local = Path(target.removeprefix("file://"))
         if target.endswith("/"):
@@ -283,6 +290,8 @@ class Client:
                 os.fsync(file.fileno())
             if is_directory:
                 local /= self._file_name(saved)
+            if mode is not None:
+                temporary.chmod(mode)
             publish(temporary, local, overwrite)
         return replace(saved, path=str(local))
 

@@ -121,7 +121,7 @@ class BackupCalendar(Browser):
         backups = [*self._undated, *(backup for night in self._backups.values() for backup in night)]
         counts = Counter(each.verdict for each in backups) + Counter(missing=self._missing_total)
         parts = [f"{counts[state]:,} {state}" for state in STATES if counts[state]]
-        undated = [f"<br>{escaped(f'{each.file}: {each.verdict}, its time is unknown')}" for each in self._undated]
+        undated = [f"<br>{escaped(_undated_line(each))}" for each in self._undated]
         more = omitted_rows_note(len(undated), MAX_LISTED, " whose time is unknown")
         return f"<p><b>Backups: {', '.join(parts) or 'none'}</b>{''.join(undated[:MAX_LISTED])}</p>{more}"
 
@@ -147,6 +147,12 @@ def _by_night(catalog: Catalog) -> tuple[dict[Night, list[Backup]], list[Backup]
         if day := day_of(backup):
             dated.setdefault(Night(names[backup.path], day), []).append(backup)
     return dated, [backup for backup in backups if day_of(backup) is None]
+
+
+def _undated_line(backup: Backup) -> str:
+    if backup.verdict == "unread" and backup.error:
+        return f"{backup.file}: {shorten(backup.error.removeprefix(f'{backup.file}: '))}"
+    return f"{backup.file}: {backup.verdict}, its time is unknown"
 
 
 def _mondays(days: Iterable[date]) -> list[date]:

@@ -355,6 +355,7 @@ class Runbook(StepRunner):
         self._check_keystore()
         backups = list(backups)
         rows = []
+        unreadable: list[SourceError] = []
         for backup in backups:
             try:
                 report = verify(
@@ -366,6 +367,7 @@ class Runbook(StepRunner):
                 )
             except SourceError as error:
                 rows.append((backup.name, as_sentence(error.message)))
+                unreadable.append(error)
                 continue
             errors = [finding for finding in report.finding_list if self.rules_out(finding)]
             if not errors:
@@ -375,6 +377,9 @@ class Runbook(StepRunner):
             rows.append((backup.name, why_not_checked(backup.location) or str(errors[0])))
         name, reason = rows[0]
         tried = Table("Backups that were tried", ("Backup", "Reason"), rows)
+        if unreadable:
+            newest = unreadable[0]
+            self.fail(f"{newest.place}: {as_sentence(newest.message)}", as_sentence(newest.advice), tried)
         self.fail(f"{name}: {as_sentence(reason)} There is no valid backup.", "Set `backup` to another copy.", tried)
 
     def rules_out(self, finding: Finding) -> bool:
@@ -515,7 +520,7 @@ class Runbook(StepRunner):
         text = f"{self.about(self.chosen)} It passes verification for Nomad {self.release}."
         warnings = self.findings("Warnings about the backup", report.finding_list, collapsed=True)
         if skipped.rows:
-            text += f" {counted(len(skipped.rows), 'newer backup')} did not."
+            text += f" {counted(len(skipped.rows), 'newer backup')} could not be used."
         return self.ok(text, self.other_files, skipped, warnings, warn=skipped.rows)
 
     def about(self, backup: ListedBackup) -> str:

@@ -259,6 +259,8 @@ def test_a_file_that_others_can_read_is_reported(private: Callable[[str], Path])
     path = private("v2.0.5/monday")
     assert verify(path).finding_list == ()
     path.chmod(0o640)
+    assert verify(path).finding_list == ()
+    path.chmod(0o644)
     (finding,) = verify(path).finding_list
     assert finding.check == "archive.mode"
     assert finding.advice.startswith("Run `chmod 600 FILE`.")
