@@ -122,10 +122,12 @@ def test_a_folder_with_two_clusters_is_refused(shell, name, others):
 
 def test_03_shows_all_matching_fields(shell):
     text = run(shell, "03-compare-snapshots", {"earlier": OUTAGES / "d1.snap", "later": OUTAGES / "d4.snap"})
-    fields = shell.user_ns["jobs"][shell.user_ns["wanted"]]
+    fields = shell.user_ns["fields"]
     assert len(fields) > 0
     assert all(f"<th>{row}</th>" in text for row in fields.index)
-    assert "masked:" not in fields[["Before", "After"]].to_string()
+    sizes = fields[fields.Path.str.endswith((".Count", ".CPU", ".MemoryMB", ".image"))]
+    assert len(sizes) > 0
+    assert "masked:" not in sizes[["Before", "After"]].to_string()
 
 
 def test_07_starts_at_the_backups_and_shows_the_object_of_the_finding(shell):

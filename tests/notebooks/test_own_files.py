@@ -3,9 +3,11 @@
 `empty-cluster.snap` is from a new server of Nomad 1.11.3, saved right after `nomad acl bootstrap`.
 """
 
+import re
 import shutil
 from pathlib import Path
 
+import nbformat
 import pytest
 
 from snapkit.diff import compare
@@ -47,7 +49,20 @@ def test_a_notebook_runs_on_another_cluster(shell, name, cluster):
     text = run(shell, name, PARAMETERS[name](files))
     assert EXPECTED.get((name, cluster), "<table") in text
     assert "../data" not in text
+    assert "Empty DataFrame" not in text
     assert all(map(Path.exists, map(Path, files)))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["01-open-and-verify", "02-explore-state", "03-compare-snapshots", "06-fleet"])
+def test_the_answer_to_the_task_runs(shell, name):
+    Path("backups").mkdir()
+    files = [shutil.copy(path, "backups") for path in CLUSTERS["oldest release"]]
+    run(shell, name, PARAMETERS[name](files))
+    cells = nbformat.read(ROOT / "notebooks" / f"{name}.ipynb", 4).cells
+    [task] = [cell.source for cell in cells if "**Try it" in cell.source]
+    [answer] = re.findall(r"(?s)```python\n(.*?)```", task)
+    assert eval(answer, shell.user_ns) is not None
 
 
 def calls_of(monkeypatch, module, name):
