@@ -9,7 +9,7 @@ from snapkit.errors import SourceError
 
 
 def manual_page(page: str) -> str:
-    """Return where a page such as `on-call.md#2-restore` is, in a checkout or an installed wheel."""
+    """Return where a page such as `reference/restore.md#in-a-script` is, in a checkout or an installed wheel."""
     try:
         return f"{shared('docs')}/{page}"
     except SourceError:  # Packagers strip documentation, and that must not stop a restore.

@@ -16,9 +16,8 @@ from snapkit.errors import SnapshotError
 from snapkit.findings import by_kind
 from snapkit.restore.clients.running_jobs import OperatorStep
 from snapkit.restore.messages import FOLLOW_STEPS, SWAP_TOKENS
-from snapkit.restore.outcome.result import Outcome, findings_to_read, screen_of
+from snapkit.restore.outcome.result import Outcome, findings_to_read, screen_of, write_commands
 from snapkit.restore.screens.outcome_screen import without_repeats
-from snapkit.restore.sticky.disk_commands import write_beside
 
 MAX_LINES = 20  # findings of one check in an outcome
 
@@ -28,8 +27,7 @@ def show_outcome(outcome: Outcome, json_: bool, is_rollback: bool = False) -> No
     if json_:
         print_json(_to_json(outcome))
     elif sys.stdout.isatty() and (screen := screen_of(outcome)):
-        file = write_beside(outcome.journal, screen.commands) if screen.commands else None
-        echo(*screen.lines(file=file, width=width()))
+        echo(*screen.lines(file=write_commands(outcome), width=width()))
     else:
         echo(*_outcome_lines(outcome))
     if outcome.status in ("unchanged", "unclear"):

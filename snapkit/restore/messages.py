@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from dataclasses import replace
+from urllib.parse import quote
 
 from snapkit._internal.manual import manual_page
 from snapkit.checks.registry import read_checks
@@ -19,7 +20,7 @@ CHECKS = {
 #: The sections of the manual that the advice points to.
 SAVE_THE_DATA = manual_page("sticky-data.md#save-the-sticky-data")
 PUT_THE_DATA_BACK = manual_page("sticky-data.md#put-the-sticky-data-back")
-CLIENT_DOES_NOT_CONNECT = manual_page("on-call.md#a-client-does-not-connect")
+CLIENT_DOES_NOT_CONNECT = manual_page("restore-new-servers.md#a-client-does-not-connect")
 
 #: A rollback needs the first token again.
 SWAP_TOKENS = "export NOMAD_TOKEN=$SNAPKIT_TOKEN_AFTER SNAPKIT_TOKEN_AFTER=$NOMAD_TOKEN"
@@ -36,6 +37,11 @@ FREE_CSI_VOLUME = (
 def status_command(job: tuple[str, str]) -> str:
     namespace, name = job
     return nomad_command("job status", name, namespace=namespace)
+
+
+def purge_node_command(node_id: str) -> str:
+    path = f"/v1/node/{quote(node_id, safe='')}/purge"
+    return f"nomad operator api -X PUT {shlex.quote(path)} </dev/null"
 
 
 def save_disk_command(allocation: str) -> str:

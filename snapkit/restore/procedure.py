@@ -24,6 +24,7 @@ from snapkit.restore.clients.job_findings import JOB_CHECKS, consul_findings, cr
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.operator_steps import operator_steps, restart_step
 from snapkit.restore.clients.repair import ConfirmRepair, Repair, Repairer, jobs_with, wait_for_jobs
+from snapkit.restore.clients.restarted_agents import ended_by_restarts, wait_for_reports
 from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
 from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.journal import Status
@@ -40,6 +41,7 @@ from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.plan import ConfirmationError, RestoreError
 from snapkit.restore.screens.outcome_screen import outcome_screen
 from snapkit.restore.screens.plan_screen import has_unknown_clients
+from snapkit.restore.screens.step_list import StepList
 from snapkit.restore.state import client_status, planned_restore, raised_index, rollback
 from snapkit.restore.state.after_restore import BLOCKED, Checked, blocked_findings, has_leader
 from snapkit.restore.state.removed_allocations import RemovedAllocations
@@ -71,6 +73,8 @@ def carry_out(replacement: Replacement, confirm: str | None = None) -> Outcome:
     if restart:
         dialog.offers_restart = False
     with after_upload(replacement):
+        if restart:
+            wait_for_restarts(replacement)
         checked = check_state(replacement)
         dialog.passed("checked", "it is correct" if checked.report.state_ok else "it has ERRORS")
         needs_probe = is_unfinished or has_jobs_to_offer(replacement, checked)
@@ -122,6 +126,16 @@ def replace_state(replacement: Replacement, confirm: str | None = None) -> NextS
     replacement.send(saved)
     replacement.dialog.passed("uploaded", "if interrupted, continue with --resume")
     return "check"
+
+
+def wait_for_restarts(replacement: Replacement) -> None:
+    """Give the agents that an earlier outcome has named the time to report their stopped allocations."""
+    awaited: set[str] = set()
+    for end in replacement.done_since_upload("end"):
+        awaited.update(end.details.get("ended_by_restarts", ()))
+    if awaited:
+        with suppress(ClusterError):  # The check reports a cluster that does not respond.
+            wait_for_reports(replacement.run.find_client(), awaited, replacement.run.timeout)
 
 
 def check_state(replacement: Replacement) -> Checked:
@@ -277,8 +291,12 @@ def repair_jobs(
     repairer = Repairer(
         client, run.journal, checked.watch, newer_tasks, confirm or (lambda *_: None), tell or (lambda _: None)
     )
+    # Before the first outcome, nobody has been told to put data back.
+    untold = () if replacement.done_since_upload("end") else waiting_for_data(replacement, checked.workloads)
     ignoring = {probe.node for probe in client_status.ignoring(checked.probes or ())}
-    repair, workloads = repairer.run(named, run.timeout, ignoring, awaits_data=awaits_data, only=only)
+    repair, workloads = repairer.run(
+        named, run.timeout, ignoring, awaits_data=awaits_data, only=only, no_hand_over=untold
+    )
     return replace(checked, repair=repair, workloads=workloads, outlasting=repair.outlasting)
 
 
@@ -373,14 +391,19 @@ def finish(replacement: Replacement, checked: Checked) -> Outcome:
     if not replacement.is_rollback:
         sentences.append(raised_index.about_raise(run.journal))
     steps = next_steps(replacement, checked) if _has_expected_state(checked) else []
-    outcome = run.end(status, " ".join(filter(None, sentences)), checked)
+    step_list = StepList(replacement, checked, steps)
+    for_later: dict[str, object] = {"first_step": step_list.first, "next_step": step_list.next}
+    if checked.workloads is not None:
+        for_later["ended_by_restarts"] = ended_by_restarts(checked.workloads, steps)
+        checked = replace(checked, waiting_for_data=waiting_for_data(replacement, checked.workloads))
+    outcome = run.end(status, " ".join(filter(None, sentences)), checked, **for_later)
     outcome = replace(
         outcome,
         next_steps=tuple(steps),
         needs_token_after=run.find_client() is not run.clients[0],
         _routine=tuple(_routine_findings(replacement, checked)),
     )
-    return replace(outcome, _screen=outcome_screen(replacement, checked, outcome))
+    return replace(outcome, _screen=outcome_screen(replacement, checked, outcome, step_list))
 
 
 def _routine_findings(replacement: Replacement, checked: Checked) -> Iterator[Finding]:
@@ -390,9 +413,12 @@ def _routine_findings(replacement: Replacement, checked: Checked) -> Iterator[Fi
         routine.add("check.drift")
     if replacement.has_new_servers and replacement.run.plan.live.get("empty"):
         routine.update(("check.drift", "check.unsaved-entries"))  # The clients report to them anew.
+    # The first outcome has compared the counts. Since then, Nomad may have collected old deployments and the like.
+    is_later = len(replacement.done_since_upload("end")) > 1
     for finding in checked.report.finding_list:
         is_in_message = finding.check == client_status.RESTART_CLIENTS
-        if is_in_message or (finding.severity == "note" and finding.check in routine):
+        is_collected = is_later and finding.check == "check.counts"
+        if is_in_message or is_collected or (finding.severity == "note" and finding.check in routine):
             yield finding
 
 

@@ -2,25 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
 from snapkit._internal.display.text import key_text, listed
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.repair import Repair
-from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
+from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.messages import nomad_command
-from snapkit.runbooks.verdict import Code, Detail, Table
-
-
-def numbered(steps: Iterable[OperatorStep]) -> list[Detail]:
-    """Return the operator's steps, each with its command."""
-    details: list[Detail] = []
-    for number, step in enumerate(steps, 1):
-        details.append(f"{number}. {step.text}")
-        if step.command:
-            details.append(Code(step.command))
-    return details
+from snapkit.runbooks.verdict import Table
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,4 +82,4 @@ class JobReport:
                 notes.append(f"{count.in_snapshot:,} ran in the restored state")
             shown_state = "not running" if state == "starting" else state
             rows.append((key_text(job), shown_state, "; ".join(notes), str(count or "")))
-        return Table("Jobs", ("Job", "State", "Note", "Allocations"), rows)
+        return Table("Jobs", ("Job", "State", "Note", "Allocations"), rows, collapsed=True)

@@ -1,12 +1,15 @@
-"""Lays out the screen of a restore or a rollback as the details of a verdict."""
+"""Lays out the screens of a plan and of its outcome as the details of a verdict."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from snapkit.restore.screens.lines import Line
+from snapkit.restore.outcome.result import Outcome, screen_of, write_commands
+from snapkit.restore.screens.lines import Line, with_recipe_file
+from snapkit.restore.screens.outcome_layout import JOB_COLUMNS
 from snapkit.restore.screens.plan_layout import PlanScreen
+from snapkit.restore.sticky.disk_commands import to_paste
 from snapkit.runbooks.verdict import Code, Detail, Table
 
 
@@ -16,11 +19,24 @@ def screen_details(screen: PlanScreen, commands_file: Path | None) -> Iterator[D
     yield Table("Jobs", screen.table.columns, screen.table.rows, always_open=True)
     yield from _details(screen.rest)
     yield from screen.table.footnotes
-    yield from _details([*screen.warnings, *screen.steps])
+    yield from _details([*screen.warnings, *with_recipe_file(screen.steps, commands_file)])
     if commands_file is not None:
         yield f"The commands are in `{commands_file}`."
     elif screen.commands:
-        yield Code("\n".join(screen.commands))
+        yield Code("\n".join(to_paste(screen.commands)))
+
+
+def outcome_details(outcome: Outcome) -> Iterator[Detail]:
+    """Yield the screen without its closing lines, which the later cells and the summary replace."""
+    screen = screen_of(outcome)
+    if screen is None:
+        return
+    file = write_commands(outcome)
+    yield from _details(screen.result)
+    yield Table("Jobs that are not back", JOB_COLUMNS, screen.jobs, always_open=True)
+    yield from _details([*screen.warnings, *screen.step_lines(file)])
+    if commands := screen.shown_commands(file):
+        yield Code("\n".join(commands))
 
 
 def _details(lines: Iterable[Line]) -> Iterator[Detail]:

@@ -28,7 +28,7 @@ from snapkit.restore.planning.plan import ConfirmationError, plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
 from snapkit.restore.restore import Plan
 from snapkit.restore.screens.plan_layout import PlanScreen
-from snapkit.restore.screens.plan_screen import expected_checks, plan_screen
+from snapkit.restore.screens.plan_screen import expected_checks, has_unknown_clients, plan_screen
 from snapkit.restore.screens.plan_warnings import WATCHERS
 from snapkit.restore.state import raised_index
 from snapkit.restore.state.opening import begin
@@ -274,6 +274,8 @@ class RestoreCluster(RestoreSteps):
             sentences.append(f"It removes {listed(deleted, 5)}.")
         screen = self._plan_screen()
         sentences += [screen.decision, screen.data_loss]
+        if has_unknown_clients(self.planned):
+            sentences.append("The next cell may restart lost system jobs and replicated services.")
         return " ".join(filter(None, sentences))
 
     def _note_replacement(self) -> str:

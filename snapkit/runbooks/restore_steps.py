@@ -15,6 +15,7 @@ from typing import Any, NoReturn, cast
 
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.parameters import as_list, expand_home
+from snapkit._internal.procedures import RESTART_AGENT
 from snapkit.archive import Source, age_encryption
 from snapkit.checks import verify
 from snapkit.client.cluster_errors import ClusterError, ServerError
@@ -28,7 +29,7 @@ from snapkit.restore.clients.job_findings import JOB_CHECKS
 from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.unreachable import CLIENT_UNREACHABLE
 from snapkit.restore.journal import JournalEntry, moved_with, newest_restore, read
-from snapkit.restore.messages import CHECKS, STOPS_NEWER_TASKS
+from snapkit.restore.messages import CHECKS, CLIENT_DOES_NOT_CONNECT, STOPS_NEWER_TASKS
 from snapkit.restore.options import TIMEOUT, RestoreOptions
 from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.impact import Effect
@@ -39,10 +40,12 @@ from snapkit.restore.state.after_restore import Checked, ready_nodes
 from snapkit.restore.state.client_status import probe_findings
 from snapkit.restore.state.opening import reopen, replacement_of
 from snapkit.restore.state.replacement import Replacement
-from snapkit.runbooks.job_report import JobReport, numbered
+from snapkit.restore.sticky.saved_data import restart_warning, waiting_for_data
+from snapkit.runbooks.job_report import JobReport
+from snapkit.runbooks.plan_details import outcome_details
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.tokens import Token, management_tokens
-from snapkit.runbooks.verdict import Detail, Table, Verdict
+from snapkit.runbooks.verdict import Detail, Table, Verdict, numbered
 from snapkit.snapshot import Snapshot, open_snapshot
 
 REPLACE = "Replace the state"  # the title of the step that the steps here follow
@@ -56,9 +59,6 @@ _WRITES = {
     "restart-lost": "Restarted jobs that had no processes.",
     "delete-addresses": "Deleted service addresses without a process.",
 }
-RESTART_CLIENTS = (
-    f"Restart the Nomad agent of each of these clients. That {STOPS_NEWER_TASKS}. Then run this cell again."
-)
 FOLLOW_THE_LIST = "Follow the steps below, in their order."
 ServerRow = tuple[str, int, bool]  # the name, the Raft index, and whether the server is healthy
 _SERVER_CHECKS = ("check.server-differs", "check.server-unread")
@@ -327,15 +327,32 @@ class RestoreSteps(Runbook):
             return self.not_tried("A served snapshot has no clients that could connect.")
         with self._continuing(allow_changes=self._allows_changes) as replacement:
             was_raised = raised_index.about_raise(replacement.run.journal)
+            procedure.wait_for_restarts(replacement)
             confirm = partial(self._confirm_raise, replacement)
             self._checked = procedure.wake_clients(replacement, self._checked, confirm, self.timeout)
+            if self._checked.repair is not None:  # Its steps are out of date.
+                self._checked = procedure.check_goal(replacement, replace(self._checked, repair=None))
+            if replacement.has_new_servers and client_status.ignoring(self._checked.probes or ()):
+                self._repair_before_restart(replacement)
             self.outcome = procedure.finish(replacement, self._checked)
+            has_disabled_clients = bool(client_status.silent_on_servers(replacement, self._checked))
             note = raised_index.about_raise(replacement.run.journal)
         if note != was_raised:
             self._table_indexes = {}  # the second restore has reset them
             self._awaits_data = False  # Whoever raises the index wants the jobs back in one run.
         self._require_state()
+        if has_disabled_clients:
+            self._awaits_data = False
+            self._pause("The clients on the servers do not respond.", FOLLOW_THE_LIST, *outcome_details(self.outcome))
         return self._clients_verdict(note)
+
+    def _repair_before_restart(self, replacement: Replacement) -> None:
+        """Repair the jobs that may run twice, so that each node gets its system jobs back with its restart."""
+        # The confirmation of the restore has included this, if it was given in this run.
+        confirm = None if self._awaits_data else partial(self._confirm_repair, replacement)
+        repaired = procedure.repair_jobs(replacement, self._checked, confirm=confirm)
+        self._checked = procedure.check_goal(replacement, repaired)
+        self._awaits_data = False
 
     def _confirm_raise(self, replacement: Replacement, ignoring: Sequence[Probed]) -> bool:
         """Return whether to raise the Raft index for clients that ignore the scheduler."""
@@ -356,13 +373,13 @@ class RestoreSteps(Runbook):
             self._fail_for_ignoring(ignoring)
         if any(not probe.responds and probe.status in ("ready", "initializing") for probe in probes):
             advice = (
-                "Check that the others are running and configured with these servers, and see the findings. If they "
-                "are lost, Nomad moves their jobs 5 minutes after the restore. Then run this cell again. "
-                "You can run the next cells in the meantime."
+                f"See {CLIENT_DOES_NOT_CONNECT}. Then run this cell again. You can run the next cells in the meantime."
             )
             self.fail(text, advice, *details)
         if any(finding.severity == "error" for finding in asleep):
-            self._pause(f"{text} {asleep[0].message}", RESTART_CLIENTS, *details)
+            restart = numbered(RESTART_AGENT.instructions({"nodes": "each of these clients"}))
+            advice = f"A restart of its agent {STOPS_NEWER_TASKS}. Afterwards, run this cell again."
+            self._pause(f"{text} {asleep[0].message}", advice, *restart, *details)
 
         if not_probed := [probe.name for probe in probes if probe.result == "not probed"]:
             text += f" Not probed: {listed(not_probed, 10)}."
@@ -370,15 +387,16 @@ class RestoreSteps(Runbook):
         missing = expected - {probe.node for probe in probes if probe.responds}
         if missing and not todo:
             todo.append(f"Check the {counted(len(missing), 'client')} that did not respond.")
-        return self.ok(text, *self._disks_to_unpack(), *details, warn=todo, outcome=text, todo=todo)
+        return self.ok(text, *self._remaining_steps(), *details, warn=todo, outcome=text, todo=todo)
 
-    def _disks_to_unpack(self) -> list[Detail]:
-        """Return the steps that must precede the repair. Stop for them once, unless the run is unattended."""
-        steps = numbered(step for step in self.outcome.next_steps if step.node)
-        if steps and self._may_unpack and self._confirm == "":
+    def _remaining_steps(self) -> list[Detail]:
+        """Return the outcome if it has steps. Stop once for disks to unpack, unless the run is unattended."""
+        steps = list(outcome_details(self.outcome)) if self.outcome.next_steps else []
+        has_disks = any(step.kind == "unpack" for step in self.outcome.next_steps)
+        if has_disks and self._may_unpack and self._confirm == "":
             self._may_unpack = False
             message = "Saved sticky data has to be unpacked before its jobs are restarted."
-            self._pause(message, "Follow the steps below. Then run this cell again.", *steps)
+            self._pause(message, "Unpack it as shown below. Then run this cell again.", *steps)
         return steps
 
     def _findings_of(self, check: str) -> list[Finding]:
@@ -393,7 +411,7 @@ class RestoreSteps(Runbook):
         problem = self._about_ignoring(ignoring)
         for finding in self._findings_of(client_status.NOT_RAISED):
             problem += f" The index was not raised. {as_sentence(finding.message)} {as_sentence(finding.advice)}"
-        self._pause(problem, FOLLOW_THE_LIST, *numbered(self.outcome.next_steps))
+        self._pause(problem, FOLLOW_THE_LIST, *outcome_details(self.outcome))
 
     def _about_ignoring(self, ignoring: Iterable[Probed]) -> str:
         problem = f"These clients respond, but ignore the scheduler: {listed([probe.name for probe in ignoring], 10)}."
@@ -414,12 +432,13 @@ class RestoreSteps(Runbook):
         named = as_list(restart)
         self._require_known_jobs(named)
         with self._continuing() as replacement:
+            procedure.wait_for_restarts(replacement)
             if not self.practice and client_status.need_restart(self._checked):
                 # What may be restarted depends on the clients, whose agents may have been restarted since.
                 self._checked = procedure.wake_clients(replacement, self._checked, lambda _: False)
             awaits_data = self._awaits_data and not self.practice
             repaired = procedure.repair_jobs(
-                replacement, self._checked, named, self._confirm_repair, awaits_data=awaits_data
+                replacement, self._checked, named, partial(self._confirm_repair, replacement), awaits_data=awaits_data
             )
             self._awaits_data = False
             self._checked = procedure.check_goal(replacement, repaired)
@@ -428,29 +447,34 @@ class RestoreSteps(Runbook):
         assert self._checked.repair is not None
         report = JobReport(self._checked.workloads, self._checked.repair)
         findings = self.findings("Findings", (f for f in self._findings if f.check in JOB_CHECKS))
+        details = [*outcome_details(self.outcome), report.table, replace(findings, collapsed=True)]
         if report.problem:
-            steps = numbered(self.outcome.next_steps)
+            steps = self.outcome.next_steps
             advice = FOLLOW_THE_LIST if steps else "See the findings. Then run this cell again."
             advice += " You can run the next cells in the meantime."
             stop = self._pause if steps else self.fail
-            stop(f"{report.workloads.summary} {report.problem}", advice, *steps, report.table, findings)
+            stop(f"{report.workloads.summary} {report.problem}", advice, *details)
         return self.ok(
             report.text,
-            report.table,
-            findings,
+            *details,
             warn=findings.rows,
             outcome=report.workloads.summary,
             todo=_tasks_of(findings),
         )
 
-    def _confirm_repair(self, allocations: Sequence[Allocation], addresses: Sequence[object]) -> None:
+    def _confirm_repair(
+        self, replacement: Replacement, allocations: Sequence[Allocation], addresses: Sequence[object]
+    ) -> None:
         deletion = f"deletes {counted(len(addresses), 'service registration')} without a process"
         if allocations:
             jobs = listed(sorted({key_text(allocation.job) for allocation in allocations}), 20)
             change = f"This restarts {jobs}{f', and {deletion}' if addresses else ''}."
             effects = "It deletes the logs of their old allocations, and may make their nodes ineligible for a moment."
             to_keep = "To keep a job stopped, stop it in Nomad first."
-            self._require_confirmation_again(f"{change} {effects} {to_keep}")
+            assert self._checked.workloads is not None
+            waiting = waiting_for_data(replacement, self._checked.workloads)
+            warning = restart_warning(waiting.intersection(allocation.job for allocation in allocations))
+            self._require_confirmation_again(f"{change} {effects} {to_keep} {warning}".strip())
         else:
             self._require_confirmation_again(f"This {deletion}.")
 

@@ -321,13 +321,13 @@ class Node(Machine):
         if wait:
             until(self.is_ready, f"the agent of {self.name}")
 
-    def stop_agent(self):
-        """Stop the agent as systemd does. Its tasks keep running."""
-        self.sh("kill -INT $(cat /run/agent.pid)")
+    def stop_agent(self, signal="INT"):
+        """Stop the agent, by default as systemd does. Its tasks keep running, unless it drains."""
+        self.sh(f"kill -{signal} $(cat /run/agent.pid)")
         self._agent.wait(TIMEOUT)
 
-    def restart_agent(self, *, wait=True):
-        self.stop_agent()
+    def restart_agent(self, *, wait=True, signal="INT"):
+        self.stop_agent(signal)
         self.start_agent(wait=wait)
 
     def is_ready(self):

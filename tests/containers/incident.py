@@ -9,7 +9,7 @@ from tests.containers.world import tasks_on
 
 PATIENCE = 120  # seconds in which a fault may still go away by itself
 START_TIME = 10  # seconds that a slow rolling restart gives a node to start its pending allocations
-MAX_ROUNDS = 4  # lists that the operator follows in a row
+MAX_ROUNDS = 6  # lists that the operator follows in a row
 
 
 class Incident:
@@ -41,7 +41,7 @@ class Incident:
         """Return the operator, at a terminal that has the token of the cluster."""
         self.witness = witness
         self.terminal = Terminal(self.cluster, self.say)
-        self.operator = OnCall(self.terminal, self, list(self.cluster.nodes))
+        self.operator = OnCall(self.terminal, self)
         return self.operator
 
     def lose_server(self, writes=0):
@@ -71,16 +71,16 @@ class Incident:
         return outcome
 
     def finish(self, outcome):
-        """Let the operator follow the list that a repair has left. Return the last outcome."""
-        if steps_in(outcome.text):
-            outcome = self.operator.follow(outcome)
-        # On a busy machine, a job can still be starting. Then the check is all that is left.
+        """Let the operator follow the lists that the repairs leave. Return the last outcome."""
+        is_last_list = False
         for _ in range(MAX_ROUNDS):
             steps = steps_in(outcome.text)
             if not steps:
                 break
-            if len(steps) > 1:
-                self.complain("after the steps", [f"there are more steps: {steps[0].text}"])
+            # On a busy machine, a job can still be starting. Then the check is all that is left.
+            if is_last_list and len(steps) > 1:
+                self.complain("after the steps", [f"there are more steps: {steps[-2].text}"])
+            is_last_list = steps[-1].text.startswith("Check the result")
             outcome = self.operator.follow(outcome)
         if outcome.status or steps_in(outcome.text):
             self.complain("after the steps", ["the check still fails"])
@@ -100,11 +100,11 @@ class Incident:
     def stop_writes(self):
         self.witness.is_writing = False
 
-    def restart_agent(self, name):
+    def restart_agent(self, name, signal):
         """Restart an agent, and return only when it has acted on the state. This makes a rolling restart slow."""
         node = self.cluster.nodes[name]
-        node.restart_agent()
-        self.say(f"Restarted the agent of {name}")
+        node.restart_agent(signal=signal)
+        self.say(f"Restarted the agent of {name} after SIG{signal}")
 
         def unknown_tasks():
             known = {alloc["ID"] for alloc in self.cluster.get(f"node/{node.id}/allocations")}

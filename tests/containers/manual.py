@@ -5,7 +5,7 @@ import re
 from tests.conftest import ROOT
 from tests.support.snippets import blocks
 
-PAGES = (ROOT / "docs" / "on-call.md", ROOT / "docs" / "sticky-data.md")
+PAGES = (ROOT / "docs" / "restore-new-servers.md", ROOT / "docs" / "sticky-data.md")
 
 
 def section(anchor):

@@ -1,4 +1,4 @@
-"""Plays the person on call, who has the manual, the screen, and the names of the backup and the nodes.
+"""Plays the person on call, who has the manual, the screen, and the name of the backup.
 
 Nothing here reads the scenario or Nomad's API. Each ID and path comes from the screen, or from a file that it names.
 """
@@ -17,7 +17,7 @@ ON_NODES = f"{DIRECTORIES}; mkdir -p $SAVE_DIR"
 LIST_TITLE = "What is left to do, in this order:"
 COMMANDS_FILE = re.compile(r"\S+\.disks\.txt")
 #: The commands for one machine, in that file.
-BLOCK = re.compile(r"^# On (.+):\n((?:[^#\n].*\n)+)", re.M)
+BLOCK = re.compile(r"^: 'On (.+)'\n((?:.+\n)+)", re.M)
 
 
 @dataclass(frozen=True)
@@ -35,28 +35,37 @@ def steps_in(text):
 class OnCall:
     """Pastes commands into a `Terminal`. What goes wrong with them is in `problems`.
 
-    `incident` does what needs no command of ours: `restart_agent(node)` and `stop_writes()`. Its `time_passes()`
-    is called after each paste.
+    `incident` does what needs no command of ours: `restart_agent(node, signal)` and `stop_writes()`. Its
+    `time_passes()` is called after each paste.
     """
 
-    def __init__(self, terminal, incident, nodes):
+    def __init__(self, terminal, incident):
         self.problems = []
         self._terminal = terminal
         self._incident = incident
-        self._nodes = nodes
-        self._backup = ""
-        self._done = set()  # sections of the manual
+        self._file = ""  # of the commands, as the plan has named it
+        self._knows_of_drains = False  # whether the current list has warned of them
 
     def plan(self, backup):
-        self._backup = shlex.quote(backup)
-        example = manual.pastes("read-the-plan")[0]
-        return self._paste(re.sub(r"\S+\.snap", self._backup, example))
+        return self._paste(f"snapkit restore {shlex.quote(backup)} --plan -o plan.json")
 
     def save_data(self, screen):
         """Do what a plan or a prompt says about sticky data."""
         if "Stop the writes" in screen.text:
             self._incident.stop_writes()
-        self._follow_references(screen.text)
+        commands = screen.text
+        if file := COMMANDS_FILE.search(screen.text):
+            self._file = file[0]
+            commands += (self._terminal.folder / self._file).read_text()
+        for command in re.findall(r"^ *(nomad job stop .*|bash \S+ save)$", commands, re.M):
+            self._run(command)
+        for machine, lines in BLOCK.findall(commands):
+            for line in lines.splitlines():
+                self._run(f"{DIRECTORIES}; {line}" if machine == "your machine" else _over_ssh(machine, line))
+
+    def restore_at_prompt(self, backup):
+        """Restore without a saved plan, and return the outcome."""
+        return self._swap_tokens(self._paste(f"snapkit restore {shlex.quote(backup)}", at_prompt=self._confirm))
 
     def restore(self, plan, *, raise_index=False):
         """Paste the last command of the plan, and return the outcome."""
@@ -64,22 +73,26 @@ class OnCall:
         command = last_line[last_line.index("snapkit restore") :]
         if raise_index:  # as the manual says for sticky data
             command = command.replace(" --restart-lost", "") + " --raise-index"
-        outcome = self._paste(command)
+        return self._swap_tokens(self._paste(command))
+
+    def _swap_tokens(self, outcome):
         if swap := re.search(r"Swap the two tokens: (export .*)", outcome.text):
             self._run(swap[1])
         return outcome
 
     def roll_back(self, outcome):
-        """Paste the rollback that an outcome offers. Copy what its prompt names, and only then answer."""
+        """Paste the rollback that an outcome offers."""
         command = re.search(r"snapkit restore --rollback .*", outcome.text)[0]
-        prompt = self._paste(command)
+        return self._paste(command, at_prompt=self._confirm)
+
+    def _confirm(self, prompt):
+        """Save what a prompt names, in another terminal, and only then answer."""
         self.save_data(prompt)
-        cluster_id = re.search(r"Type ([0-9a-f]{8})\b", prompt.text)
-        assert cluster_id, f"the prompt does not say what to type:\n{prompt.text}"
-        return self._paste(command, answer=cluster_id[1])
+        return re.search(r"Type ([0-9a-f]{8}) to", prompt.text)[1] + "\n"
 
     def follow(self, outcome):
         """Do the numbered steps up to the first command of snapkit, and return its outcome, which has a new list."""
+        self._knows_of_drains = False
         for step in steps_in(outcome.text):
             if step.command.startswith("snapkit "):
                 return self._paste(step.command)
@@ -92,44 +105,23 @@ class OnCall:
         on_node = re.match(r"On (\S+), ", step.text)
         if restart:
             for node in restart[1].split(", "):
-                self._incident.restart_agent(node)
+                self._incident.restart_agent(node, "KILL" if self._drains(node) else "INT")
+        elif "drain_on_shutdown" in step.text:
+            self._knows_of_drains = True
         elif step.command:
             self._run(_over_ssh(on_node[1], step.command) if on_node else step.command)
-        elif not self._follow_references(step.text):
+        elif PUT_BACK in step.text:
+            (example,) = manual.pastes(PUT_BACK)
+            self._run(COMMANDS_FILE.sub(self._file, example))
+        elif SAVE not in step.text:  # a reminder of the plan's step
             self.problems.append(f"this step has nothing to paste: {step.text}")
 
-    def _follow_references(self, text):
-        """Paste the parts of the recipe that a text refers to, each only once. Return whether it refers to any."""
-        if file := COMMANDS_FILE.search(text):
-            self._paste_from((self._terminal.folder / file[0]).read_text(), is_first_part="part 1" in text)
-            return True
-        anchors = re.findall(r"sticky-data\.md#([\w-]+)", text)
-        # A plan also announces the second part, whose time has not come.
-        anchor = next((anchor for anchor in anchors if anchor in (SAVE, PUT_BACK)), None)
-        if anchor and anchor not in self._done:
-            self._done.add(anchor)
-            for block in manual.pastes(anchor):
-                self._run(self._filled_in(block))
-        return anchor is not None
+    def _drains(self, node):
+        search = _over_ssh(node, "grep -q drain_on_shutdown /srv/agent.json")
+        return self._knows_of_drains and self._terminal.paste(search).status == 0
 
-    def _paste_from(self, commands, *, is_first_part):
-        """Paste the blocks for each node, or one part of the recipe, unchanged."""
-        for machine, lines in BLOCK.findall(commands):
-            for line in lines.splitlines():
-                self._run(f"{DIRECTORIES}; {line}" if machine == "your machine" else _over_ssh(machine, line))
-        first, _, second = commands.partition("\n# PART 2")
-        part, blocks = (SAVE, first) if is_first_part else (PUT_BACK, f"#{second}")
-        if second and part not in self._done:
-            self._done.add(part)
-            for block in blocks.split("\n\n"):
-                self._run(block)
-
-    def _filled_in(self, block):
-        block = re.sub(r"^BACKUP=\S+", f"BACKUP={self._backup}", block)
-        return re.sub(r'NODES="[^"]*"', f'NODES="{" ".join(self._nodes)}"', block)
-
-    def _paste(self, command, answer=None):
-        screen = self._terminal.paste(command, answer=answer)
+    def _paste(self, command, **options):
+        screen = self._terminal.paste(command, **options)
         self._incident.time_passes()
         return screen
 

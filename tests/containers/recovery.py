@@ -8,7 +8,7 @@ from tests.containers.cluster import container_cluster, until
 from tests.containers.incident import PATIENCE, Incident
 from tests.containers.jobs import Job
 from tests.containers.judge import Judge
-from tests.containers.scenario import NODES, stage
+from tests.containers.scenario import NODES, WORKERS, stage
 from tests.containers.world import all_tasks, observe
 
 #: `in-place` keeps the server. The others lose it, and differ in what makes the clients follow the new one.
@@ -29,6 +29,7 @@ def recover(folder, way, release, *, log, patience=PATIENCE):
 
 class Recovery(Incident):
     def run(self, way):
+        self.way = way
         day = stage(self.cluster)
         self.say("At the backup", day.at_backup.table())
         self.say("At the end of the day", day.at_end.table())
@@ -54,6 +55,17 @@ class Recovery(Incident):
         self.check_stage("after the steps", judge.after_steps)
         self.start_new_job("after the steps")
         self.stop_all_jobs()
+
+    def restart_agent(self, name, signal):
+        """On new servers, each node gets its ingress back with its own restart."""
+        super().restart_agent(name, signal)
+
+        def outage():
+            serving = {task.node for task in observe(self.cluster).answers("released-ingress")}
+            return [] if name in serving else [f"{name} has no ingress"]
+
+        if self.way == "restart-clients" and name in WORKERS:
+            self.complain("after a restart", self.settle(outage))
 
     def check_stage(self, stage, find_faults):
         faults = self.settle(lambda: find_faults(observe(self.cluster)))

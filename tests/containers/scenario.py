@@ -14,6 +14,7 @@ WORKERS = ("node-a", "node-b", "node-c")
 #: The only node of the pool `quiet`. It has no job to repair, so nothing wakes its client by chance.
 QUIET = "node-d"
 NODES = (*WORKERS, QUIET)
+DRAINS = {"drain_on_shutdown": {"deadline": "20s"}, "agent": {"leave_on_interrupt": True}}
 DEADLINE = 45  # seconds in which the deployment of `rolling-finished` has to make progress
 #: Writes after the backup. They keep the index of new servers below the one that the clients have seen.
 WRITES = 1000
@@ -108,7 +109,7 @@ def desired(job):
 
 def stage(cluster):
     """Start the nodes and the jobs, save the backup, and go on with the day."""
-    cluster.add_nodes({name: {} for name in WORKERS} | {QUIET: {"node_pool": "quiet"}})
+    cluster.add_nodes({name: {} for name in WORKERS} | {"node-a": DRAINS, QUIET: {"node_pool": "quiet"}})
     cluster.put("namespace/shop", {"Name": "shop"})
     witness = Witness(cluster, ALL.values(), with_canaries=CANARIES)
     moves.place_replicas(cluster)

@@ -1,12 +1,15 @@
 """The operator's workstation: a shell on a terminal, from which `ssh root@NODE` reaches the nodes."""
 
 import os
+import re
+import select
 import shlex
 import signal
 import subprocess
 from dataclasses import dataclass
 
-TIMEOUT = 900  # seconds for what is pasted at once
+TIMEOUT = 900  # seconds without output
+PROMPT = re.compile(r"Type [0-9a-f]{8} to [a-z ]+: ?$")
 END_OF_INPUT = "\x04"
 #: Each paste has a process of its own, which takes over the variables and functions of the one before.
 PROLOGUE = """
@@ -42,11 +45,10 @@ class Terminal:
             for name, value in variables.items():
                 session.write(f"export {name}={shlex.quote(value)}\n")
 
-    def paste(self, command, *, answer=None):
-        """Run a command. At a prompt, type `answer`, or else Ctrl-D."""
+    def paste(self, command, *, at_prompt=lambda _: END_OF_INPUT):
+        """Run a command. At a prompt, type what `at_prompt` returns for the screen so far."""
         self._log(f"$ {command}")
         keyboard, terminal = os.openpty()
-        os.write(keyboard, (END_OF_INPUT if answer is None else f"{answer}\n").encode())
         shell = subprocess.Popen(
             ["bash", "-c", PROLOGUE + command],
             stdin=terminal,
@@ -54,15 +56,22 @@ class Terminal:
             stderr=subprocess.STDOUT,
             env=self._environment,
             cwd=self.folder,
-            text=True,
             start_new_session=True,
         )
         try:
-            text, _ = shell.communicate(timeout=TIMEOUT)
+            output = b""
+            while select.select([shell.stdout], [], [], TIMEOUT)[0] and (chunk := shell.stdout.read1()):
+                output += chunk
+                if PROMPT.search(so_far := output.decode(errors="replace")):
+                    os.write(keyboard, at_prompt(Screen(command, so_far, 0)).encode())
+                    output += b"\n\n"
+            shell.wait(60)
+            text = output.decode()
         finally:
             if shell.poll() is None:
                 os.killpg(shell.pid, signal.SIGKILL)
                 shell.wait()
+            shell.stdout.close()
             os.close(keyboard)
             os.close(terminal)
         self._log(f"exit status {shell.returncode}", text)

@@ -64,9 +64,7 @@ def test_the_data_survives_if_the_clients_follow_new_servers_without_a_restart(i
     at_backup = stage(incident)
     incident.lose_server(writes=WRITES)
     operator = incident.operator
-    plan = operator.plan("backup.snap")
-    operator.save_data(plan)
-    outcome = operator.restore(plan)
+    outcome = operator.restore_at_prompt("backup.snap")
 
     def newer_tasks():
         return [f"{task.job} does not stop" for task in all_tasks(incident.cluster) if task.release == 2]

@@ -62,12 +62,12 @@ class Recovery:
         backup = self.stack.enter_context(
             snapkit.open(samples.archive({"jobs": jobs, "allocs": allocs, "nodes": nodes}))
         )
-        plan = SimpleNamespace(has_new_servers=self.has_new_servers, live={}, archive={"index": len(allocs)})
+        plan = SimpleNamespace(has_new_servers=self.has_new_servers, live={}, jobs=(), archive={"index": len(allocs)})
         run = SimpleNamespace(
             journal=self.journal, plan=plan, options=Options(), timeout=10, find_client=lambda: cluster
         )
         run.resume_command = "snapkit restore --resume j"
-        run.begun = SimpleNamespace(source="/backups/night.snap")
+        run.begun = SimpleNamespace(source="/backups/night.snap", archive="0" * 64)
         self.replacement = self.stack.enter_context(Replacement(run, None, backup, is_rollback=self.is_rollback))
         if self.newer:
             path = self.journal.path.with_name("before.snap")

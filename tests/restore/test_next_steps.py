@@ -11,6 +11,8 @@ from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
 from tests.restore.test_node_effects import WRITTEN, alloc, job
 from tests.support import samples
 
+RESTART = ("If an agent", "Restart the Nomad")
+
 
 def beginnings(steps):
     return [" ".join(step.text.split()[:3]) for step in steps]
@@ -28,10 +30,10 @@ def test_while_a_client_ignores_the_scheduler_only_jobs_that_may_run_twice_are_r
     recovery.upload()
     steps = recovery.check(IGNORES, named=["named"])
     assert recovery.restarted == {"ingress", "web", "named"}
-    assert beginnings(steps) == ["If you have", "Restart the Nomad", "Put the saved", "Repair the remaining"]
-    assert (steps[1].restart_nodes, steps[-1].command) == (("n1",), REPAIR)
-    assert "deletes their directories" in steps[1].text
-    assert "data of default/logs, default/sticky back" in steps[2].text
+    assert beginnings(steps) == ["If you have", *RESTART, "Put the saved", "Repair the remaining"]
+    assert (steps[2].restart_nodes, steps[-1].command) == (("n1",), REPAIR)
+    assert "deletes their directories" in steps[2].text
+    assert "data of default/logs, default/sticky back" in steps[3].text
     finding = recovery.findings("check.job-lost")["job default/single"]
     assert finding.severity == "error"
     assert finding.message.endswith("A newer version may still run. Its repair follows after the restart.")
@@ -43,8 +45,8 @@ def test_while_a_client_ignores_the_scheduler_only_jobs_that_may_run_twice_are_r
 @pytest.mark.parametrize(
     ("sticky", "expected"),
     [
-        (False, ["Repair the system", "Restart the Nomad", "Repair the remaining"]),
-        (True, ["If you have", "Restart the Nomad", "Put the saved", "Repair the remaining"]),
+        (False, ["Repair the system", *RESTART, "Repair the remaining"]),
+        (True, ["If you have", *RESTART, "Put the saved", "Repair the remaining"]),
     ],
     ids=["stateless", "sticky"],
 )
@@ -66,8 +68,26 @@ def test_sticky_jobs_wait_for_their_data_even_if_all_clients_follow_at_once(reco
     recovery.journal.end("restored", "")
     assert not procedure.is_first_outcome(recovery.replacement)
     steps = recovery.check(FOLLOWS)
-    assert beginnings(steps) == ["Replace default/db on", "Restart the Nomad", "Wait until Nomad", "Check the result."]
-    assert steps[1].text.endswith("Running tasks keep running.")
+    assert (recovery.restarted, beginnings(steps)) == ({"db"}, [*RESTART, "Check the result."])
+    assert "drain_on_shutdown" in steps[0].text
+    assert list(recovery.findings("check.job-data")) == ["job default/db"]
+
+
+def test_a_sticky_job_with_a_static_port_is_not_replaced_before_an_outcome_has_named_its_data(recovery):
+    recovery.lose("db", sticky=True, port=5432)
+    recovery.upload()
+    steps = recovery.check(FOLLOWS)
+    assert (recovery.restarted, beginnings(steps)) == (set(), ["Put the saved", "Restart the lost"])
+
+
+def test_the_disabled_client_of_a_server_is_restarted_and_gets_its_data_back(recovery):
+    recovery.lose("db", ["n1"], sticky=True)
+    recovery.upload()
+    recovery.replacement.run.plan.live.update(region="global", servers=["n1.global 1.11.3 alive"])
+    recovery.cluster.silent = {"n1"}
+    steps = recovery.check(("accepts", "not probed"), awaits_data=True)
+    assert beginnings(steps) == ["If you have", "On n1, the", *RESTART, "Put the saved", "Repair the remaining"]
+    assert steps[3].restart_nodes == ("n1",)
 
 
 def test_on_the_old_servers_no_data_has_to_be_put_back(recovery):
@@ -100,14 +120,14 @@ def test_a_saved_disk_is_unpacked_before_the_repair_and_never_after_it(recovery,
 def test_the_restart_of_a_client_that_never_accepted_a_probe_is_not_called_harmless(recovery):
     recovery.lose("ingress", ["n1"], kind="system", port=443)
     recovery.upload()
-    (restart, _) = recovery.check(("accepts", "not probed"))
+    _, restart, _ = recovery.check(("accepts", "not probed"))
     assert "deletes their directories" in restart.text
 
 
 def test_a_restart_of_several_clients_is_not_called_harmless_if_one_may_have_newer_tasks(recovery):
     recovery.lose("ingress", ["n0", "n1"], kind="system", port=443)
     recovery.upload()
-    (restart, _) = recovery.check(("accepts", "not probed"))
+    _, restart, _ = recovery.check(("accepts", "not probed"))
     assert restart.restart_nodes == ("n0", "n1")
     assert "deletes their directories" in restart.text
 
@@ -120,7 +140,7 @@ def test_the_old_servers_lock_no_client_out(recovery):
 
 def test_a_silent_client_is_not_restarted_with_the_others(recovery):
     recovery.upload()
-    restart, silent, _ = recovery.check(silent={"n1"})
+    _, restart, silent, _ = recovery.check(silent={"n1"})
     assert restart.restart_nodes == ("n0",)
     assert silent.text.startswith("There is no response from n1.")
 
@@ -132,7 +152,7 @@ def test_a_job_that_must_run_once_is_named_if_it_is_pending_in_the_backup(recove
     cluster.add_job("unhealthy", ["n0"])
     cluster.checks["unhealthy"] = "failure"
     recovery.upload()
-    stop, _, _ = recovery.check()
+    stop, *_ = recovery.check()
     assert "`nomad job stop -namespace=default -detach single`" in stop.text
     assert stop.command == "", "only the operator knows whether that is the lesser harm"
 

@@ -1,6 +1,7 @@
 """What a terminal shows and asks after an upload."""
 
 import io
+from dataclasses import replace
 
 import pytest
 
@@ -9,7 +10,9 @@ from snapkit.restore import procedure
 from snapkit.restore.dialog import RestartOffer
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.outcome.result import Outcome
+from snapkit.restore.screens.lines import Line, laid_out
 from snapkit.restore.screens.outcome_screen import finding_lines, outcome_screen
+from snapkit.restore.screens.step_list import StepList
 from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
 from tests.restore.test_singleton_wait import offered
 
@@ -21,7 +24,9 @@ def shown(recovery, steps, findings=()):
     routine = tuple(procedure._routine_findings(recovery.replacement, checked))
     results = {"ok": report.ok, "state_ok": report.state_ok, "next_steps": tuple(steps), "_routine": routine}
     outcome = Outcome("restored", "", report, None, "j", "HEAD", "", checked.workloads, **results)
-    screen = outcome_screen(recovery.replacement, checked, outcome)
+    step_list = StepList(recovery.replacement, checked, steps)
+    recovery.journal.end("restored", "", first_step=step_list.first, next_step=step_list.next)
+    screen = outcome_screen(recovery.replacement, checked, outcome, step_list)
     return [" ".join(line.split()) for line in screen.lines(file="FILE")], "\n".join(screen.commands)
 
 
@@ -51,18 +56,45 @@ def test_on_new_servers_the_steps_keep_the_numbers_of_the_plan(recovery, sticky)
     recovery.upload()
     lines, commands = shown(recovery, recovery.check(IGNORES))
     assert [line[0] for line in lines if line[1:2] == "."] == ["3", "4", "5"]
-    assert ("BACKUP=/backups/night.snap NODES='n0 n1'" in commands) is sticky
+    assert ("backup=/backups/night.snap nodes=(n0 n1)" in commands) is sticky
     assert "0 not running, 0 unknown, 1 may still run in a newer version" in recovery.checked.workloads.summary
     assert "not running" not in recovery.checked.verdict
 
 
-def test_a_long_command_goes_into_the_file(recovery):
+def numbers(lines):
+    return [line.split()[0] for line in lines[lines.index("Next:") :] if line[:1].isdigit()]
+
+
+def test_a_repair_continues_the_numbers_and_a_check_repeats_them(recovery):
     recovery.lose("db", sticky=True, port=5432)
+    recovery.lose("queue", sticky=True, port=5672)
     recovery.upload()
-    steps = recovery.check(FOLLOWS)
-    lines, commands = shown(recovery, steps)
-    assert f"# Step 1\n{steps[0].command}" in commands
-    assert steps[0].command not in lines
+    lines, _ = shown(recovery, recovery.check(IGNORES))
+    assert lines.index("bash FILE save") < lines.index("bash FILE put-back") < lines.index(REPAIR)
+    assert numbers(shown(recovery, recovery.check(FOLLOWS))[0]) == ["6.", "7."]
+    assert numbers(shown(recovery, recovery.check())[0]) == ["6."]
+
+
+def test_an_unplanned_step_does_not_move_the_numbers_of_the_plan(recovery):
+    recovery.upload()
+    lines, _ = shown(recovery, recovery.check(silent={"n1"}))
+    assert numbers(lines) == ["3.1.", "3.2.", "4.", "5."]
+
+
+@pytest.mark.parametrize(
+    ("probes", "promise"), [(None, "DOWN ON ALL NODES after step 3"), (IGNORES, "starts at step 3")]
+)
+def test_a_system_job_is_promised_for_the_restart_only_if_it_was_repaired(recovery, probes, promise):
+    recovery.lose("ingress", kind="system", port=443)
+    recovery.lose("db", sticky=True)
+    recovery.upload()
+    lines, _ = shown(recovery, recovery.check(probes))
+    assert promise in next(line for line in lines if line.startswith("ingress"))
+
+
+def test_a_quoted_command_is_never_broken():
+    lines = laid_out([Line("Stop the job with `nomad job stop -detach db` now.")], 24)
+    assert "  `nomad job stop -detach db`" in lines
 
 
 def test_each_check_reaches_the_last_screen(recovery):
@@ -72,17 +104,17 @@ def test_each_check_reaches_the_last_screen(recovery):
     without, _ = shown(recovery, [])
     assert any(line.startswith("Later: restart proxies") for line in without), "this stands for check.index"
     for name, check in CHECKS.items():
-        # `check.restart-clients` is a numbered step, so no last screen has it.
-        if name.startswith("check.") and name not in ("check.restart-clients", "check.index"):
+        # `check.restart-clients` is a numbered step, so no last screen has it. Only the first one has counts.
+        if name.startswith("check.") and name not in ("check.restart-clients", "check.index", "check.counts"):
             lines, _ = shown(recovery, [], [check.finding("here", "MESSAGE.")])
             assert any("MESSAGE" in line or line.startswith("Later:") for line in set(lines) - set(without)), name
 
 
 @pytest.mark.essential
-@pytest.mark.parametrize(("name", "commands"), [("web", ["nomad job status web"]), ("`nomad job stop db`", [])])
-def test_a_command_stands_alone_unless_a_name_could_pose_as_one(name, commands):
-    finding = CHECKS["check.blocked"].finding(f"job {name}", "It is blocked.", "See `nomad job status web` for more")
-    assert [line.text for line in finding_lines([finding], "") if line.kind == "command"] == commands
+def test_only_the_command_of_a_finding_stands_alone():
+    finding = CHECKS["check.blocked"].finding("job `nomad job stop db`", "Blocked.", "See `nomad job status` for more")
+    lines = finding_lines([replace(finding, command="nomad job status")])
+    assert [line.text for line in lines if line.kind == "command"] == ["nomad job status"]
 
 
 @pytest.mark.essential

@@ -24,7 +24,7 @@ from snapkit.restore.planning.node_effects import job_effects
 from snapkit.restore.planning.node_findings import JOB_CHECKS, node_findings
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.screens.plan_screen import plan_screen
-from snapkit.restore.sticky.disk_commands import HEADER, sticky_recipe, write_beside
+from snapkit.restore.sticky.disk_commands import HEADER, write_beside
 from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.verdict import Verdict
 from tests.containers import manual
@@ -266,7 +266,7 @@ def test_the_file_beside_a_plan_carries_a_disk_to_another_node(tmp_path, capsys)
     ssh = 'ssh() ( cd "../${1#root@}" && shift && sh -c "$*" )\n'
     for machine in ("one", "your machine"):
         (tmp_path / machine).mkdir()
-    for machine, block in re.findall(r"^# On (.+):\n(.+)", commands, re.M):
+    for machine, block in re.findall(r"^: 'On (.+)'\n(.+)", commands, re.M):
         saved = "saved" if machine == "your machine" else str(tmp_path / machine / "saved")
         environment = os.environ | {"DATA_DIR": "data", "SAVE_DIR": saved}
         subprocess.run(["bash", "-c", ssh + block], cwd=tmp_path / machine, env=environment, check=True)
@@ -290,14 +290,11 @@ def test_a_prompt_accepts_only_a_loss_that_it_has_named(busy, is_saved, tmp_path
         assert ("DELETE" in capsys.readouterr().err) == bool(accepted)
 
 
-def test_new_servers_get_the_recipe_of_the_manual_filled_in():
+def test_new_servers_get_the_recipe_filled_in():
     screen = plan_screen(plan_of(samples.archive({}), BACKUP, are_new_servers=True))
     assert screen.table.rows == [("!", "db", "?", "1 x v0", "until data is back", "sticky disk")]
-    settings, *recipe = (line for line in screen.commands if line and not line.startswith("#"))
-    assert settings == "BACKUP=/b/night.snap NODES='one two' DATA_DIR=/var/lib/nomad"
-    blocks = [*manual.pastes("save-the-sticky-data"), *manual.pastes("put-the-sticky-data-back")]
-    assert recipe == "\n".join(blocks).splitlines()[1:]
-    assert "BACKUP='a b' NODES='$(id)' DATA_DIR=/var/lib/nomad" in sticky_recipe("a b", ["$(id)"])
+    assert any(line.startswith("backup=/b/night.snap nodes=(one two) ") for line in screen.commands)
+    assert "    bash 'my plan.disks.txt' save" in screen.lines(file=Path("my plan.disks.txt"))
 
 
 def test_the_losses_of_another_cluster_are_not_called_conditional():

@@ -13,6 +13,7 @@ from snapkit.restore.clients.job_findings import crowded_jobs, job_findings
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.operator_steps import operator_steps
 from snapkit.restore.clients.repair import Repair, Repairer
+from snapkit.restore.clients.restarted_agents import wait_for_reports
 from snapkit.restore.clients.running_jobs import JobWatch
 from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.clients.stubs import claimed
@@ -57,7 +58,7 @@ def repaired(cluster, journal, named=()):
 def in_place(cluster):
     """Stand in for the `Replacement` of a restore."""
     run = SimpleNamespace(timeout=60, find_client=lambda: cluster)
-    return SimpleNamespace(run=run, index_before=len(cluster.allocs), following=set(), sent=None)
+    return SimpleNamespace(run=run, index_before=len(cluster.allocs), following=set(), sent=None, has_new_servers=False)
 
 
 # -- looking
@@ -149,6 +150,7 @@ def test_a_service_on_a_node_that_was_gone_before_the_restore_is_down():
     workloads = JobWatch(cluster, cluster.goals(), LastReports(gone={"n0"})).read()
     assert workloads.down == (("default", "moved"),)
     assert severities(workloads) == {"check.job-down": "error", "check.job-unknown": "warning"}
+    assert "/v1/node/n0/purge" in next(job_findings(workloads, is_final=True)).command
 
 
 def test_a_check_that_never_passed_in_a_deployment_is_only_a_warning():
@@ -189,19 +191,38 @@ def test_sticky_data_is_collected_only_after_it_has_moved(journal):
     (report,) = cluster.add_job("report", ["n1"], kind="batch")
     cluster.ended.update((cache, db, report))
     repaired(cluster, journal, ["report"])
-    assert cluster.collected == {cache}
+    assert cluster.collected == {cache, db}
     assert (cluster.nodes_of("cache"), cluster.nodes_of("report")) == (["n1"], ["n1"])
-    assert cluster.allocs[db]["DesiredStatus"] == "run"
+
+
+def test_a_sticky_job_waits_for_its_node_to_accept_the_replacement(journal):
+    cluster = MockCluster()
+    (db,) = cluster.add_job("db", ["n1"], sticky=True, port=5432)
+    cluster.ended.add(db)
+    cluster.node_stubs["n1"]["SchedulingEligibility"] = "ineligible"
+    _, workloads = repaired(cluster, journal)
+    assert (cluster.allocs[db]["DesiredStatus"], cluster.collected) == ("run", set())
+    assert [step.command for step in workloads.steps] == ["nomad node eligibility -enable n1"]
+
+
+def test_a_repair_waits_until_a_restarted_agent_has_reported(monkeypatch):
+    cluster = MockCluster()
+    (dead,) = cluster.add_job("db", ["n0"])
+    cluster.allocs[dead]["DesiredStatus"] = "stop"
+    monkeypatch.setattr(time, "sleep", lambda _: cluster.allocs[dead].update(ClientStatus="complete"))
+    wait_for_reports(cluster, {dead}, 30)
+    assert cluster.allocs[dead]["ClientStatus"] == "complete"
 
 
 def test_sticky_jobs_with_static_ports_are_handed_over_one_at_a_time(journal):
     cluster = MockCluster()
     dead_allocs = [cluster.add_job(name, ["n0"], sticky=True, port=port)[0] for name, port in (("a", 1), ("b", 2))]
     cluster.ended.update([*dead_allocs, *cluster.add_job("ingress", ["n0", "n1"], kind="system", port=443)])
-    _, workloads = repaired(cluster, journal)
-    order = [step.restart_nodes or step.job for step in workloads.steps if step.restart_nodes or step.job]
-    assert order == [("default", "a"), ("n0",), ("default", "b"), ("n0",), ("n1",)]
-    assert cluster.collected.isdisjoint(dead_allocs)
+    repair, workloads = repaired(cluster, journal)
+    (waiting,) = repair.left
+    assert [step.restart_nodes for step in workloads.steps] == [("n0", "n1")]
+    assert set(dead_allocs) - cluster.collected == {waiting.id}
+    assert cluster.allocs[waiting.id]["DesiredStatus"] == "run"
 
 
 def test_a_shared_port_is_an_error_and_the_node_is_restarted(journal):
@@ -271,7 +292,8 @@ def test_a_disk_that_only_migrates_is_sticky_too(journal):
     (db,) = cluster.add_job("db", ["n0"], port=5432)
     cluster.job_specs["db"]["TaskGroups"][0]["EphemeralDisk"] = {"Migrate": True}
     cluster.ended.add(db)
-    repair, _ = repaired(cluster, journal)
+    watch = JobWatch(cluster, cluster.goals())
+    repair, _ = repairer(cluster, journal, watch).run((), 120, no_hand_over=[("default", "db")])
     assert (cluster.collected, [allocation.id for allocation in repair.left]) == (set(), [db])
 
 

@@ -61,7 +61,7 @@ def plain_commands(name: str) -> dict[str, list[str]]:
     for cell in nbformat.read(RUNBOOKS / f"{name}.ipynb", 4).cells:
         blocks = re.findall(r"^ *```sh\n(.*?)^ *```", cell.source, re.MULTILINE | re.DOTALL)
         if cell.cell_type == "markdown" and blocks:
-            title = re.match(r"## \d+\. (.*)|", cell.source)[1]
+            title = re.match(r"## (?:\d+\. )?(.*)|", cell.source)[1]
             commands[title or ""] = blocks
     return commands
 

@@ -111,7 +111,7 @@ def test_without_a_remedy_the_runbook_fails_and_restarted_clients_cure_it(tmp_pa
         done = restore(cluster, tmp_path)
         assert done.status == 1, done.text
         assert "ignore the scheduler: client-1, client-2" in done.text
-        assert "Restart the Nomad agent of client-1, client-2. This stops the tasks" in done.text
+        assert "Restart the Nomad agent of client-1, client-2." in done.text
 
         api(cluster).put("/v1/var/written/since", {"Items": {"a": "b"}})
         planned = snapkit.resume_restore(api(cluster), cluster.work / "restore.jsonl", raise_index=True, timeout=0)

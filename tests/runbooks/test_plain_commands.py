@@ -31,7 +31,7 @@ def blocks_of(name: str) -> list[str]:
 @pytest.mark.parametrize("name", NAMES)
 def test_each_step_has_commands_or_says_that_nomad_has_none(name: str) -> None:
     cells = nbformat.read(RUNBOOKS / f"{name}.ipynb", 4).cells
-    steps = [cell.source for cell in cells if re.match(r"## \d+\. ", cell.source)]
+    steps = [cell.source for cell in cells if re.match("## (?!Summary)", cell.source)]
     assert steps
     assert [step for step in steps if "```sh" not in step and not re.search("Nomad (has no|can't)", step)] == []
 
@@ -96,16 +96,14 @@ def test_a_total_loss_is_restored_with_the_printed_commands_alone(tmp_path: Path
         variables["NOMAD_TOKEN"] = cluster.token
 
         def paste(block: str) -> str:
-            """Run commands as in one shell. The clients of the practice cluster have neither ssh nor systemd."""
-            if "CLIENT_HOSTS" in block:
-                return repr(cluster.restart_clients())
+            """Run commands as in one shell."""
             output = shell(f'{block.strip()} &&\nprintf %s "$NOMAD_TOKEN" > token', tmp_path, nomad, **variables)
             variables["NOMAD_TOKEN"] = (tmp_path / "token").read_text()
             return output
 
         for title in ("Connect", "Choose the backup", "Plan", "Restore"):
             paste(*steps.pop(title))
-        respond, restart = steps.pop("Wait for the clients")
+        (respond,) = steps.pop("Wait for the clients")
         list_dead_allocations, _, stop_dead_allocations, *_ = steps["Restart jobs"]
         until(lambda: "no response" not in paste(respond))
         paste(list_dead_allocations)
@@ -114,10 +112,13 @@ def test_a_total_loss_is_restored_with_the_printed_commands_alone(tmp_path: Path
         system = [" ".join(dead) + "\n" for dead in dead_allocs if dead[2] == "system"]
         (tmp_path / "no-processes.txt").write_text("".join(system))
         paste(stop_dead_allocations)
-        paste(restart)
+        cluster.restart_clients()
         until(lambda: "no response" not in paste(respond))
-        for block in steps.pop("Restart jobs"):
+        *replace, evaluate = steps.pop("Restart jobs")
+        for block in replace:
             paste(block)
+        cluster.restart_clients()
+        paste(evaluate)
         situation = cluster.check(timeout=120)
         assert situation, situation.problems
         assert survivors == {process.pid for process in cluster.processes() if process.job == "logs"}

@@ -199,7 +199,7 @@ def test_without_the_option_new_servers_get_one_upload_and_the_advice_to_restart
         options = {"journal": tmp_path / "j", "confirm": "0a1b2c3d", "timeout": 0, "skip_safety_save": True}
         outcome = snapkit.apply_restore(client, plan, THURSDAY, **options)
         assert "the agents need a restart" in outcome.message
-        assert [step.restart_nodes for step in outcome.next_steps] == [(), ("client0", "client1", "client2"), ()]
+        assert [step.restart_nodes for step in outcome.next_steps] == [(), (), ("client0", "client1", "client2"), ()]
         assert not outcome.can_roll_back
         assert "into NEW, EMPTY servers" in plan.to_text().splitlines()[0]
         assert ["preflight.other-cluster" in plan.to_text(details=details) for details in (False, True)] == [

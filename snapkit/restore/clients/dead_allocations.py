@@ -10,7 +10,7 @@ Nomad places nothing there. The first matching row applies:
 | -------------------------------- | ------------------------------- | --------------------------------------------- |
 | its client has forgotten it      | no node                         | starts anywhere: the client reports the stop  |
 | it belongs to a system job       | no node                         | starts on its node, once the port is free     |
-| sticky data, and a static port   | it is not stopped               | is left to the operator                       |
+| sticky data, and a static port   | no node, see `hand_over()`      | takes the data, and blocks its node           |
 | sticky data                      | no node                         | prefers its node, and takes the data          |
 | a static port                    | all that the job may use        | is placed later, wherever the port is free    |
 | a newer version has failed       | all that the job may use        | is not placed until the job is reverted       |
@@ -113,7 +113,7 @@ def _is_sticky(job: Stub, group_name: str) -> bool:
 
 @phase("Restarting jobs")
 def replace_allocations(client: Client, journal: Journal, allocations: Sequence[Allocation]) -> list[Allocation]:
-    """Have Nomad replace lost and failed allocations. Return them, without those that are left to the operator."""
+    """Have Nomad replace lost and failed allocations. Return them, without the sticky ones that have to wait."""
     with journal.step("restart-lost", allocations=[allocation.id for allocation in allocations]) as details:
         # Nomad already knows that a failed allocation has ended, so it needs no stop.
         dead_allocs = read_dead_allocations(
@@ -139,6 +139,22 @@ def replace_allocations(client: Client, journal: Journal, allocations: Sequence[
                 unplaced.append(allocation)
         _evaluate_jobs(client, [*unplaced, *still_blocked])
     return [allocation for allocation in allocations if allocation.id not in left]
+
+
+def hand_over(client: Client, journal: Journal, left: Iterable[Allocation]) -> list[Allocation]:
+    """Stop at most one of these sticky allocations on each node, and return them.
+
+    The replacement shares its static port with the dead allocation, so Nomad places nothing more on the node until its
+    agent is restarted. The next replacement would start elsewhere, without its data.
+    """
+    one_per_node = {allocation.node: allocation for allocation in left}
+    stopped = []
+    for allocation in one_per_node.values():
+        if accepts_allocations(client, allocation.node):
+            with journal.step("restart-lost", allocations=[allocation.id]):
+                stop(client, [allocation])
+            stopped.append(allocation)
+    return stopped
 
 
 def _stop_unreported(client: Client, journal: Journal, dead_allocs: Sequence[DeadAllocation]) -> list[Allocation]:

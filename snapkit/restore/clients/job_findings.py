@@ -5,6 +5,8 @@ from __future__ import annotations
 import shlex
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
 
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.remedies import remedy
@@ -16,7 +18,7 @@ from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.clients.singleton_wait import NewerTask
-from snapkit.restore.messages import CHECKS, FOLLOW_STEPS, nomad_command, status_command
+from snapkit.restore.messages import CHECKS, FOLLOW_STEPS, nomad_command, purge_node_command, status_command
 from snapkit.snapshot import Snapshot
 
 MAX_LISTED = 10  # names in one sentence
@@ -30,6 +32,11 @@ JOB_CHECKS = (
     *(JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE, JOB_UNKNOWN),
     *(ONE_NODE, STILL_RESERVED, NODE_BLOCKED, CONSUL_NOT_READ, ADDRESS_KEPT, DATA_NOT_BACK),
 )
+
+
+class _Advice(NamedTuple):
+    text: str
+    command: str = ""  # as the text quotes it
 
 
 def job_findings(
@@ -59,13 +66,15 @@ def job_findings(
     restarted = repair.restarted if repair is not None else {}
     awaits_repair = repair is None or may_have_newer  # Then the numbered list has one.
     in_steps = {step.job for step in workloads.steps}
+    if repair is not None:
+        in_steps.update(dead.job for dead in repair.left)
     if workloads.steps:
         in_steps.update(stopped.job for stopped in workloads.leftovers)
     data_first = _data_first(waiting_for_data)
     for job, state in workloads.jobs.items():
         affected = [allocation for allocation in by_job[job] if allocation.state == state]
-        place = f"job {key_text(job)}"
-        see_status = f"See `{status_command(job)}` for the reason"
+        see_status = _Advice(f"See `{status_command(job)}` for the reason", status_command(job))
+        if_idle = _Advice(FOLLOW_STEPS) if may_have_newer else see_status
         find_out = _how_to_find_out(job, waits_for_data=job in waiting_for_data)
         if job not in waiting_for_data:
             find_out = data_first + find_out
@@ -83,29 +92,42 @@ def job_findings(
                 advice = f"Put its saved data back first. {advice}"
             elif advice and not has_step and affected[0].job_type == "batch":
                 advice = data_first + advice
-            yield CHECKS[JOB_LOST if state == "lost" else JOB_FAILED].finding(place, message, advice)
+            yield _finding(JOB_LOST if state == "lost" else JOB_FAILED, job, message, advice)
         elif job in down:
             count = workloads.counts[job]
             message = f"{count} allocations running; the snapshot had {count.in_snapshot:,}. {_reasons(by_job[job])}"
-            advice = FOLLOW_STEPS if job in in_steps else f"{see_status}. {remedy('repair_again')}"
-            yield CHECKS[JOB_DOWN].finding(place, message.strip(), advice)
+            if job in in_steps:
+                yield _finding(JOB_DOWN, job, message, FOLLOW_STEPS)
+            else:
+                text, command = _purge_silent_node(by_job[job]) or see_status
+                yield _finding(JOB_DOWN, job, message, f"{text}. {remedy('repair_again')}", command)
         elif state == "unknown" and job in workloads.elsewhere:
             message = f"It may still run on {listed(workloads.elsewhere[job], MAX_LISTED)}, so it is not restarted."
-            yield CHECKS[JOB_UNKNOWN].finding(place, message, find_out)
+            yield _finding(JOB_UNKNOWN, job, message, find_out)
         elif state == "unknown":
-            yield CHECKS[JOB_UNKNOWN].finding(place, _why_unknown(affected), find_out)
+            yield _finding(JOB_UNKNOWN, job, _why_unknown(affected), find_out)
         elif state != "running" and may_have_newer and job in restarted:
-            yield CHECKS[JOB_IDLE].finding(
-                place, "It is repaired, and starts with the restart of the agents.", FOLLOW_STEPS
-            )
+            yield _finding(JOB_IDLE, job, "It is repaired, and starts with the restart of the agents.", FOLLOW_STEPS)
         elif state == "degraded":
             message = f"Only {workloads.counts[job]} allocations are running. {_reasons(by_job[job])}"
-            yield CHECKS[JOB_IDLE].finding(place, message.strip(), FOLLOW_STEPS if may_have_newer else see_status)
+            yield _finding(JOB_IDLE, job, message, *if_idle)
         elif state == "starting":
-            yield CHECKS[JOB_IDLE].finding(
-                place, _why_starting(affected), FOLLOW_STEPS if may_have_newer else see_status
-            )
+            yield _finding(JOB_IDLE, job, _why_starting(affected), *if_idle)
     yield from _stopped_allocation_findings(workloads)
+
+
+def _finding(check: str, job: JobKey, message: str, advice: str, command: str = "") -> Finding:
+    finding = CHECKS[check].finding(f"job {key_text(job)}", message.strip(), advice)
+    return replace(finding, job=job, command=command)
+
+
+def _purge_silent_node(allocations: Sequence[Allocation]) -> _Advice | None:
+    """Return the advice for a job that waits for a silent node. A `disconnect` block can make Nomad wait for good."""
+    for allocation in allocations:
+        if allocation.sign == "silent":
+            purge = purge_node_command(allocation.node)
+            return _Advice(f"If {allocation.node_name} is gone for good, purge it: `{purge}`", purge)
+    return None
 
 
 def _data_first(waiting_for_data: Collection[JobKey]) -> str:
@@ -149,7 +171,7 @@ def _reasons(allocations: Sequence[Allocation]) -> str:
     sentences += displaced_reasons(allocations)
     if silent := [allocation for allocation in allocations if allocation.sign == "silent"]:
         nodes = _node_names(silent)
-        sentences.append(f"There is no response from {nodes}. Nomad replaces a lost node's work after about 5 minutes.")
+        sentences.append(f"There is no response from {nodes}.")
     return " ".join(sentences)
 
 
@@ -216,7 +238,7 @@ def crowded_jobs(workloads: Workloads, repair: Repair) -> Iterator[Finding]:
             message = f"All {len(allocations):,} allocations of the group {group} are on {allocations[0].node_name}."
             stop = nomad_command("alloc stop", allocations[-1].id, namespace=job[0], detach=True)
             advice = f"To spread them, stop one at a time: `{stop}`"
-            yield CHECKS[ONE_NODE].finding(f"job {key_text(job)}", message, advice)
+            yield _finding(ONE_NODE, job, message, advice, stop)
 
 
 def consul_findings(workloads: Workloads, restored: Snapshot, restored_index: int) -> Iterator[Finding]:

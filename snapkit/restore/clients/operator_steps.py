@@ -1,12 +1,9 @@
 """Lists what the operator has to do after a repair, in order, with as few restarts of agents as possible.
 
 1. Stopped allocations that still have data are collected, with a copy of the data.
-2. A node that accepts no allocation is restarted before a sticky job is replaced on it.
-3. Sticky jobs are replaced, strictly one at a time: until its agent is restarted, the shared port blocks the node, and
-   the next replacement would start empty.
-4. The other nodes are restarted whose stopped allocations keep a job down.
-5. CSI volumes are freed, which Nomad does only after that restart.
-6. Deployments are ended last. Earlier, a new version would replace dead allocations in ways that these steps avoid.
+2. The nodes are restarted whose stopped allocations keep a job down, or block them.
+3. CSI volumes are freed, which Nomad does only after that restart.
+4. Deployments are ended last. Earlier, a new version would replace dead allocations in ways that the repair avoids.
 """
 
 from __future__ import annotations
@@ -17,6 +14,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from urllib.parse import quote
 
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.procedures import RESTART_AGENT
 from snapkit.client.client import Client
 from snapkit.restore.clients.client_probe import accepts_allocations
 from snapkit.restore.clients.dead_allocations import DeadAllocation, read_dead_allocations
@@ -31,7 +29,6 @@ from snapkit.restore.messages import (
     nomad_command,
     put_disk_command,
     save_disk_command,
-    status_command,
 )
 from snapkit.restore.planning.deployments import UnfinishedDeployment, if_unfinished
 
@@ -59,35 +56,26 @@ def operator_steps(
     explained = {allocation.job for allocation in (*left, *workloads.leftovers)}
     explained.update(deployment.job for deployment in deployments)
     blocking = _blocking_allocations(workloads, explained)
-    names = {allocation.node: allocation.node_name for allocation in (*left, *workloads.leftovers)}
-
-    def restart(nodes: Collection[str]) -> OperatorStep:
-        is_first = any(node in unproven for node in nodes)
-        return restart_step([names[node] for node in nodes], is_first=is_first)
 
     steps: list[OperatorStep] = []
     for stopped in read_dead_allocations(client, blocking):
         if not stopped.is_disposable:
             steps += _collect_with_copy(stopped)
 
-    full = {dead.node for dead in left if not accepts_allocations(client, dead.node)}
-    restarted = {stopped.node for stopped in workloads.leftovers} & full
-    if restarted:
-        steps.append(restart(restarted))
-        steps.append(_wait_for_reports([stopped for stopped in blocking if stopped.node in restarted]))
-    steps += _make_eligible(client, full)
-    for dead in left:
-        steps += [_replace_sticky(dead), restart([dead.node]), _wait_for_reports([dead])]
-        restarted.add(dead.node)
+    full = {dead.node for dead in left if dead.sign == "silent" or not accepts_allocations(client, dead.node)}
+    in_the_way = [*blocking, *(stopped for stopped in workloads.leftovers if stopped.node in full)]
+    names = {stopped.node: stopped.node_name for stopped in in_the_way}
+    if names:
+        steps.append(restart_step(names.values(), is_first=any(node in unproven for node in names)))
+    steps += _open_nodes(client, [dead for dead in left if dead.node in full], restarted=names)
 
-    if remaining := {stopped.node for stopped in blocking} - restarted:
-        steps.append(restart(remaining))
-    steps.append(_wait_for_reports(displacing_allocations(workloads)))
-    steps += replace_displaced(workloads)
-    steps += _free_volumes(client, workloads.down)
-    for deployment in deployments:
-        steps.append(_end_deployment(deployment, restored_index))
-    return [step for step in steps if step.text]
+    waiting = {dead.job for dead in left}
+    replacing = list(replace_displaced(workloads))
+    ending = [_end_deployment(each, restored_index) for each in deployments if each.job not in waiting]
+    if replacing or ending:  # The next repair waits by itself, but these commands come before it.
+        sharing = [stopped for _, stopped in workloads.shared_ports()]
+        steps += _wait_for_reports([*displacing_allocations(workloads), *sharing])
+    return [*steps, *replacing, *_free_volumes(client, workloads.down), *ending]
 
 
 def _blocking_allocations(workloads: Workloads, explained: set[JobKey]) -> list[Allocation]:
@@ -104,9 +92,16 @@ def _blocking_allocations(workloads: Workloads, explained: set[JobKey]) -> list[
 def restart_step(nodes: Iterable[str], *, is_first: bool) -> OperatorStep:
     """Return the step that restarts agents. `is_first`: one of them may not have acted on the restored state yet."""
     names = tuple(sorted(nodes))
-    effect = f"This {STOPS_NEWER_TASKS}." if is_first else "Running tasks keep running."
-    text = f"Restart the Nomad agent of {listed(names, len(names))}. {effect}"
+    instructions = RESTART_AGENT.instructions({"nodes": ", ".join(names)}, drains=False)  # see `drain_caveat()`
+    text = " ".join(instruction.text for instruction in instructions)
+    if is_first:
+        text += f" This {STOPS_NEWER_TASKS}."
     return OperatorStep(text, restart_nodes=names, kind="restart agents")
+
+
+def drain_caveat() -> OperatorStep:
+    """Return what a list says once, before its first restart."""
+    return OperatorStep(RESTART_AGENT.instructions()[0].text, kind="caveat")
 
 
 def _free_volumes(client: Client, down: Iterable[JobKey]) -> Iterator[OperatorStep]:
@@ -119,19 +114,13 @@ def _free_volumes(client: Client, down: Iterable[JobKey]) -> Iterator[OperatorSt
         )
 
 
-def _field(allocation: str, namespace: str, name: str) -> str:
-    """Return the command that prints a field of an allocation. `allocation` is a word for the shell."""
-    return f"{nomad_command('alloc status', namespace=namespace, t='{{.' + name + '}}')} {allocation}"
-
-
-def _wait_for_reports(allocations: Sequence[Allocation]) -> OperatorStep:
+def _wait_for_reports(allocations: Sequence[Allocation]) -> Iterator[OperatorStep]:
     loops = []
     for allocation in allocations:
-        status = _field(shlex.quote(allocation.id), allocation.job[0], "ClientStatus")
+        status = nomad_command("alloc status", allocation.id, namespace=allocation.job[0], t="{{.ClientStatus}}")
         loops.append(f"until {status} | grep -qxE 'complete|failed'; do sleep 1; done")
-    if not loops:
-        return OperatorStep("")
-    return OperatorStep("Wait until Nomad has noticed the restart.", " && ".join(loops))
+    if loops:
+        yield OperatorStep("Wait until Nomad has noticed the restart.", " && ".join(loops))
 
 
 def _collect_command(allocation: Allocation) -> str:
@@ -139,24 +128,20 @@ def _collect_command(allocation: Allocation) -> str:
     return f"nomad operator api -X PUT {shlex.quote(path)} </dev/null"
 
 
-def _replace_sticky(dead: Allocation) -> OperatorStep:
-    namespace = dead.job[0]
-    stop = nomad_command("alloc stop", dead.id, namespace=namespace, detach=True)
-    successor = f'"$({_field(shlex.quote(dead.id), namespace, "NextAllocation")})"'
-    wait = f"until {_field(successor, namespace, 'ClientStatus')} 2>/dev/null | grep -qx running; do sleep 1; done"
-    text = (
-        f"Replace {key_text(dead.job)} on {dead.node_name}. The command waits until the replacement runs with the "
-        "sticky data, and then deletes the old directory. If it does not end, do not go on: "
-        f"see `{status_command(dead.job)}`."
-    )
-    return OperatorStep(text, f"{stop} && {wait} && {_collect_command(dead)}", job=dead.job)
-
-
-def _make_eligible(client: Client, nodes: set[str]) -> Iterator[OperatorStep]:
-    for node in client.nodes() if nodes else ():
-        if node["ID"] in nodes and node["SchedulingEligibility"] != "eligible":
-            text = f"Make {node['Name']} eligible. It has sticky data, which a replacement elsewhere would not get."
-            yield OperatorStep(text, nomad_command("node eligibility", node["ID"], enable=True))
+def _open_nodes(client: Client, left: Sequence[Allocation], restarted: Collection[str]) -> Iterator[OperatorStep]:
+    """Yield the steps for the sticky allocations whose nodes accept no replacement."""
+    ineligible = {node["ID"] for node in client.nodes() if node["SchedulingEligibility"] != "eligible"} if left else ()
+    for dead in {dead.node: dead for dead in left}.values():
+        if dead.node in ineligible:
+            text = f"Make {dead.node_name} eligible. It has sticky data, which a replacement elsewhere would not get."
+            yield OperatorStep(text, nomad_command("node eligibility", dead.node, enable=True))
+        elif dead.node not in restarted:
+            stop = nomad_command("alloc stop", dead.id, namespace=dead.job[0], detach=True)
+            text = (
+                f"{dead.node_name} has the sticky data of {key_text(dead.job)}, but is full or does not respond. "
+                f"Fix that, or risk a replacement without the data: `{stop}`"
+            )
+            yield OperatorStep(text, job=dead.job)
 
 
 def _collect_with_copy(dead: DeadAllocation) -> Iterator[OperatorStep]:

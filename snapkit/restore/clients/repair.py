@@ -37,7 +37,7 @@ class Repair:
     """What a repair has done."""
 
     restarted: dict[JobKey, int] = field(default_factory=dict)  # with the index of its newest allocation before that
-    left: list[Allocation] = field(default_factory=list)  # dead allocations that only the operator can replace
+    left: list[Allocation] = field(default_factory=list)  # dead, sticky allocations whose turn has not come
     deleted_addresses: int = 0
     kept_addresses: list[KeptAddress] = field(default_factory=list)  # those that the last attempt could not delete
     held: set[JobKey] = field(default_factory=set)  # the lost jobs that it was too early to restart
@@ -83,6 +83,7 @@ class Repairer:
         *,
         awaits_data: bool = False,
         only: Collection[JobKey] | None = None,
+        no_hand_over: Collection[JobKey] = (),
     ) -> tuple[Repair, Workloads]:
         """Return what was done, and the last status of the jobs.
 
@@ -92,10 +93,22 @@ class Repairer:
             ignoring: The IDs of nodes that ignore the scheduler. Replacements start when their agents are restarted.
             awaits_data: Whether the operator has had no chance yet to put the saved sticky data back.
             only: Restart no jobs but these.
+            no_hand_over: The jobs whose sticky allocations with static ports are left for a later repair.
         """
         self._repair.only = only
         self._ignoring = ignoring
         self._awaits_data = awaits_data
+        workloads = self._replace_and_wait(named, timeout)
+        # This comes last, because it blocks nodes.
+        if not ignoring and self._hand_over(no_hand_over):
+            workloads = self._replace_and_wait(named, timeout)
+        self._clean_up(workloads)
+        for job in self._repair.restarted:
+            is_running = workloads.jobs.get(job) in ("running", "degraded") and job not in workloads.down
+            self._tell(f"{key_text(job)} is running again." if is_running else f"{key_text(job)} is not running yet.")
+        return self._repair, workloads
+
+    def _replace_and_wait(self, named: Collection[str], timeout: float) -> Workloads:
         workloads = self._watch.read()
         while True:
             workloads = self._wait_for_newer_tasks(workloads, named)
@@ -107,12 +120,19 @@ class Repairer:
                     time.sleep(POLL_INTERVAL)
                     workloads = self._watch.read()
             if not self._due(workloads, named):
-                break
-        self._clean_up(workloads)
-        for job in self._repair.restarted:
-            is_running = workloads.jobs.get(job) in ("running", "degraded") and job not in workloads.down
-            self._tell(f"{key_text(job)} is running again." if is_running else f"{key_text(job)} is not running yet.")
-        return self._repair, workloads
+                return workloads
+
+    def _hand_over(self, excluded: Collection[JobKey]) -> bool:
+        """Replace sticky allocations that were left, and return whether there were any."""
+        left = {dead.id for dead in self._repair.left if dead.job not in excluded}
+        if not left:
+            return False
+        workloads = self._watch.read()
+        # The data of a silent client's allocation may still be in use.
+        due = [dead for dead in workloads.allocations if dead.id in left and dead.sign not in ("alive", "silent")]
+        replaced = dead_allocations.hand_over(self._client, self._journal, due)
+        self._note_replaced(replaced, workloads)
+        return bool(replaced)
 
     def _wait_for_newer_tasks(self, workloads: Workloads, named: Collection[str]) -> Workloads:
         """Wait until no job that must run once has a newer task, and hold those back for which that takes too long.
@@ -181,15 +201,19 @@ class Repairer:
         dead_allocations.stop(self._client, alive)
         ended = [self._as_its_client_acts(allocation) for allocation in due if allocation.state != "running"]
         replaced = dead_allocations.replace_allocations(self._client, self._journal, ended) if ended else []
+        self._repair.left += ended
+        self._note_replaced(replaced, workloads)
+        return self._watch.read()
+
+    def _note_replaced(self, replaced: Sequence[Allocation], workloads: Workloads) -> None:
         self._repair.replaced += replaced
         replaced_ids = {allocation.id for allocation in replaced}
-        self._repair.left += [allocation for allocation in ended if allocation.id not in replaced_ids]
+        self._repair.left = [allocation for allocation in self._repair.left if allocation.id not in replaced_ids]
         for allocation in replaced:
             self._repair.restarted.setdefault(allocation.job, workloads.newest[allocation.job])
             self._repair.origins[allocation.job, allocation.group].add(allocation.node_name)
             if allocation.state != "failed":
                 self._tell(f"Stopped allocation {allocation.id[:8]} of {key_text(allocation.job)}.")
-        return self._watch.read()
 
     def _as_its_client_acts(self, allocation: Allocation) -> Allocation:
         """Treat an allocation as remembered if its client ignores the scheduler, and so would not report the stop."""

@@ -27,8 +27,11 @@ MAX_LISTED = 5  # degraded jobs named in a summary
 #: `failed`: it has ended since the backup, and Nomad does not replace it. `degraded`: a job has too few allocations.
 #: `starting`: a main task is not running yet, or a check does not pass.
 State: TypeAlias = Literal["running", "degraded", "starting", "unknown", "failed", "lost"]
-#: The steps that a display numbers or groups. `repair` is the command of snapkit that ends a list.
-StepKind: TypeAlias = Literal["save data", "restart agents", "put data back", "unpack", "repair", "other"]
+#: The steps that a display numbers or groups. `repair` is the command of snapkit that ends a list, and `repair first`
+#: the same command before the agents are restarted. A `caveat` applies only under a condition that snapkit can't read.
+StepKind: TypeAlias = Literal[
+    "save data", "repair first", "caveat", "restart agents", "put data back", "unpack", "repair", "other"
+]
 _WORST_LAST: Sequence[State] = ("running", "starting", "unknown", "failed", "lost")
 
 

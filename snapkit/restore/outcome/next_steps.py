@@ -16,7 +16,7 @@ from snapkit._internal.remedies import remedy
 from snapkit.analysis.health.records import Alloc, read
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
-from snapkit.restore.clients.operator_steps import restart_step
+from snapkit.restore.clients.operator_steps import drain_caveat, restart_step
 from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
 from snapkit.restore.clients.singleton_wait import combined
 from snapkit.restore.messages import (
@@ -40,20 +40,28 @@ def next_steps(replacement: Replacement, checked: Checked) -> list[OperatorStep]
     workloads = checked.workloads
     if workloads is None:
         return []
-    sticky = jobs_to_put_back(replacement, workloads.to_restart())
-    if client_status.need_restart(checked):
-        return list(_with_first_restart(replacement, checked, workloads, sticky))
+    if client_status.need_restart(checked) or client_status.silent_on_servers(replacement, checked):
+        steps = list(_with_first_restart(replacement, checked, workloads))
+    else:
+        steps = _with_following_clients(replacement, checked, workloads)
+    kinds = [step.kind for step in steps]
+    if "restart agents" in kinds:
+        steps.insert(kinds.index("restart agents"), drain_caveat())
+    return steps
 
+
+def _with_following_clients(replacement: Replacement, checked: Checked, workloads: Workloads) -> list[OperatorStep]:
+    """Return the steps once the clients act on the restored state."""
     # After an offer, the other jobs come first. Their repair has its own steps, and one round of restarts serves all.
     is_partial = checked.repair is not None and checked.repair.only is not None and bool(checked.repair.held)
     steps = [
         *_newer_tasks(checked),
-        *_put_back(sticky),
         *_unpack(replacement, workloads),
         *(() if is_partial else workloads.steps),
         *_silent_clients(replacement, checked),
+        *_put_back(jobs_to_put_back(replacement, workloads.to_restart())),
     ]
-    is_repaired = checked.repair is not None and not checked.repair.held
+    is_repaired = checked.repair is not None and not (checked.repair.held or checked.repair.left)
     if workloads.to_restart() and not is_repaired:
         steps.append(_repair(replacement, f"Restart the lost jobs. {remedy('same_repair')}"))
     elif steps:
@@ -64,10 +72,10 @@ def next_steps(replacement: Replacement, checked: Checked) -> list[OperatorStep]
     return steps
 
 
-def _with_first_restart(
-    replacement: Replacement, checked: Checked, workloads: Workloads, sticky: list[JobKey]
-) -> Iterator[OperatorStep]:
+def _with_first_restart(replacement: Replacement, checked: Checked, workloads: Workloads) -> Iterator[OperatorStep]:
     """Yield the steps while clients may still run what was started since the backup."""
+    unknown = [allocation for allocation in workloads.allocations if allocation.sign == "silent"]
+    sticky = jobs_to_put_back(replacement, [*workloads.to_restart(), *unknown])
     if sticky:
         yield OperatorStep(
             f"If you have not saved the sticky data of {_names(sticky)}, do it now, because the restart deletes it: "
@@ -78,7 +86,7 @@ def _with_first_restart(
     # If the clients turn out to follow the new servers, a repair would start the sticky jobs without their data.
     if has_lost_system_job and checked.repair is None and not sticky:
         text = "Repair the system jobs, so that each node gets them back with its restart. Other jobs may stay down."
-        yield _repair(replacement, f"{text} {remedy('same_repair')}")
+        yield _repair(replacement, f"{text} {remedy('same_repair')}")._replace(kind="repair first")
     for job in _pending_in_backup(replacement, workloads):
         namespace, name = job
         stop = nomad_command("job stop", name, namespace=namespace, detach=True)
@@ -86,8 +94,14 @@ def _with_first_restart(
             f"An allocation of {key_text(job)} is pending in the backup, and may start at the restart, beside a newer "
             f"copy. If that is harmful, stop the job now with `{stop}`, and run it again after the last step."
         )
-        yield OperatorStep(text, job=job)
-    if names := client_status.to_restart(checked):
+        yield OperatorStep(text, job=job, kind="caveat")
+    if disabled := client_status.silent_on_servers(replacement, checked):
+        text = (
+            f"On {listed(disabled, MAX_LISTED)}, the server runs and the client does not respond. If you have disabled "
+            "it, enable it again, and restart it soon: by default, Nomad counts it as lost 5 minutes after the restore."
+        )
+        yield OperatorStep(text, kind="caveat")
+    if names := [*client_status.to_restart(checked), *disabled]:
         yield restart_step(names, is_first=True)
     yield from _silent_clients(replacement, checked)
     yield from _put_back(sticky)
@@ -155,10 +169,8 @@ def _pending_in_backup(replacement: Replacement, workloads: Workloads) -> list[J
 
 def _silent_clients(replacement: Replacement, checked: Checked) -> Iterator[OperatorStep]:
     """Yield the step for the clients that new servers may have locked out."""
-    names = client_status.silent_clients(checked)
+    disabled = client_status.silent_on_servers(replacement, checked)
+    names = [name for name in client_status.silent_clients(checked) if name not in disabled]
     if names and replacement.has_new_servers:
-        yield OperatorStep(
-            f"There is no response from {listed(names, MAX_LISTED)}. If such a node is lost, wait 5 minutes until "
-            "Nomad notices. If its agent runs, a restart can kill all its tasks, so take one node at a time: "
-            f"{CLIENT_DOES_NOT_CONNECT}"
-        )
+        text = f"There is no response from {listed(names, MAX_LISTED)}. Before you restart or purge such a node, read"
+        yield OperatorStep(f"{text} {CLIENT_DOES_NOT_CONNECT}")

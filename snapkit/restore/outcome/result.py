@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import pandas as pd
 
@@ -12,6 +13,7 @@ from snapkit.findings import Finding, Report, findings_frame
 from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
 from snapkit.restore.journal import Status
 from snapkit.restore.screens.outcome_layout import OutcomeScreen
+from snapkit.restore.sticky.disk_commands import write_beside
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +43,7 @@ class Outcome:
         return plain_line(f"<Outcome {self.status}: {self.message}>")
 
     def _repr_html_(self) -> str:
-        return render("outcome.html", outcome=self)
+        return outcome_html(self)
 
     def to_frame(self) -> pd.DataFrame:
         """Return the findings of the check after the restore. It has no rows if there was no check in this call."""
@@ -49,8 +51,19 @@ class Outcome:
 
 
 def screen_of(outcome: Outcome) -> OutcomeScreen | None:
-    """Return what a terminal shows of an outcome; None if there was no check in its call."""
+    """Return what a person sees of an outcome; None if there was no check in its call."""
     return outcome._screen
+
+
+def write_commands(outcome: Outcome) -> Path | None:
+    """Write the long commands of an outcome beside its journal, and return the file, if there is one."""
+    screen = outcome._screen
+    return write_beside(outcome.journal, screen.commands) if screen is not None and screen.commands else None
+
+
+def outcome_html(outcome: Outcome, file: Path | None = None) -> str:
+    """Return the screen, with all findings in a fold. `file` has the long commands."""
+    return render("outcome.html", outcome=outcome, screen=outcome._screen, file=file)
 
 
 def findings_to_read(outcome: Outcome) -> list[Finding]:

@@ -2,18 +2,33 @@
 
 from __future__ import annotations
 
+import re
 import textwrap
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 from typing import Literal, NamedTuple
 
 from snapkit._internal.display.html import plain_line
+from snapkit._internal.display.shell import shell_line
+from snapkit.restore.sticky.disk_commands import PASTED_FILE
 
 _PREFIXES = {"text": "", "item": "  ", "warning": "! ", "command": "    "}
 
 
 class Line(NamedTuple):
     text: str
-    kind: Literal["text", "item", "warning", "command"] = "text"
+    #: The text of a `recipe` is an argument for the script that keeps sticky data. See `with_recipe_file()`.
+    kind: Literal["text", "item", "warning", "command", "recipe"] = "text"
+
+
+def with_recipe_file(lines: Iterable[Line], file: Path | None) -> list[Line]:
+    """Turn each call of the recipe into a command. Only the front end knows which file it has written."""
+    path = str(file or PASTED_FILE)
+    resolved = []
+    for line in lines:
+        is_call = line.kind == "recipe"
+        resolved.append(Line(shell_line(["bash", "--", path, line.text]), "command") if is_call else line)
+    return resolved
 
 
 def laid_out(lines: Iterable[Line], width: int) -> Iterator[str]:
@@ -22,6 +37,12 @@ def laid_out(lines: Iterable[Line], width: int) -> Iterator[str]:
         if not width or kind == "command":
             yield line
         else:
-            yield from textwrap.wrap(
-                line, width, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False
-            )
+            yield from _wrapped(line, width, indent=5 if kind == "item" else 2)
+
+
+def _wrapped(line: str, width: int, indent: int) -> Iterator[str]:
+    """Break a line between words, but not in backticks: what they quote gets copied."""
+    joined = re.sub("`[^`]*`", lambda quoted: quoted[0].replace(" ", "\0"), line)
+    parts = textwrap.wrap(joined, width, subsequent_indent=" " * indent, break_long_words=False, break_on_hyphens=False)
+    for part in parts:
+        yield part.replace("\0", " ")

@@ -1,56 +1,94 @@
-"""The layout of an outcome."""
+"""What a person reads after an upload. A terminal, a page, the wizard and the runbooks lay out the same screen."""
 
 from __future__ import annotations
 
-import re
+import sys
+import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import zip_longest
 from pathlib import Path
+from typing import NamedTuple
 
-from snapkit._internal.display.html import plain_line
-from snapkit._internal.display.text import key_text, listed
-from snapkit.restore.screens.lines import Line, laid_out
+from snapkit._internal.display.html import plain_line, render
+from snapkit._internal.display.text import aligned, key_text, listed
+from snapkit.restore.screens.lines import Line, laid_out, with_recipe_file
+from snapkit.restore.sticky.disk_commands import to_paste
 
-#: A whole command in a sentence, with the punctuation after it. One with a placeholder can't be pasted.
-_COMMAND = re.compile(r"`(?![^`]* (?:FILE|DIRECTORY)\b)((?:nomad|snapkit|echo) [^`]* [^`]*)`[.,]?")
+JOB_COLUMNS = ("Job", "Now", "Next")
+MIN_CELL_WIDTH = 24
+GAP = 3  # between columns
+
+
+class JobRow(NamedTuple):
+    """Jobs that are not back, and that wait for the same thing."""
+
+    names: str
+    state: str
+    waits_for: str
 
 
 @dataclass(frozen=True, slots=True)
 class OutcomeScreen:
     """The parts, in their order."""
 
-    result: Sequence[Line]  # the answer, and the jobs that are not back
+    result: Sequence[Line]
+    jobs: Sequence[JobRow]
     warnings: Sequence[Line]
-    closing: Sequence[Line]
     steps: Sequence[Line]
     commands: Sequence[str]  # the long ones, to which the steps refer
+    closing: Sequence[Line]
+    restart_warning: str  # for a button or a prompt, if jobs wait for their data
+
+    def step_lines(self, file: Path | None) -> list[Line]:
+        """Return the steps. `file` has the long commands, and is named unless a step runs it."""
+        lines = with_recipe_file(self.steps, file)
+        if file is not None and not any(line.kind == "recipe" for line in self.steps):
+            lines.append(Line(f"The commands are in {file}"))
+        return lines
+
+    def shown_commands(self, file: Path | None) -> list[str]:
+        """Return the long commands, unless a file has them."""
+        return to_paste(self.commands) if file is None else []
 
     def lines(self, *, file: Path | None = None, width: int = 0) -> list[str]:
-        """Return the screen as text. `file` has the long commands, and is named in their place."""
+        """Return the screen as text."""
+        paragraphs = [
+            [*laid_out(self.result, width), *self._job_lines(width)],
+            [*laid_out(self.warnings, width)],
+            [*laid_out(self.step_lines(file), width)],
+            self.shown_commands(file),
+            [*laid_out(self.closing, width)],
+        ]
         lines = []
-        for part in filter(None, (self.result, self.warnings, self.closing, self.steps)):
-            lines += ["", *laid_out(part, width)]
-        if file is not None:
-            lines.append(f"The commands are in {file}")
-        elif self.commands:
-            lines += ["", *self.commands]
-        return [plain_line(line) for line in lines]
+        for paragraph in filter(None, paragraphs):
+            lines += ["", *map(plain_line, paragraph)]
+        return lines
+
+    def fragment(self, file: Path | None = None) -> str:
+        """Return the screen as HTML."""
+        return render("outcome_screen.html", screen=self, file=file, columns=JOB_COLUMNS)
+
+    def _job_lines(self, width: int) -> Iterator[str]:
+        """Yield the table. Its first and last columns wrap, so that a terminal does not break the rows."""
+        if not self.jobs:
+            return
+        width = width or sys.maxsize
+        names_width = min(max(len(row.names) for row in self.jobs), max(width // 3, MIN_CELL_WIDTH))
+        used = len("  ") + names_width + max(len(row.state) for row in self.jobs) + 2 * GAP
+        rows: list[Sequence[str]] = []
+        for row in self.jobs:
+            waits_for = _cell(row.waits_for, max(width - used, MIN_CELL_WIDTH))
+            rows += zip_longest(_cell(row.names, names_width), [row.state], waits_for, fillvalue="")
+        for line in aligned(rows, gap=GAP):
+            yield f"  {line}".rstrip()
+
+
+def _cell(text: str, width: int) -> list[str]:
+    return textwrap.wrap(plain_line(text), width, break_long_words=False, break_on_hyphens=False)
 
 
 def short_names(jobs: Iterable[tuple[str, str]], most: int) -> str:
     """List jobs, without the default namespace."""
     names = [name if namespace == "default" else key_text((namespace, name)) for namespace, name in jobs]
     return listed(names, most)
-
-
-def with_commands_apart(line: Line, names: str) -> Iterator[Line]:
-    """Give each command in a sentence its own line. `names` has all text from the cluster that it may quote."""
-    if "`" in names:  # Such a name could pose as a command.
-        yield line
-        return
-    first, *rest = _COMMAND.split(line.text)
-    yield Line(first.rstrip(), line.kind)
-    for command, text in zip(rest[::2], rest[1::2], strict=True):
-        yield Line(command, "command")
-        if text.strip():
-            yield Line(text.strip(), "item")

@@ -6,21 +6,22 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from snapkit._internal.display.shell import shell_line
-from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.display.text import counted, listed
+from snapkit._internal.procedures import RESTART_AGENT
 from snapkit.errors import as_sentence
 from snapkit.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, Finding, by_kind
-from snapkit.restore.clients.job_findings import STILL_RESERVED
+from snapkit.restore.clients.job_findings import JOB_UNKNOWN, STILL_RESERVED
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.messages import FOLLOW_STEPS, SWAP_TOKENS
 from snapkit.restore.outcome.result import Outcome, findings_to_read
 from snapkit.restore.screens.lines import Line
-from snapkit.restore.screens.outcome_layout import OutcomeScreen, with_commands_apart
+from snapkit.restore.screens.outcome_layout import OutcomeScreen
 from snapkit.restore.screens.outcome_table import job_rows
 from snapkit.restore.screens.step_list import StepList
-from snapkit.restore.state import client_status, raised_index
+from snapkit.restore.state import raised_index
 from snapkit.restore.state.after_restore import BLOCKED, Checked
 from snapkit.restore.state.replacement import Replacement
-from snapkit.restore.sticky.disk_commands import sticky_recipe
+from snapkit.restore.sticky.saved_data import restart_warning
 
 MAX_LISTED = 10  # findings of one check, and names in a sentence
 MAX_PLACES = 20  # in one line
@@ -28,56 +29,38 @@ MIN_REPEATS = 4  # findings with one text, which then share a line
 INDEX = "check.index"
 #: These are no reason to interrupt the steps, so only the last outcome has them.
 LATER = (INDEX, STILL_RESERVED, "check.server-not-compared")
-_IN_ROWS = (JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE)
+_IN_ROWS = (JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE, JOB_UNKNOWN, BLOCKED)
 
 
-def outcome_screen(replacement: Replacement, checked: Checked, outcome: Outcome) -> OutcomeScreen:
-    names = _cluster_names(checked)
-    recipe = []
-    if replacement.has_new_servers:
-        recipe = sticky_recipe(replacement.run.begun.source, checked.clients.values())
-    is_in_plan = replacement.has_new_servers and (client_status.need_restart(checked) or not _has_own_steps(checked))
-    steps = StepList(outcome.next_steps, recipe, names, on_new_servers=is_in_plan)
-
+def outcome_screen(replacement: Replacement, checked: Checked, outcome: Outcome, steps: StepList) -> OutcomeScreen:
     findings = findings_to_read(outcome)
-    in_rows = _jobs_in_steps(findings, checked) if "repair" in steps.numbers else {}
+    in_rows = _jobs_in_steps(findings, outcome) if "repair" in steps.numbers else set()
     warnings = []
     for finding in findings:
-        has_row = finding.place in in_rows and finding.check in (*_IN_ROWS, BLOCKED)
+        has_row = finding.job in in_rows and finding.check in _IN_ROWS
         if not has_row and finding.check not in LATER:
             warnings.append(finding)
-
-    result = list(_result(replacement, checked, outcome))
-    if in_rows:
-        result += job_rows(in_rows.values(), checked, steps)
     return OutcomeScreen(
-        result=result,
-        warnings=[*finding_lines(warnings, names), *_token_lines(outcome)],
-        closing=list(_closing(outcome, findings)),
+        result=list(_result(replacement, checked, outcome)),
+        jobs=list(job_rows(in_rows, checked, steps)) if in_rows else [],
+        warnings=[*finding_lines(warnings), *_token_lines(outcome)],
         steps=[Line("Next:"), *steps.lines] if steps.lines else [],
         commands=steps.commands,
+        closing=list(_closing(outcome, findings)),
+        restart_warning=restart_warning(checked.waiting_for_data),
     )
 
 
-def _has_own_steps(checked: Checked) -> bool:
-    return checked.workloads is not None and bool(checked.workloads.steps)
-
-
-def _cluster_names(checked: Checked) -> str:
-    names = [*checked.clients.values(), *(orphan.node_name for orphan in checked.orphans)]
-    names += [probe.name for probe in checked.probes or ()]
-    if checked.workloads is not None:
-        names += map(key_text, checked.workloads.jobs)
-        names += [each.node_name for each in (*checked.workloads.allocations, *checked.workloads.leftovers)]
-    return " ".join(names)
-
-
-def _jobs_in_steps(findings: Iterable[Finding], checked: Checked) -> dict[str, JobKey]:
-    """Return the jobs that need nothing but the numbered steps, by the place of their findings."""
-    assert checked.workloads is not None
-    places = {finding.place for finding in findings if finding.check in _IN_ROWS and finding.advice == FOLLOW_STEPS}
-    by_place = {f"job {key_text(job)}": job for job in checked.workloads.jobs}
-    return {place: by_place[place] for place in places}
+def _jobs_in_steps(findings: Iterable[Finding], outcome: Outcome) -> set[JobKey]:
+    """Return the jobs that need nothing but the numbered steps."""
+    assert outcome.workloads is not None
+    jobs = {finding.job for finding in findings if finding.job is not None and finding.advice == FOLLOW_STEPS}
+    restarted = {name for step in outcome.next_steps for name in step.restart_nodes}
+    for allocation in outcome.workloads.allocations:
+        is_disabled = allocation.sign == "silent" and allocation.node_name in restarted
+        if is_disabled and allocation.job in outcome.workloads.counts:
+            jobs.add(allocation.job)
+    return jobs
 
 
 def _result(replacement: Replacement, checked: Checked, outcome: Outcome) -> Iterator[Line]:
@@ -89,7 +72,9 @@ def _result(replacement: Replacement, checked: Checked, outcome: Outcome) -> Ite
     action += "." if outcome.ok and not outcome.next_steps else ", NOT FINISHED:"
     running = sum(state == "running" for state in workloads.jobs.values())
     version = " as restored" if workloads.maybe_newer else ""
-    yield Line(f"{action} {running:,} of {counted(len(workloads.jobs), 'job')} running{version}.")
+    unknown = sum(state == "unknown" for state in workloads.jobs.values())
+    others = f", {unknown:,} unknown" if unknown else ""
+    yield Line(f"{action} {running:,} of {counted(len(workloads.jobs), 'job')} running{version}{others}.")
     if workloads.maybe_newer:
         yield Line(f"{len(workloads.maybe_newer):,} may still run in a newer version, which Nomad does not list.")
     if not replacement.is_rollback and (raised := raised_index.about_raise(replacement.run.journal)):
@@ -98,7 +83,7 @@ def _result(replacement: Replacement, checked: Checked, outcome: Outcome) -> Ite
         yield Line(f"The backup was applied despite this error: {outcome.server_error}")
 
 
-def finding_lines(findings: Iterable[Finding], names: str) -> Iterator[Line]:
+def finding_lines(findings: Iterable[Finding]) -> Iterator[Line]:
     """Yield a line for each finding. Neighbours with the same advice share it, after the last of them."""
     for of_kind in by_kind(findings):
         of_check = without_repeats(of_kind, at_least=2)
@@ -107,12 +92,24 @@ def finding_lines(findings: Iterable[Finding], names: str) -> Iterator[Line]:
             text = as_sentence(finding.located, capital=False)
             if finding.severity == "error":
                 text = f"ERROR: {text}"
-            if finding.advice and (following is None or following.advice != finding.advice):
-                text += f" {as_sentence(finding.advice)}"
             line = Line(text, "item" if finding.severity == "note" else "warning")
-            yield from with_commands_apart(line, names + finding.place + finding.message)
+            if following is not None and following.advice == finding.advice:
+                yield line
+            else:
+                yield from _with_advice(line, finding)
         if others := of_check[MAX_LISTED:]:
             yield Line(f"And {len(others):,} more of this kind. The journal and --json have all.", "item")
+
+
+def _with_advice(line: Line, finding: Finding) -> Iterator[Line]:
+    """Add the advice to a finding's line. Its command stands alone."""
+    advice = as_sentence(finding.advice)
+    before, quoted, after = advice.partition(f"`{finding.command}`") if finding.command else (advice, "", "")
+    yield Line(f"{line.text} {before}".strip(), line.kind)
+    if quoted:
+        yield Line(finding.command, "command")
+    if rest := after.lstrip("., "):
+        yield Line(rest, "item")
 
 
 def without_repeats(findings: Sequence[Finding], at_least: int = MIN_REPEATS) -> list[Finding]:
@@ -154,5 +151,6 @@ def _later(finding: Finding, outcome: Outcome) -> str:
     if finding.check == STILL_RESERVED and outcome.workloads is not None:
         dead = outcome.workloads.leftovers
         nodes = listed(sorted({allocation.node_name for allocation in dead}), MAX_LISTED)
-        return f"restart the agent of {nodes} to free the ports and memory of {counted(len(dead), 'dead allocation')}."
+        held = f"the ports and memory of {counted(len(dead), 'dead allocation')}"
+        return f"{held} stay reserved until an agent restart on {nodes}. {RESTART_AGENT.reference}"
     return f"check that all servers have this state. {finding.message} {as_sentence(finding.advice)}"

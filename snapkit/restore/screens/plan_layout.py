@@ -11,8 +11,9 @@ from pathlib import Path
 from snapkit._internal.display.html import plain_line, render
 from snapkit._internal.display.text import aligned
 from snapkit._internal.remedies import remedy
-from snapkit.restore.screens.lines import Line, laid_out
+from snapkit.restore.screens.lines import Line, laid_out, with_recipe_file
 from snapkit.restore.screens.plan_table import JobTable
+from snapkit.restore.sticky.disk_commands import to_paste
 
 MAX_COMMANDS = 800  # characters. More would push the table off a terminal.
 MAX_COMMAND_LINES = 30  # in text for a file or a pipe
@@ -56,7 +57,7 @@ class PlanScreen:
             [*self._table_lines(width), *laid_out(self.rest, width)],
             [*laid_out(map(Line, self.table.footnotes), width)],
             [*laid_out(self.warnings, width)],
-            [*laid_out(self.steps, width), *self._command_lines(file, all_commands, width)],
+            [*laid_out(with_recipe_file(self.steps, file), width), *self._command_lines(file, all_commands, width)],
             [*laid_out([*self.alternative, Line(self.decision)], width)],
         ]
         lines = []
@@ -66,7 +67,8 @@ class PlanScreen:
 
     def fragment(self) -> str:
         """Return the screen as HTML."""
-        return render("plan_screen.html", screen=self)
+        steps = with_recipe_file(self.steps, None)
+        return render("plan_screen.html", screen=self, steps=steps, commands=to_paste(self.commands))
 
     def _table_lines(self, width: int) -> Iterator[str]:
         if not self.table.rows:
@@ -87,7 +89,7 @@ class PlanScreen:
         are_long = self.has_long_commands if width else len(self.commands) > MAX_COMMAND_LINES
         if are_long and not all_commands:
             return [remedy("disk_commands")]
-        return ["", *self.commands]
+        return ["", *to_paste(self.commands)]
 
 
 def _fitted(rows: Sequence[Sequence[str]], width: int) -> list[Sequence[str]]:

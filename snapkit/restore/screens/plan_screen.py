@@ -13,13 +13,14 @@ from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.remedies import remedy
 from snapkit.errors import as_sentence
 from snapkit.findings import COPY
-from snapkit.restore.messages import SAVE_THE_DATA, nomad_command
+from snapkit.restore.messages import nomad_command
 from snapkit.restore.planning.impact import Effect
 from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.node_findings import NEW_SERVERS
 from snapkit.restore.planning.plan_content import PlanContent
 from snapkit.restore.screens.lines import Line
+from snapkit.restore.screens.numbering import steps_on_new_servers
 from snapkit.restore.screens.plan_layout import PlanScreen
 from snapkit.restore.screens.plan_table import JobTable, job_names, job_table
 from snapkit.restore.screens.plan_warnings import (
@@ -73,9 +74,9 @@ def plan_screen(
     commands = _commands(plan.jobs)
     steps = list(_steps(plan.jobs, "A rollback does not bring deleted disks back.", "Restore."))
     if has_unknown_clients(plan):
-        steps += _steps_on_new_servers(plan)
+        steps += steps_on_new_servers(plan)
     if any(job.possible_disks for job in plan.jobs):
-        commands += sticky_recipe(location, plan.archive.get("clients", ()))
+        commands = [*sticky_recipe(location, plan.archive["sha256"], plan.archive.get("clients", ())), *commands]
     return PlanScreen(
         title=_title(plan, name),
         preface=list(_preface(plan)),
@@ -250,22 +251,6 @@ def _commands(jobs: Sequence[JobEffect]) -> list[str]:
     if len(stops) > MAX_LISTED:
         return [*stops, "", *save_commands(jobs)]
     return save_commands(jobs)
-
-
-def _steps_on_new_servers(plan: PlanContent) -> Iterator[Line]:
-    """Yield the five steps. The outcomes and the manual refer to their numbers."""
-    save = f"If newer jobs have sticky data, save it: {SAVE_THE_DATA}"
-    put_back = "Put saved data back."
-    if any(job.possible_disks for job in plan.jobs):
-        save = "Save the sticky data: part 1 of the commands."
-        put_back = "Put it back: part 2."
-    elif not plan.jobs:
-        save = f"Save the sticky data: {SAVE_THE_DATA}"
-    clients = _few(plan.archive.get("clients", ()), "client") or "all clients"
-    yield Line("RESTART NO AGENT yet: that deletes its tasks' data.")
-    yield from _numbered(
-        [save, "Restore.", f"Restart the agents of {clients}.", put_back, "Restart the remaining jobs."]
-    )
 
 
 def _alternative(plan: PlanContent, backup: Sequence[str], *, is_large: bool) -> Iterator[Line]:

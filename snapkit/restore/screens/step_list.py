@@ -1,20 +1,31 @@
-"""Numbers the operator's steps for a terminal. Long commands go into a file."""
+"""Numbers the steps of an outcome, after those of the plan and of earlier outcomes. Long commands go into a file."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from snapkit._internal.display.text import counted, listed
+from snapkit._internal.remedies import remedy
 from snapkit.restore.clients.running_jobs import OperatorStep, StepKind
 from snapkit.restore.screens.lines import Line
-from snapkit.restore.screens.outcome_layout import with_commands_apart
-from snapkit.restore.sticky.disk_commands import NodeCommand, node_blocks
+from snapkit.restore.screens.numbering import (
+    AFTER_SAVED_DISKS,
+    PUT_BACK,
+    RESTART_AGENTS,
+    RESTART_JOBS,
+    RESTORE,
+    SAVE,
+    numbered,
+)
+from snapkit.restore.state import client_status
+from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.sticky.disk_commands import NodeCommand, caption, node_blocks, sticky_recipe
 
 MAX_COMMAND = 200  # characters on the screen
 MAX_LISTED = 10  # nodes in a step
-#: The numbers in a plan for new servers, and in the manual.
-_OF_FIVE: dict[StepKind, int] = {"restart agents": 3, "put data back": 4, "repair": 5}
+_UNNUMBERED = ("save data", "caveat")
 
 
 class StepList:
@@ -23,66 +34,98 @@ class StepList:
     Attributes:
         lines: The list on the screen.
         commands: The lines for the file.
-        numbers: The number of the last step of each kind.
+        numbers: The number of the first step of each kind, such as `3` or `3.1`.
+        first: The number with which the list begins.
+        next: The number with which the outcome of the next repair begins.
     """
 
-    def __init__(
-        self, steps: Sequence[OperatorStep], recipe: Sequence[str], names: str, *, on_new_servers: bool
-    ) -> None:
-        """`recipe` keeps sticky data on new servers. For `names`, see `with_commands_apart()`."""
+    def __init__(self, replacement: Replacement, checked: Checked, steps: Sequence[OperatorStep]) -> None:
         self.lines: list[Line] = []
         self.commands: list[str] = []
-        self.numbers: dict[StepKind, int] = {}
-        self._names = names
-        self._recipe = recipe
-        # Only a list that has nothing but the plan's steps can go on with the plan's numbers.
-        kinds = [step.kind for step in steps if step.kind != "save data"]
-        self.continues_plan = on_new_servers and kinds in (
-            ["restart agents", "put data back", "repair"],
-            ["restart agents", "repair"],
-            ["put data back", "repair"],
-        )
-        self._next = _OF_FIVE[kinds[0]] if self.continues_plan else 1
-        for kind, of_kind in groupby(steps, key=lambda step: step.kind):
-            if kind == "unpack":
-                self._add_unpacking(list(of_kind))
-                continue
-            for step in of_kind:
-                self._add(step)
+        self.numbers: dict[StepKind, str] = {}
+        self.first = self.next = _first_number(replacement, checked, steps)
+        groups = list(_grouped(steps))
+        kinds = [group[0].kind for group in groups]
+        if "put data back" in kinds:
+            begun = replacement.run.begun
+            self.commands += sticky_recipe(begun.source, begun.archive, checked.clients.values())
+        if replacement.has_new_servers and self.first == RESTART_AGENTS and "repair" in kinds:
+            end = kinds.index("repair")
+            self._add_planned(groups[:end], groups[end][0])
+            groups = groups[end + 1 :]
+        for group in groups:
+            self._add(str(self.next), group)
+            if group[0].kind not in _UNNUMBERED:
+                self.next += 1
 
-    def _add(self, step: OperatorStep) -> None:
+    def _add_planned(self, groups: Sequence[Sequence[OperatorStep]], repair: OperatorStep) -> None:
+        """Add the plan's steps on new servers. Whatever else the clients need is a part of their step."""
+        fixed: dict[StepKind, int] = {"repair first": RESTORE, "put data back": PUT_BACK}
+        parts = [group for group in groups if group[0].kind not in (*_UNNUMBERED, *fixed)]
+        if not parts:
+            self.lines.append(numbered(RESTART_AGENTS, "Skip this step: no agent needs a restart now."))
+        for group in groups:
+            number = str(fixed.get(group[0].kind, RESTART_AGENTS))
+            if len(parts) > 1 and group in parts:
+                number += f".{parts.index(group) + 1}"
+            self._add(number, group)
+        if "put data back" not in self.numbers:
+            self.lines.append(numbered(PUT_BACK, "Skip this step: no job waits for sticky data."))
+        text = f"Restart the remaining jobs. {remedy('same_repair_after_restart')}".strip()
+        self._add(str(RESTART_JOBS), [repair._replace(text=text)])
+        self.next = RESTART_JOBS + 1
+
+    def _add(self, number: str, group: Sequence[OperatorStep]) -> None:
+        step = group[0]
+        self.numbers.setdefault(step.kind, number)
         if step.kind == "save data":
-            self.lines.append(Line("Sticky data not saved yet? Do it NOW: part 1 of the commands.", "warning"))
+            self.lines += [
+                Line(f"If you have skipped step {SAVE}, save the sticky data NOW:", "warning"),
+                Line("save", "recipe"),
+            ]
+        elif step.kind == "caveat":
+            self.lines.append(Line(step.text, "warning"))
         elif step.kind == "put data back":
-            self._number(step.kind, "Put the data back: part 2 of the commands.")
-            self.commands += self._recipe
-        elif self.continues_plan and step.kind == "restart agents":
-            nodes = ", ".join(step.restart_nodes)
-            text = f"Restart the agents of {nodes}, one at a time. Newer tasks stop, and their files are deleted."
-            self._number(step.kind, text)
-        elif self.continues_plan:
-            if "put data back" not in self.numbers:
-                self._number("other", "Skip this step: no job waits for sticky data.")
-            self._number(step.kind, "Restart the remaining jobs:", step.command)
-        elif len(step.command) > MAX_COMMAND and step.kind != "repair":
-            self.commands += ["", f"# Step {self._next}", step.command]
-            self._number(step.kind, f"Paste step {self._next} of the commands. {step.text}")
+            self.lines += [numbered(number, "Put the saved data back:"), Line("put-back", "recipe")]
+        elif step.kind == "unpack":
+            nodes = listed(sorted({each.node for each in group}), MAX_LISTED)
+            blocks = node_blocks(NodeCommand(each.node, each.command) for each in group)
+            self.commands += ["", caption(f"Step {number}"), *blocks]
+            disks = counted(len(group), "saved disk")
+            self.lines.append(numbered(number, f"Unpack {disks} on {nodes}: step {number} of the commands."))
+        elif len(step.command) > MAX_COMMAND and step.kind == "other":
+            self.commands += ["", caption(f"Step {number}"), step.command]
+            self.lines.append(numbered(number, f"{step.text} Paste step {number} of the commands."))
         else:
-            self._number(step.kind, step.text, step.command)
+            self.lines.append(numbered(number, step.text))
+            if step.command:
+                self.lines.append(Line(step.command, "command"))
 
-    def _add_unpacking(self, steps: Sequence[OperatorStep]) -> None:
-        nodes = listed(sorted({step.node for step in steps}), MAX_LISTED)
-        blocks = node_blocks(NodeCommand(step.node, step.command) for step in steps)
-        self.commands += ["", f"# Step {self._next}", *blocks]
-        self._number(
-            "unpack", f"Unpack {counted(len(steps), 'saved disk')} on {nodes}: step {self._next} of the commands."
-        )
 
-    def _number(self, kind: StepKind, text: str, command: str = "") -> None:
-        line = Line(f"{self._next}. {text}", "item")
-        if command:  # A second command on a line of its own would look like a part of the step.
-            self.lines += [line, Line(command, "command")]
+def _grouped(steps: Sequence[OperatorStep]) -> Iterator[list[OperatorStep]]:
+    """Yield the steps that share a number: all that unpack a disk, and each other one alone."""
+    for kind, of_kind in groupby(steps, key=lambda step: step.kind):
+        if kind == "unpack":
+            yield list(of_kind)
         else:
-            self.lines += with_commands_apart(line, self._names)
-        self.numbers[kind] = self._next
-        self._next += 1
+            yield from ([step] for step in of_kind)
+
+
+def _first_number(replacement: Replacement, checked: Checked, steps: Sequence[OperatorStep]) -> int:
+    """Return where the list goes on. A repair ends the previous list, and a mere check repeats it."""
+    if replacement.has_new_servers:
+        if client_status.need_restart(checked) or any(step.kind == "put data back" for step in steps):
+            return RESTART_AGENTS
+        after_plan = RESTART_AGENTS
+    else:
+        after_plan = AFTER_SAVED_DISKS if _has_deleted_disks(replacement, checked) else 1
+    earlier = replacement.done_since_upload("end")
+    if not earlier:
+        return after_plan
+    return int(earlier[-1].details.get("first_step" if checked.repair is None else "next_step", after_plan))
+
+
+def _has_deleted_disks(replacement: Replacement, checked: Checked) -> bool:
+    if replacement.is_rollback:  # Its screen is not stored.
+        return any(finding.check == "check.data-lost" for finding in checked.report.finding_list)
+    return any(job.disks for job in replacement.run.plan.jobs)

@@ -202,8 +202,9 @@ def _set_autopilot(client: Client, settings: Mapping[str, Any]) -> Iterator[Find
     except ClusterError as error:
         message = f"{as_sentence(error.message)} The settings were: {settings_text(settings)}."
         put = nomad_command("operator api", AUTOPILOT, X="PUT")
-        advice = f"Set them again: `echo {shlex.quote(json.dumps(dict(settings)))} | {put}`"
-        yield CHECKS["check.autopilot"].finding("Autopilot", message, advice)
+        command = f"echo {shlex.quote(json.dumps(dict(settings)))} | {put}"
+        finding = CHECKS["check.autopilot"].finding("Autopilot", message, f"Set them again: `{command}`")
+        yield replace(finding, command=command)
 
 
 @phase("Waiting for clients and evaluations")
@@ -376,7 +377,8 @@ def _evaluations(live: Snapshot, expected: Snapshot, now: datetime) -> Iterator[
 def blocked_findings(jobs: Iterable[JobKey]) -> Iterator[Finding]:
     for job in jobs:
         advice = f"See `{status_command(job)}` for the reason"
-        yield CHECKS[BLOCKED].finding(f"job {key_text(job)}", "An evaluation of this job is blocked.", advice)
+        finding = CHECKS[BLOCKED].finding(f"job {key_text(job)}", "An evaluation of this job is blocked.", advice)
+        yield replace(finding, job=job, command=status_command(job))
 
 
 def _blocked(snapshot: Snapshot) -> set[tuple[str, str]]:

@@ -8,7 +8,7 @@ from snapkit._internal.display.text import counted
 from snapkit.findings import CLIENT_ASLEEP, CLIENT_IGNORES, Finding
 from snapkit.restore.clients import client_probe
 from snapkit.restore.clients.client_probe import Probed
-from snapkit.restore.messages import CHECKS
+from snapkit.restore.messages import CHECKS, CLIENT_DOES_NOT_CONNECT
 from snapkit.restore.state.after_restore import Checked, ready_nodes
 from snapkit.restore.state.replacement import Replacement
 
@@ -17,11 +17,7 @@ NOT_PROBED = "check.client-not-probed"
 NOT_RAISED = "check.index-not-raised"
 #: The checks that each probe decides anew.
 CLIENT_CHECKS = (RESTART_CLIENTS, NOT_PROBED, NOT_RAISED, CLIENT_IGNORES, CLIENT_ASLEEP)
-_SILENT = (
-    "Check its agent's log. `Permission denied` for Node.UpdateStatus means that the restored state lacks the root key "
-    "that signed its identity. Then restart the agent, after deleting client/intro_token.jwt if that exists. This "
-    "restart can kill its tasks"
-)
+_SILENT = f"See {CLIENT_DOES_NOT_CONNECT}"
 
 
 def ignoring(probes: Iterable[Probed]) -> list[Probed]:
@@ -46,6 +42,19 @@ def silent_clients(checked: Checked) -> list[str]:
     if checked.probes is None:
         return sorted(name for node, name in checked.clients.items() if node in checked.silent)
     return sorted(probe.name for probe in checked.probes if probe.status == "ready" and not probe.responds)
+
+
+def silent_on_servers(replacement: Replacement, checked: Checked) -> list[str]:
+    """Return the silent clients that have the name of a new server. Such a client is disabled until the restore."""
+    if not replacement.has_new_servers:
+        return []
+    live = replacement.run.plan.live
+    names = []
+    for name in silent_clients(checked):
+        member = f"{name}.{live.get('region')} "
+        if any(server.startswith(member) for server in live.get("servers", ())):
+            names.append(name)
+    return names
 
 
 def probe_findings(probes: Iterable[Probed]) -> Iterator[Finding]:

@@ -188,5 +188,7 @@ def _lost_write(effect: Effect, saved: str) -> Finding:
         if effect.table in TABLES:
             arguments = shlex.join([saved, "/".join((effect.table, *effect.key))])
             overwrite = " --overwrite" if effect.happens == "changes" else ""
-            advice = f"To recover it: `snapkit recover {arguments}{overwrite}`"
+            command = f"snapkit recover {arguments}{overwrite}"
+            finding = CHECKS["check.lost-write"].finding(effect.place, message, f"To recover it: `{command}`")
+            return replace(finding, command=command)
     return CHECKS["check.lost-write"].finding(effect.place, message, advice)

@@ -1,6 +1,6 @@
 """The commands that keep sticky data, as lines to paste, and their file beside a plan or a journal.
 
-Each line is a whole command, a part of a block of the recipe, or a comment.
+On new servers, only the nodes know where the data is. The file then begins with the recipe, a script that asks them.
 """
 
 from __future__ import annotations
@@ -20,8 +20,10 @@ from snapkit.errors import SnapshotError
 from snapkit.restore.messages import put_disk_command, save_disk_command
 from snapkit.restore.planning.job_effect import JobEffect, StickyDisk
 
-#: The first line of each file. snapkit replaces no file that lacks it.
-HEADER = "# Commands for sticky data, written by snapkit. Paste one block at a time."
+#: The first line of each file. snapkit replaces no file that lacks it, or that of version 0.8.0.
+HEADER = ": 'Commands for sticky data, written by snapkit.'"
+_OLD_HEADER = "# Commands for sticky data, written by snapkit."
+PASTED_FILE = "sticky.disks.txt"  # what the operator writes, if snapkit has written no file
 WORKSTATION = "your machine"
 
 
@@ -30,20 +32,23 @@ class NodeCommand(NamedTuple):
     command: str
 
 
+def caption(text: str) -> str:
+    """Return a command that does nothing. An interactive zsh has no comments."""
+    return shell_line([":", text])
+
+
 def node_blocks(*stages: Iterable[NodeCommand]) -> list[str]:
     """Return the commands of each stage in turn, with a block for each node."""
     lines = [
-        "# In each shell, set DATA_DIR to the data_dir of the agent, and SAVE_DIR to the absolute path",
-        "# of an existing directory outside it. Be root on the nodes. Stop at the first error.",
+        caption("Paste one block at a time, as root on the nodes. Stop at the first error. In each shell, set"),
+        caption("DATA_DIR to the data_dir of the agent, and SAVE_DIR to an existing, absolute path outside it."),
     ]
     for stage in stages:
         by_node = defaultdict(list)
         for node, command in stage:
             by_node[node].append(command)
         for node, commands in sorted(by_node.items()):
-            # An interactive zsh runs comments, so a name is quoted there too.
-            name = node if node == WORKSTATION else shell_line([node])
-            lines += ["", f"# On {name}:", *commands]
+            lines += ["", caption(f"On {node}"), *commands]
     return lines
 
 
@@ -73,12 +78,27 @@ def _transfer_command(disk: StickyDisk) -> str:
     return f"{pack} | {unpack}"
 
 
-def sticky_recipe(backup: str, nodes: Iterable[str]) -> list[str]:
-    """Return the recipe for new servers, for a backup's path or URL and the names of the clients."""
-    settings = f"BACKUP={shell_line([backup])} NODES={shell_line([' '.join(sorted(nodes))])} DATA_DIR=/var/lib/nomad"
+def sticky_recipe(backup: str, sha256: str, nodes: Iterable[str]) -> list[str]:
+    """Return the script for new servers, given the backup's path or URL, its checksum, and the clients' names."""
+    names = " ".join(shell_line([name]) for name in sorted(nodes))
+    disk_list = f"sticky-disks-{sha256[:8]}.tsv"  # The list of another backup would put stale data back.
+    settings = f"backup={shell_line([backup])} nodes=({names}) list={shell_line([disk_list])}"
     filled_in = {"{settings}": settings, "{limits}": f"# Its limits: {manual_page('sticky-data.md')}"}
-    template = files(__package__).joinpath("sticky_recipe.txt").read_text(encoding="utf-8")
-    return [filled_in.get(line, line) for line in template.splitlines()]
+    return [filled_in.get(line, line) for line in _recipe_template()]
+
+
+def _recipe_template() -> list[str]:
+    return files(__package__).joinpath("sticky_recipe.txt").read_text(encoding="utf-8").splitlines()
+
+
+def to_paste(commands: Sequence[str]) -> list[str]:
+    """Return the commands for a screen that names no file. The recipe becomes a command that writes `PASTED_FILE`."""
+    template = _recipe_template()
+    if not commands or commands[0] != template[0]:
+        return list(commands)
+    recipe = commands[: len(template)]
+    others = commands[len(template) :]
+    return [f"cat >{PASTED_FILE} <<'END_OF_RECIPE'", *recipe, "END_OF_RECIPE", *others]
 
 
 def write_beside(plan_or_journal: str | os.PathLike[str], lines: Sequence[str]) -> Path | None:
@@ -104,6 +124,6 @@ def _is_replaceable(path: Path) -> bool:
         return True
     try:
         with open_regular(path) as file:
-            return file.read(len(HEADER)) == HEADER.encode()
+            return file.read(len(HEADER)).startswith((HEADER.encode(), _OLD_HEADER.encode()))
     except (SnapshotError, OSError):
         return False

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator
+from itertools import dropwhile
 
-from snapkit._internal.display.text import key_text
+from snapkit._internal.display.text import key_text, listed
 from snapkit.findings import Finding
 from snapkit.restore.clients.job_findings import DATA_NOT_BACK
 from snapkit.restore.clients.job_goals import JobKey
@@ -30,11 +31,16 @@ def jobs_to_put_back(replacement: Replacement, dead: Collection[Allocation]) -> 
     """Return the sticky jobs whose newer data the operator has to put back, because new servers can't find it."""
     if not dead or not replacement.has_new_servers:
         return []
-    # A repair leaves an allocation to the operator only after the turn of this step.
+    # A repair that follows an outcome comes after this step, even if it has left an allocation for the next one.
     left: set[str] = set()
-    for repair in replacement.done_since_upload("restart-lost"):
-        left.update(repair.details.get("left", ()))
-    jobs = {allocation.job for allocation in dead if allocation.id not in left}
+    entries = replacement.done_since_upload("end", "restart-lost")
+    for entry in dropwhile(lambda entry: entry.step != "end", entries):
+        left.update(entry.details.get("left", ()))
+    return _sticky_jobs(replacement, [allocation for allocation in dead if allocation.id not in left])
+
+
+def _sticky_jobs(replacement: Replacement, allocations: Collection[Allocation]) -> list[JobKey]:
+    jobs = {allocation.job for allocation in allocations}
     return [job for job in sorted(jobs) if saved_traits(replacement.sent, job).is_sticky]
 
 
@@ -45,12 +51,20 @@ def waiting_for_data(replacement: Replacement, workloads: Workloads) -> set[JobK
     return jobs.union(jobs_to_put_back(replacement, dead))
 
 
+def restart_warning(jobs: Collection[JobKey]) -> str:
+    """Return what a button or a prompt says before it restarts jobs that wait for their data."""
+    if not jobs:
+        return ""
+    names = listed(sorted(map(key_text, jobs)), len(jobs))
+    return f"Put the saved data of {names} back first. Without it, a restart means an old or empty disk."
+
+
 def data_warnings(replacement: Replacement, repair: Repair) -> Iterator[Finding]:
     """Name the saved copy of each restarted job that had waited for its data. Nomad does not show whether it got it."""
     copies = defaultdict(list)
     for disk in disks_to_unpack(replacement, repair.replaced):
         copies[disk.job].append(f"$SAVE_DIR/{disk.saved_from}.tar on {disk.node_name}")
-    for job in jobs_to_put_back(replacement, repair.replaced):
+    for job in _sticky_jobs(replacement, repair.replaced) if replacement.has_new_servers else ():
         copies[job].append("$DATA_DIR/alloc/*.keep on the node that ran the newer task")
     if not copies:
         return

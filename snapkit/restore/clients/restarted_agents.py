@@ -1,0 +1,35 @@
+"""Waits for the agents that the operator was told to restart."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterable
+
+from snapkit._internal.progress import phase
+from snapkit.client.client import Client
+from snapkit.client.polling import poll
+from snapkit.restore.clients.client_probe import wait_for_connections
+from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES
+from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
+from snapkit.restore.clients.stubs import is_stopping, list_allocations
+
+REPORT_TIMEOUT = 15.0  # seconds for a connected client. It passes in full if the agent was not restarted
+
+
+def ended_by_restarts(workloads: Workloads, steps: Iterable[OperatorStep]) -> list[str]:
+    """Return the IDs of the stopped allocations that their clients report after these steps."""
+    nodes = {name for step in steps for name in step.restart_nodes}
+    on_nodes = [stopped for stopped in workloads.leftovers if stopped.node_name in nodes]
+    return [stopped.id for stopped in on_nodes if stopped.job_type in LONG_RUNNING_TYPES]
+
+
+@phase("Waiting for the restarted agents")
+def wait_for_reports(client: Client, allocations: Collection[str], timeout: float) -> None:
+    """Wait until the clients of these allocations have connected and reported them, or until the time is up."""
+
+    def late_nodes() -> set[str]:
+        return {stub["NodeID"] for stub in list_allocations(client) if stub["ID"] in allocations and is_stopping(stub)}
+
+    if nodes := late_nodes():
+        silent = wait_for_connections(client, nodes, time.monotonic() + timeout)
+        poll(lambda: late_nodes() - silent, min(timeout, REPORT_TIMEOUT), pause=1)
