@@ -35,6 +35,7 @@ EXPECTED = {
     ("02-explore-state", "oldest release"): "<Chart default/payments",
     ("02-explore-state", "empty"): "The cluster has no nodes.",
     ("03-compare-snapshots", "oldest release"): "shop-deploy",
+    ("03-compare-snapshots", "no ACLs"): "Each job is in the same state",
     ("03-compare-snapshots", "empty"): "no differences",
     ("05-forensics", "oldest release"): "Bootstrap Token",
 }
