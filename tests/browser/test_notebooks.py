@@ -19,7 +19,7 @@ EXPECTED = {
     "01-open-and-verify": ["meta.json", "No error was found", "masked:", "payments"],
     "02-explore-state": ["recommender", "137", "node-exporter", "Bootstrap Token"],
     "03-compare-snapshots": ["warm caches", "shop-deploy", "AddedMB"],
-    "04-restore": ["Restore plan", "rolled back", "psp/credentials"],
+    "04-restore": ["Restore plan", "rolled back", "analytics"],
     "05-forensics": ["svc-backup", "Anonymous requests were granted write access", "break glass", "DB_PASSWORD"],
     "06-fleet": ["2026-11-28.snap", "No recent good backup", "shop"],
     "07-who-did-it": ["carol (contractor)", "svc-metrics"],

@@ -47,13 +47,13 @@ def client_of(cluster):
 
 
 @pytest.mark.slow
-def test_the_lesson_shows_that_only_a_restore_takes_back_a_release(shell, monkeypatch):
+def test_the_lesson_shows_that_only_a_restore_deletes_a_newer_job(shell, monkeypatch):
     monkeypatch.chdir(ROOT / "notebooks")
     run(shell, "04-restore", {})
     versions = shell.user_ns["versions"].values()
     assert shell.user_ns["outcome"].ok
-    assert [each["shop", "web"] for each in versions] == [3, 2, 3]
-    assert [("payments", "payments") in each for each in versions] == [False, True, True]
+    assert [each["default", "blog"] for each in versions] == [2, 1, 3]
+    assert ["analytics" in each.index.get_level_values(1) for each in versions] == [True, False, True]
     assert not shell.user_ns["journal"].parent.exists()
 
 
