@@ -144,7 +144,8 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @cache
 def may_come_out(place: str) -> bool:
     """Whether the threat model says that the text of a field is shown."""
-    table = (ROOT / "docs/threat-model.md").read_text("utf-8").partition("field ends with |")[2].partition("\n\n")[0]
+    page = (ROOT / "docs/reference/masking.md").read_text("utf-8")
+    table = page.partition("field ends with |")[2].partition("\n\n")[0]
     words = "|".join(re.findall(r"`(\w+)`", table))
     ends_so = re.search(rf"\.\w*({words})s?$", place, re.IGNORECASE) is not None
     return place == KEY or (ends_so and place not in SECRETS and "Secret" not in place.rpartition(".")[2])

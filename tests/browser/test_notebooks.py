@@ -18,10 +18,10 @@ from ..conftest import ROOT, path_of
 EXPECTED = {
     "01-open-and-verify": ["meta.json", "No error was found", "masked:", "payments"],
     "02-explore-state": ["recommender", "137", "node-exporter", "Bootstrap Token"],
-    "03-compare-snapshots": ["warm caches", "shop-deploy", "AddedMB"],
+    "03-compare-snapshots": ["analytics", "checkout-db", "AddedMB"],
     "04-restore": ["Restore plan", "rolled back", "analytics"],
     "05-forensics": ["svc-backup", "Anonymous requests were granted write access", "break glass", "DB_PASSWORD"],
-    "06-fleet": ["2026-11-28.snap", "No recent good backup", "shop"],
+    "06-fleet": ["2026-11-28.snap", "too-old", "shop"],
     "07-who-did-it": ["carol (contractor)", "svc-metrics"],
     "08-why-is-it-down": ["default/checkout", "trigger"],
 }

@@ -1,6 +1,6 @@
 """Finds the backups that no retention rule may delete.
 
-`docs/fleet.md` lists the same rules for operators.
+`docs/reference/retention.md` lists the same rules for operators.
 """
 
 from __future__ import annotations

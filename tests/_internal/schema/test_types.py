@@ -90,8 +90,8 @@ def missing(kind: RecordType) -> Iterator[str]:
             where = "INDEX_TIME_PAIRS (analysis/clock.py) or UNTRUSTED (bench/dating.py)"
             yield f"say in {where} whether one write sets {index} and {time}"
     begin, end = f"| `{kind.table}` | {', '.join(kind.key)} | ", f" | {kind.name} | {kind.byte} | {kind.since} |"
-    if not any(row.startswith(begin) and row.endswith(end) for row in page("tables.md").splitlines()):
-        yield f"docs/tables.md: add the row {begin}CONTENT{end}"
+    if not any(row.startswith(begin) and row.endswith(end) for row in page("reference/tables.md").splitlines()):
+        yield f"docs/reference/tables.md: add the row {begin}CONTENT{end}"
     if f"up to {len(TYPES)} tables" not in page("tables.md"):
         yield f"docs/tables.md: snapkit shows up to {len(TYPES)} tables"
     if parse(kind.since)[:2] not in KNOWN:
@@ -120,7 +120,7 @@ def test_an_incomplete_definition_is_explained() -> None:
         "position",
         "event",
         "Namespace has no field Nmae",
-        "docs/tables.md",
+        "docs/reference/tables.md",
         "snapshot/release.py",
     ]
 
