@@ -126,7 +126,7 @@ def test_recipients_may_be_files_and_have_commas_between_them(tmp_path: Path, mo
 @pytest.mark.slow
 @pytest.mark.parametrize("confirm", ["", CONFIRM], ids=["prompt", "unattended"])
 def test_an_attended_run_stops_once_for_the_disks_to_unpack(cluster, monkeypatch, confirm) -> None:
-    unpack = OperatorStep("On client1, unpack the data.", "tar", node="client1")
+    unpack = OperatorStep("On client1, unpack the data.", "tar", node="client1", kind="unpack")
     monkeypatch.setattr("snapkit.restore.procedure.next_steps", lambda *_: [unpack])
     monkeypatch.setattr("snapkit.restore.clients.client_probe.probe_clients", lambda *_: [Probed("c", "id", "accepts")])
     monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda _: CONFIRM)
@@ -135,7 +135,7 @@ def test_an_attended_run_stops_once_for_the_disks_to_unpack(cluster, monkeypatch
     if not confirm:
         with pytest.raises(SnapshotError, match="has to be unpacked"):
             run.wait_for_clients()
-    assert f"1. {unpack.text}" in run.wait_for_clients().details
+    assert "1. Unpack 1 saved disk on client1: step 1 of the commands." in run.wait_for_clients().details
 
 
 # -- the raised index
