@@ -51,15 +51,16 @@ def test_05_follows_a_job_and_reads_each_chosen_file_once(shell, monkeypatch):
     assert all(finding.title in report for finding in shell.user_ns["found"].finding_list)
 
 
-def test_05_names_no_token_for_a_change_that_is_not_urgent_until_it_is_chosen(shell):
+def test_05_follows_a_change_and_lists_the_ways_in_although_nothing_is_urgent(shell):
     Path("backups").mkdir()
     for path in WEEK[:2]:
         shutil.copy(path, "backups")
     text = run(shell, "05-forensics", {"backups": "backups"})
     assert shell.user_ns["found"].finding_list
-    assert "set finding or job" in text
-    assert "<th>AccessorID</th>" not in text
-    assert "rotate" not in shell.user_ns, "and it shows no lock-out"
+    assert "may well be approved work" in text
+    assert "shop/web" in set(shell.user_ns["differences"].Name)
+    assert "anonymous" in set(shell.user_ns["objects"].Label)
+    assert "nomad acl" not in text
 
 
 def test_05_shows_the_change_beside_the_token(shell):
