@@ -69,7 +69,9 @@ def test_links_work_on_a_code_host(page: str) -> None:
 
 
 def test_the_page_of_tables_matches_the_schema() -> None:
-    rows = re.findall(r"^\| `(\w+)` \| ([^|]*) \| [^|]+ \| (\w+) \| (\d+) \| ([\d.]+) \|$", read_page("reference/tables"), re.M)
+    rows = re.findall(
+        r"^\| `(\w+)` \| ([^|]*) \| [^|]+ \| (\w+) \| (\d+) \| ([\d.]+) \|$", read_page("reference/tables"), re.M
+    )
     assert rows == [(t.table, ", ".join(t.key), t.name, str(t.byte), t.since) for t in TYPES]
 
 

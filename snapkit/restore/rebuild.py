@@ -2,7 +2,7 @@
 
 `rebuild()` finds the newest state before that point, and lets the user's own Nomad binary apply the log to it, in an
 isolated server. The result differs from the real state only in timestamps that servers set from their clock while
-applying an entry: see `docs/raft-log.md`.
+applying an entry: see `docs/reference/actions.md`.
 
 For a damaged directory, the result is the newest state that needs no lost entry.
 """

@@ -31,7 +31,7 @@ def is_dropped_node_event(operation, truth):
     return len(events) == KEPT_NODE_EVENTS and events[1]["CreateIndex"] > operation.index_after
 
 
-#: What snapshots can't show -> whether an operation is such a write. docs/investigate.md lists them by these names.
+#: What snapshots can't show -> whether an operation is such a write. docs/reference/actions.md has these names.
 KNOWN_GAPS = {
     "releasing a lock": lambda operation, truth: operation.verb == "unlock",
     "a purge whose evaluation was collected": is_purge_without_evaluation,

@@ -21,7 +21,7 @@ TOLERANCE = 1.0  # seconds: Nomad records some times in whole seconds
 BY_NOMAD = ("launched", "rolled back", "copied", "collected", "re-encrypted")
 DELETIONS = ("deleted", "purged", "collected")
 HEDGE = re.compile(r"perhaps|or somebody")
-#: The verbs that the log has no row for, as docs/raft-log.md says.
+#: The verbs that the log has no row for, as docs/reference/actions.md says.
 NOT_IN_THE_LOG = ("gc", "force", "evaluate", *NODE_CHANGES)
 NODE_SETTING = re.compile("NodeClass|Datacenter|HostVolumes|Meta")
 

@@ -11,7 +11,7 @@ from tests.histories.truth import ROOT_TOKEN, content, differing_paths
 from tests.support import agents
 
 ADDED_TOKEN = "5eed0000-0000-4000-8000-00000000000b"
-#: What a replay can't reproduce, as docs/raft-log.md says. Reading a policy fills in its RulesJSON.
+#: What a replay can't reproduce, as docs/reference/actions.md says. Reading a policy fills in its RulesJSON.
 NOT_REPLAYED = re.compile("Launch|RequireProgressBy|RulesJSON")
 #: What Nomad assigns anew when an object is written.
 NOT_RECOVERED = re.compile(r"\.(ID|AccessorID|SecretID|Lock|VersionTag)\b")

@@ -48,7 +48,7 @@ def test_the_log_alone_shows_that_a_job_was_collected(tmp_path):
 
 
 def test_the_manual_lists_every_known_gap():
-    page = (ROOT / "docs/investigate.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/reference/actions.md").read_text(encoding="utf-8")
     assert [gap for gap in KNOWN_GAPS if f"| {gap} |" not in page] == []
 
 

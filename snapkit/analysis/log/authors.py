@@ -1,7 +1,7 @@
 """Identifies the senders of the requests in a Raft log: users, tasks, nodes, or the servers themselves.
 
 Each entry has the secret of the token that its request was sent with. The owner of the secret is looked up in snapshots
-and in the log itself. `docs/raft-log.md` has the rule for what counts as a user write.
+and in the log itself. `docs/reference/actions.md` has the rule for what counts as a user write.
 
 Source: Nomad's nomad/auth/auth.go, nomad/leader.go, nomad/alloc_endpoint.go, nomad/structs/identity.go.
 """

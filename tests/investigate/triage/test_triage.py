@@ -251,7 +251,7 @@ def test_rules_can_name_each_action() -> None:
     requested = {each.action for each in REQUESTS if each.table and each.sender == "people"}
     replaced = {"", "bootstrapped the ACLs with", "changed the eligibility of"}
     assert (found | requested) - {*BY_NOMAD, *ROUTINE, *replaced} <= set(ACTIONS)
-    page = (ROOT / "docs/triage.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/reference/triage.md").read_text(encoding="utf-8")
     assert [action for action in ACTIONS if f"`{action}`" not in page] == []
 
 
@@ -265,7 +265,7 @@ def test_only_errors_after_the_first_snapshot_fail() -> None:
 
 
 def test_the_documentation_lists_all_fields_of_rules() -> None:
-    page = (ROOT / "docs/triage.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/reference/triage.md").read_text(encoding="utf-8")
     assert re.findall(r"(?m)^\| `([A-Z]\w+)` \| [A-Z]", page) == list(FACTS)
 
 
