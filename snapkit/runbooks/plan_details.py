@@ -19,7 +19,7 @@ def screen_details(screen: PlanScreen, commands_file: Path | None) -> Iterator[D
     yield Table("Jobs", screen.table.columns, screen.table.rows, always_open=True)
     yield from _details(screen.rest)
     yield from screen.table.footnotes
-    yield from _details([*screen.warnings, *with_recipe_file(screen.steps, commands_file)])
+    yield from _details([*screen.relocations, *screen.warnings, *with_recipe_file(screen.steps, commands_file)])
     if commands_file is not None:
         yield f"The commands are in `{commands_file}`."
     elif screen.commands:
@@ -34,7 +34,7 @@ def outcome_details(outcome: Outcome) -> Iterator[Detail]:
     file = write_commands(outcome)
     yield from _details(screen.result)
     yield Table("Jobs that are not back", JOB_COLUMNS, screen.jobs, always_open=True)
-    yield from _details([*screen.warnings, *screen.step_lines(file)])
+    yield from _details([*screen.relocations, *screen.warnings, *screen.step_lines(file)])
     if commands := screen.shown_commands(file):
         yield Code("\n".join(commands))
 

@@ -25,7 +25,7 @@ from snapkit.restore.options import Options
 from snapkit.restore.planning import key_checks, node_effects, preflight, preflight_inputs, replication, token_checks
 from snapkit.restore.planning.impact import MANAGED, Effect
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, RegionServer
-from snapkit.restore.state import after_restore, client_status, state_check
+from snapkit.restore.state import absent_clients, after_restore, client_status, state_check
 from snapkit.restore.sticky.saved_data import data_warnings
 from tests.conftest import path_of
 from tests.restore.test_node_effects import BACKUP, DB, alloc, deploying, effects, job, recorded, state
@@ -114,7 +114,7 @@ def _keys(_):
 @example("preflight", "node-vanishes node-ghost node-secret")
 def _clients(opened):
     live = opened({"nodes": [node("new"), node("same", SecretID="b")]})
-    return preflight._clients(live, opened({"nodes": [node("old"), node("same", SecretID="a")]}))
+    return preflight._clients(inputs_of(), live, opened({"nodes": [node("old"), node("same", SecretID="a")]}))
 
 
 @example("preflight", "data-lost allocs-stop allocs-deleted allocs-ghost new-servers deployment")
@@ -137,10 +137,9 @@ def _history(opened):
         yield from preflight._watchers(friday, thursday)
 
 
-@example("preflight", "autopilot volume-claims region periodic")
+@example("preflight", "autopilot region periodic")
 def _surroundings(opened):
-    claim = dict.fromkeys(("TaskGroupName", "VolumeName", "VolumeID", "Namespace", "JobID"), "x")
-    inputs = inputs_of(autopilot={"MinQuorum": 3}, claims=[claim], region="east")
+    inputs = inputs_of(autopilot={"MinQuorum": 3}, region="east")
     nightly = job("nightly", Region="west", Dispatched=False, ParameterizedJob=None, Stop=False)
     nightly["Periodic"] = {"Enabled": True, "Spec": "@daily"}
     launch = {"Namespace": "default", "ID": "nightly", "Launch": samples.GO_TIME}
@@ -156,6 +155,16 @@ def _objects(_):
 
 
 # -- after the restore
+
+
+@example("preflight", "volume-claims")
+@example("check", "job-stranded")
+def _other_machine(opened):
+    group = {"Name": "g", "Count": 1, "Volumes": {"data": {"Type": "host", "Source": "data", "Sticky": True}}}
+    db = job("db", TaskGroups=[group])
+    backup = opened({"nodes": [node("one")], "jobs": [db], "allocs": [alloc("a", db)]})
+    yield from node_effects.sticky_host_volumes(backup)
+    yield from absent_clients.stranded_jobs(backup, backup, opened({"nodes": [node("new")]}), {"one"})
 
 
 @example("preflight", "federation")

@@ -175,25 +175,6 @@ def test_autopilot_s_settings_are_in_the_plan_and_written_back() -> None:
         assert "CleanupDeadServers false" in found(report, "check.autopilot")[0].message
 
 
-def test_claims_of_sticky_volumes_are_in_the_plan() -> None:
-    claim: dict[str, Any] = {
-        "ID": "5f1b6f0c-6c5b-4c39-8a43-0f0e2d6a1b7c",
-        "Namespace": "shop",
-        "JobID": "db",
-        "TaskGroupName": "main",
-        "AllocID": "0b2d1c7e-49b5-4f0c-9a51-6d6f0d3c8e21",
-        "VolumeID": "b4e3b2a0-6e0f-4d5c-8c1e-2f7a9d0c5b63",
-        "VolumeName": "data",
-        "CreateIndex": 40,
-        "ModifyIndex": 40,
-    }
-    with snapkit.serve(FRIDAY) as cluster:
-        report = preflight(answering(cluster, **{"/volumes/claims": [claim]}), FRIDAY)
-    (finding,) = found(report, "preflight.volume-claims")
-    assert finding.place == "job shop/db"
-    assert claim["VolumeID"] in finding.message
-
-
 def test_evaluations_that_wait_on_purpose_are_no_problem() -> None:
     later = forge.go_time(62_135_596_800 + int((NOW + timedelta(hours=1)).timestamp()))
     new = {"ID": b"c0a5b6f0-4c39-8a43-0f0e-2d6a1b7c0b2d", "Status": b"pending", "WaitUntil": later}

@@ -164,7 +164,7 @@ def test_a_lost_node_and_a_failed_deployment_are_in_the_row():
     }
     tables = {"nodes": [replaced], "deployments": [failed | WRITTEN], "job_versions": [job("web")]}
     plan = plan_of(state([alloc("new", job("web"))]), state([alloc("old", job("web"), node="replaced")], **tables))
-    assert rows(plan)["web"][4] == "until moved off replaced (a), failed deployment"
+    assert rows(plan)["web"][4] == "until moved off replaced, failed deployment"
     assert "    nomad job history -namespace=default -p web" in plan.to_text().splitlines()
 
 

@@ -172,10 +172,10 @@ def test_a_missing_keyring_is_named() -> None:
     with_keystore = preflight_of(FRIDAY, MONDAY_1_8, keystore=KEYSTORE_1_8)
     assert with_keystore.ok
     assert found(with_keystore, "preflight.key-in-keystore") == [f"{need}the live servers do not use it."]
-    for keystore, check in (KEYSTORE_1_8, "preflight.key-on-disk"), (None, "preflight.key-missing"):
+    for keystore, expected in (KEYSTORE_1_8, "preflight.key-on-disk"), (None, "preflight.key-missing"):
         same = preflight_of(TUESDAY_1_8, MONDAY_1_8, serve={"version": "1.8.4", "keystore": keystore})
         assert same.ok
-        assert [each.check for each in same.finding_list if each.place == f"root key {KEY_1_8}"] == [check]
+        assert [each.check for each in same.finding_list if each.place == f"root key {KEY_1_8}"] == [expected]
 
 
 def test_a_missing_key_after_an_upgrade_is_named() -> None:
@@ -1142,7 +1142,8 @@ def test_check_names_a_token_that_the_restored_state_lacks() -> None:
     assert [(finding.check, finding.advice) for finding in report.finding_list] == [
         (
             "check.unreadable",
-            "To go on, set NOMAD_TOKEN to a management token from the restored state, and check again with resume_restore()",
+            "To go on, set NOMAD_TOKEN to a management token from the restored state, "
+            "and check again with resume_restore()",
         )
     ]
 

@@ -27,6 +27,7 @@ from snapkit.restore.messages import (
     nomad_command,
     put_disk_command,
 )
+from snapkit.restore.outcome.other_regions import region_steps
 from snapkit.restore.state import client_status
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
@@ -47,7 +48,7 @@ def next_steps(replacement: Replacement, checked: Checked) -> list[OperatorStep]
     kinds = [step.kind for step in steps]
     if "restart agents" in kinds:
         steps.insert(kinds.index("restart agents"), drain_caveat())
-    return steps
+    return [*steps, *region_steps(replacement, checked)]
 
 
 def _with_following_clients(replacement: Replacement, checked: Checked, workloads: Workloads) -> list[OperatorStep]:

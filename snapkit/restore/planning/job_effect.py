@@ -12,6 +12,8 @@ from snapkit.restore.planning.impact import ChangeKind
 JobState: TypeAlias = Literal["running", "down", "idle", "stopped", "finished", "absent", "unknown"]
 #: `pinned-port` is the static port of a job that can't move to another node.
 RestartReason: TypeAlias = Literal["pinned-port", "static-port", "csi-claim", "predecessor"]
+#: `at once` and `on schedule` happen even if the clients return.
+RelocationKind: TypeAlias = Literal["placed", "runs again", "no client", "not replaced", "at once", "on schedule"]
 
 
 class _Value(msgspec.Struct, frozen=True, omit_defaults=True, repr_omit_defaults=True):
@@ -75,6 +77,25 @@ class DeploymentEffect(_Value, frozen=True):
     command: str
 
 
+class Relocation(_Value, frozen=True):
+    """What Nomad does with a task group if the backup's clients that are not connected never return."""
+
+    kind: RelocationKind
+    group: str
+    nodes: tuple[str, ...] = ()  #: The names of the first few clients that fit
+    node_count: int = 0  #: Of all that fit
+    needs: tuple[str, ...] = ()  #: Its certain obstacles, such as `the datacenter home`
+    leaves_data: bool = False  #: Whether it has a sticky disk or a writable host volume
+
+    @property
+    def where(self) -> str:
+        """Such as ` on a or b`. Empty if no client fits."""
+        if self.node_count > len(self.nodes):
+            return f" on any of {self.node_count:,} clients"
+        separator = ", " if self.kind == "at once" else " or "
+        return f" on {separator.join(self.nodes)}" if self.nodes else ""
+
+
 class JobEffect(_Value, frozen=True):
     """The effect of a restore on one job."""
 
@@ -101,6 +122,7 @@ class JobEffect(_Value, frozen=True):
     csi_claims: CsiClaims | None = None
     volumes: tuple[VolumeEffect, ...] = ()
     deployment: DeploymentEffect | None = None
+    relocations: tuple[Relocation, ...] = ()
 
     @property
     def key(self) -> tuple[str, str]:
@@ -144,4 +166,4 @@ class JobEffect(_Value, frozen=True):
         """Whether more happens to it than the deletion of finished allocations."""
         allocations = self.stopping, self.disconnected, self.dead, self.on_lost_nodes
         states = self.definition, self.may_be_replaced, self.starts_again, self.ends, self.deployment
-        return any((*allocations, *states, self.disks, self.volumes))
+        return any((*allocations, *states, self.disks, self.volumes, self.relocations))

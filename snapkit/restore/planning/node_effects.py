@@ -32,6 +32,7 @@ from snapkit.restore.planning.job_effect import (
     StickyDisk,
     VolumeEffect,
 )
+from snapkit.restore.planning.relocation import Relocator
 from snapkit.snapshot import Snapshot
 
 DATA_LOST = "preflight.data-lost"
@@ -67,6 +68,27 @@ def client_names(backup: Snapshot) -> list[str]:
     return sorted({node.Name for node in Evidence(backup).nodes.values() if node.Status != "down"})
 
 
+def absent_clients(live: Snapshot, backup: Snapshot) -> list[str]:
+    return Relocator(Evidence(backup), Evidence(live).nodes.values()).absent_clients
+
+
+def sticky_host_volumes(backup: Snapshot) -> Iterator[Finding]:
+    """Yield a warning for each sticky host volume of a backup's jobs. Snapshots lack their claims."""
+    restored = Evidence(backup)
+    for key, job in _stored_jobs(backup).items():
+        for group in job.TaskGroups or ():
+            sticky = [volume.Source for volume in group.volumes if volume.Type == "host" and volume.Sticky]
+            if not sticky:
+                continue
+            live = [each for each in restored.allocs_of.get(key, ()) if each.is_live and each.TaskGroup == group.Name]
+            where = f" on {listed(_node_names(live, restored), MAX_LISTED)}" if live else ""
+            message = (
+                f"The group {group.Name} has the sticky host volume {', '.join(sticky)}{where}. "
+                "The backup lacks the claim, so its next allocation may get another, empty volume."
+            )
+            yield CHECKS["preflight.volume-claims"].finding(job_place(key), message)
+
+
 class _Prediction:
     """The differences between two states, by job."""
 
@@ -81,6 +103,7 @@ class _Prediction:
         self._removed = _by_job(_removed(now, restored))
         self._dead = {} if are_new_servers else _by_job(_dead_allocations(now, restored))
         self._on_lost_nodes = {} if are_new_servers else _by_job(_on_lost_nodes(now, restored))
+        self._relocations = Relocator(restored, now.nodes.values()).by_job()
         self._disk_holders = _by_job(_disk_holders(now, restored))
         self._deployments = {
             each.job: DeploymentEffect(each.status, each.prediction, *each.way_out)
@@ -126,6 +149,7 @@ class _Prediction:
             csi_claims=_csi_claims(unseen or dead, restored),
             volumes=tuple(dict.fromkeys(self._volumes_of(key))),
             deployment=self._deployments.get(key),
+            relocations=self._relocations.get(key, ()),
         )
 
     def _running(self, key: JobKey) -> list[Alloc]:

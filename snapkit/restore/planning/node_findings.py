@@ -30,7 +30,6 @@ DISCONNECTED = (
     "These clients are disconnected, and Nomad will no longer list these allocations. So that none runs twice, "
     "snapkit restarts such a service or batch job only when its client is back, or if you name the job"
 )
-LOST_NODES = "These nodes are gone. Nomad notices that after about 5 minutes, and then replaces the allocations"
 #: The reason for the restart of an agent -> whether the job will or may be down until then, and why.
 _RESTARTS: Mapping[RestartReason, tuple[str, str]] = {
     "pinned-port": ("will", "static port"),
@@ -127,7 +126,7 @@ def _dead_allocations(jobs: Sequence[JobEffect]) -> Iterator[Finding]:
         if lost := job.on_lost_nodes:
             nodes = _names(lost.nodes)
             message = f"{counted(lost.count, 'allocation')} will not run, because the backup has them on {nodes}."
-            yield check.finding(job_place(job.key), message, LOST_NODES)
+            yield check.finding(job_place(job.key), message, "If such a node is gone for good, purge it")
 
 
 def _restart_advice(job: JobEffect, any_waits_for_data: bool) -> str:

@@ -29,7 +29,7 @@ from snapkit.findings import Finding, Report, fragment
 from snapkit.restore.options import Options, PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, PARTICIPLES, Effect
 from snapkit.restore.planning.job_effect import JobEffect
-from snapkit.restore.planning.node_effects import client_names
+from snapkit.restore.planning.node_effects import absent_clients, client_names
 from snapkit.restore.planning.plan_content import PlannedArchive, PlannedCluster
 from snapkit.restore.planning.preflight import are_new_servers, predict, run_checks
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs
@@ -348,6 +348,7 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         "empty": not live.records("jobs") and not live.records("variables"),
         "secondary": inputs.is_secondary,
         "followers": inputs.followers,
+        "absent_clients": absent_clients(live, backup),
     }
     predicted = predict(live, backup, is_secondary=inputs.is_secondary)
     report = run_checks(inputs, predicted)

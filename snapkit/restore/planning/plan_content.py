@@ -39,6 +39,7 @@ class PlannedCluster(TypedDict, total=False):
     empty: bool  #: Whether it has no jobs and no variables
     secondary: bool  #: Whether the region replicates its ACLs from another one
     followers: list[str]  #: The regions that may replicate from this one
+    absent_clients: list[str]  #: The names of those that are ready in the backup, and not connected
 
 
 class PlanContent(Protocol):

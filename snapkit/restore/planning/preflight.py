@@ -27,9 +27,9 @@ from snapkit.restore.options import Options, PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, VOLUME_MESSAGES, ChangeKind, Effect, effects
 from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.key_checks import key_findings
-from snapkit.restore.planning.node_effects import has_ready_clients, job_effects
+from snapkit.restore.planning.node_effects import has_ready_clients, job_effects, sticky_host_volumes
 from snapkit.restore.planning.node_findings import node_findings
-from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs, release, settings_text
+from snapkit.restore.planning.preflight_inputs import NO_ACLS, PreflightInputs, collect_inputs, release, settings_text
 from snapkit.restore.planning.replication import federation_findings, is_replicated
 from snapkit.restore.planning.token_checks import token_findings
 from snapkit.snapshot import Snapshot
@@ -83,9 +83,9 @@ def run_checks(inputs: PreflightInputs, predicted: Predicted | None = None) -> R
     if backup is not None:
         jobs = backup.table("jobs", ["Region", "Stop"])
         findings += [*key_findings(inputs, backup), *_region(inputs, jobs), *federation_findings(inputs)]
-        findings += _periodic(backup, jobs, inputs.now)
+        findings += [*_periodic(backup, jobs, inputs.now), *sticky_host_volumes(backup)]
         if live is not None:
-            findings += [*_recovery_point(inputs, live, backup), *_clients(live, backup)]
+            findings += [*_recovery_point(inputs, live, backup), *_clients(inputs, live, backup)]
             findings += [*_watchers(live, backup), *_unsaved(inputs)]
             changes, on_jobs = predicted or predict(live, backup, is_secondary=inputs.is_secondary)
             has_unknown_clients = are_new_servers(live, backup) and has_ready_clients(backup)
@@ -250,19 +250,19 @@ def _unsaved(inputs: PreflightInputs) -> Iterator[Finding]:
     if inputs.autopilot:
         message = f"The settings are: {settings_text(inputs.autopilot)}."
         yield CHECKS["preflight.autopilot"].finding("Autopilot", message)
-    for claim in inputs.claims:
-        message = f"The group {claim['TaskGroupName']} has the volume {claim['VolumeName']} ({claim['VolumeID']})."
-        yield CHECKS["preflight.volume-claims"].finding(f"job {claim['Namespace']}/{claim['JobID']}", message)
 
 
-def _clients(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
+def _clients(inputs: PreflightInputs, live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
     live_nodes = _nodes_by_id(live)
     backup_nodes = _nodes_by_id(backup)
+    advice = ""
+    if inputs.token != NO_ACLS and release(inputs.target) < (1, 11):
+        advice = "With ACLs up to Nomad 1.10, its agent needs a restart after the restore"
     for node_id, node in live_nodes.items():
         if node_id not in backup_nodes:
             if node.Status != "down":
                 message = f"The client {node.Name} is {node.Status}, and not in the backup."
-                yield CHECKS["preflight.node-vanishes"].finding(f"node {node_id}", message)
+                yield CHECKS["preflight.node-vanishes"].finding(f"node {node_id}", message, advice)
         elif node.SecretID != backup_nodes[node_id].SecretID:
             message = f"The client {node.Name} has a different secret than in the backup."
             yield CHECKS["preflight.node-secret"].finding(f"node {node_id}", message)

@@ -60,7 +60,6 @@ class PreflightInputs:
     regions: list[str] = field(default_factory=list)  # all regions that the servers know
     authoritative: str = ""  # the authoritative region; empty if unknown
     autopilot: dict[str, Any] = field(default_factory=dict)  # Autopilot's settings; empty if unknown
-    claims: list[dict[str, Any]] = field(default_factory=list)  # the claims of task groups on sticky host volumes
     findings: list[Finding] = field(default_factory=list)  # the findings so far
 
     @property
@@ -253,17 +252,14 @@ def settings_text(autopilot: Mapping[str, Any]) -> str:
 
 
 def _query_unsaved(inputs: PreflightInputs) -> None:
-    """Read what a restore discards and snapshots lack: Autopilot's settings, and sticky host volume claims."""
+    """Read what a restore discards and snapshots lack: Autopilot's settings."""
     stale = not inputs.leader
     try:
         inputs.autopilot = autopilot_settings(inputs.client, stale=stale)
-        claims = inputs.client.find("/v1/volumes/claims", namespace="*", stale=stale)
-        if claims is not None:  # Nomad has them since 1.10
-            inputs.claims = list(claims.value or ())
     except PermissionDeniedError:
         pass  # the token check reports it
     except (ClusterError, AttributeError) as error:
-        message = f"Autopilot's settings and the claims of sticky volumes are unknown ({error})"
+        message = f"Autopilot's settings are unknown ({error})"
         inputs.add("preflight.untold", message)
 
 

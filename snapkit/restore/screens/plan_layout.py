@@ -31,6 +31,7 @@ class PlanScreen:
     losses: Sequence[Line]  # the objects without a row that are deleted or overwritten
     table: JobTable
     rest: Sequence[Line]  # the jobs and objects without a row
+    relocations: Sequence[Line]  # what happens without the clients that are not connected
     warnings: Sequence[Line]
     steps: Sequence[Line]
     commands: Sequence[str]  # those that keep the sticky data
@@ -56,6 +57,7 @@ class PlanScreen:
             [*laid_out(self.losses, width)],
             [*self._table_lines(width), *laid_out(self.rest, width)],
             [*laid_out(map(Line, self.table.footnotes), width)],
+            [*laid_out(self.relocations, width)],
             [*laid_out(self.warnings, width)],
             [*laid_out(with_recipe_file(self.steps, file), width), *self._command_lines(file, all_commands, width)],
             [*laid_out([*self.alternative, Line(self.decision)], width)],

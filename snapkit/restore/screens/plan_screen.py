@@ -22,6 +22,7 @@ from snapkit.restore.planning.plan_content import PlanContent
 from snapkit.restore.screens.lines import Line
 from snapkit.restore.screens.numbering import steps_on_new_servers
 from snapkit.restore.screens.plan_layout import PlanScreen
+from snapkit.restore.screens.plan_relocations import is_on_other_machines, plan_relocations, relocation_lines
 from snapkit.restore.screens.plan_table import JobTable, job_names, job_table
 from snapkit.restore.screens.plan_warnings import (
     deployment_lines,
@@ -74,6 +75,8 @@ def plan_screen(
     commands = _commands(plan.jobs)
     steps = list(_steps(plan.jobs, "A rollback does not bring deleted disks back.", "Restore."))
     if has_unknown_clients(plan):
+        if is_on_other_machines(plan):
+            steps.append(Line("Unless the backup's clients will connect to these servers, only step 2 applies."))
         steps += steps_on_new_servers(plan)
     if any(job.possible_disks for job in plan.jobs):
         commands = [*sticky_recipe(location, plan.archive["sha256"], plan.archive.get("clients", ())), *commands]
@@ -84,6 +87,7 @@ def plan_screen(
         losses=objects.losses,
         table=table,
         rest=_rest(plan.jobs, table, objects.others, every_job),
+        relocations=list(plan_relocations(plan, every_job=every_job)),
         warnings=[
             *deployment_lines(plan.jobs),
             *objects.warnings,
@@ -114,6 +118,7 @@ def rollback_screen(
         losses=objects.losses,
         table=table,
         rest=_rest(jobs, table, objects.others, can_unfold=False),
+        relocations=list(relocation_lines(jobs, ())),
         warnings=[*deployment_lines(jobs), *objects.warnings],
         steps=list(_steps(jobs, "Do steps 1 and 2 in another terminal.", "Roll back.")),
         commands=_commands(jobs),
@@ -129,8 +134,10 @@ def has_unknown_clients(plan: PlanContent) -> bool:
 
 
 def expected_checks(plan: PlanContent) -> Collection[str]:
-    """Return the checks whose warnings only follow from the fact that the servers are new and empty."""
-    return _EXPECTED_IF_EMPTY if _is_empty_cluster(plan) else ()
+    """Return the checks whose warnings only follow from the fact that the servers or the clients are new."""
+    if _is_empty_cluster(plan):
+        return _EXPECTED_IF_EMPTY
+    return ("preflight.node-ghost",) if is_on_other_machines(plan) else ()
 
 
 def _is_empty_cluster(plan: PlanContent) -> bool:
@@ -160,7 +167,7 @@ def _preface(plan: PlanContent) -> Iterator[Line]:
         yield Line("The servers get the backup's cluster ID, clients, ACLs and keys.")
     else:
         yield Line("All newer writes are reverted, ACL tokens included.")
-    if has_unknown_clients(plan) and any(job.now != "unknown" for job in plan.jobs):
+    if has_unknown_clients(plan) and any(job.now != "unknown" or job.relocations for job in plan.jobs):
         yield Line("These servers can't see what the backup's clients run, so their jobs have the worst case.")
     elif has_unknown_clients(plan):
         yield Line("What runs now is unknown. A row applies only IF its job was released or rescheduled since.")
@@ -279,15 +286,30 @@ def _decision(plan: PlanContent) -> str:
     if not plan.jobs:
         return f"{plan.summary}. {_data_loss_of_findings(plan)}".strip()
     if not has_unknown_clients(plan):
-        return _consequences(plan.jobs, plan.effects)
+        return " ".join([_consequences(plan.jobs, plan.effects), *_without_clients(plan.jobs)])
     restored = sum(job.definition == "comes back" for job in plan.jobs)
     sentences = [f"{_subject(restored, 'job', 'come')} back."] if restored else []
     if any(job.running or job.disks for job in plan.jobs):  # The servers have jobs of their own.
         sentences.insert(0, _consequences(plan.jobs, plan.effects))
+    sentences += _without_clients(plan.jobs)
+    if is_on_other_machines(plan) and not any(job.possible_disks for job in plan.jobs):
+        return " ".join(sentences)
     if possible := sum(len(job.possible_disks) for job in plan.jobs):
         sentences.append(f"{counted(possible, 'sticky disk')} may be DELETED unless saved.")
     sentences.append("Jobs stopped since start again. Newer tasks will stop, and new jobs vanish: collect their files.")
     return " ".join(sentences)
+
+
+def _without_clients(jobs: Sequence[JobEffect]) -> Iterator[str]:
+    starting = sum(any(each.nodes for each in job.relocations) for job in jobs)
+    down = sum(any(not each.nodes for each in job.relocations) for job in jobs)
+    parts = []
+    if starting:
+        parts.append(f"{_subject(starting, 'job', 'start')} on the connected ones")
+    if down:
+        parts.append(f"{_subject(down, 'job', 'stay')} DOWN")
+    if parts:
+        yield f"If the missing clients do not return, {', and '.join(parts)}."
 
 
 def _consequences(jobs: Sequence[JobEffect], effects: Sequence[Effect]) -> str:

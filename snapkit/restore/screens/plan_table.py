@@ -11,14 +11,20 @@ from typing import NamedTuple
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit.restore.messages import FREE_CSI_VOLUME
 from snapkit.restore.planning.impact import VOLUME_MESSAGES
-from snapkit.restore.planning.job_effect import AgentRestart, Allocations, JobEffect
-from snapkit.restore.planning.node_findings import DISCONNECTED, LOST_NODES
+from snapkit.restore.planning.job_effect import AgentRestart, Allocations, JobEffect, RelocationKind
+from snapkit.restore.planning.node_findings import DISCONNECTED
 
 MAX_ROWS = 25  # Above this, jobs with the same consequences share a row.
 MAX_NAMES = 3  # in a cell
 MARKS = "!~+-"  # loses something or needs the operator, changes, comes back, stops
 _CSI_NOTE = f"If it stays down, {FREE_CSI_VOLUME}."
 _BATCH_NOTE = "A batch job may have finished its work. snapkit restarts it only if you name it."
+#: For the jobs on clients that are not connected, the worst first.
+_WITHOUT_CLIENT: Mapping[RelocationKind, str] = {
+    "no client": "DOWN without its client",
+    "not replaced": "DOWN without its client",
+    "runs again": "RUNS AGAIN without its client",
+}
 _VOLUME_NOUNS = {"csi_volumes": "CSI volume", "host_volumes": "host volume"}
 
 
@@ -103,9 +109,14 @@ def _is_deleted(job: JobEffect) -> bool:
     return job.definition == "goes away"
 
 
+def _without_client(job: JobEffect) -> str:
+    kinds = {relocation.kind for relocation in job.relocations}
+    return next((text for kind, text in _WITHOUT_CLIENT.items() if kind in kinds), "")
+
+
 def _mark(job: JobEffect) -> str:
     needs_operator = job.deployment or (job.agent_restart and not job.may_be_replaced)
-    if _risks_data(job) or _is_deleted(job) or needs_operator:
+    if _risks_data(job) or _is_deleted(job) or needs_operator or _without_client(job):
         return "!"
     if job.ends or job.after == "absent":
         return "-"
@@ -165,8 +176,11 @@ def _downtime(job: JobEffect) -> Iterator[_Phrase]:
         text = "MAY KEEP RUNNING" if job.ends else "MAY RUN TWICE"
         yield _Phrase(f"{text} on {listed(job.disconnected.nodes, MAX_NAMES)}", text, f"{DISCONNECTED}.")
 
+    without_client = _without_client(job)
     if job.ends:
         yield _Phrase("for good")
+    elif without_client:
+        yield _Phrase(without_client)
     elif job.may_be_replaced:
         yield from _downtime_on_new_servers(job)
     elif job.dead:
@@ -174,8 +188,8 @@ def _downtime(job: JobEffect) -> Iterator[_Phrase]:
     elif not (job.on_lost_nodes or job.disconnected):
         yield from _downtime_without_restart(job)
 
-    if lost := job.on_lost_nodes:
-        yield _Phrase(f"until moved off {listed(lost.nodes, MAX_NAMES)}", "until moved", f"{LOST_NODES}.")
+    if (lost := job.on_lost_nodes) and not without_client:
+        yield _Phrase(f"until moved off {listed(lost.nodes, MAX_NAMES)}", "until moved")
     if job.deployment:
         yield _Phrase(f"{job.deployment.status} deployment")
 
@@ -222,11 +236,13 @@ def _downtime_on_new_servers(job: JobEffect) -> Iterator[_Phrase]:
     elif job.type == "system" and not (job.possible_disks or job.csi_claims):
         yield _Phrase("each node, at its restart")  # which also frees its static ports
         return
+    elif job.possible_disks:
+        yield _Phrase("until data is back")
     else:
-        yield _Phrase("until data is back" if job.possible_disks else "until restarted")
+        yield _Phrase("until moved or restarted" if job.relocations else "until restarted")
     if job.agent_restart and job.agent_restart.reason != "csi-claim":
         note = "Its node's agent needs a second restart, listed last."
-        yield _Phrase("longer" if job.agent_restart.reason == "pinned-port" else "maybe longer", footnote=note)
+        yield _Phrase("second restart" if job.agent_restart.reason == "pinned-port" else "maybe longer", footnote=note)
     if job.csi_claims:
         yield _Phrase("maybe longer", footnote=_CSI_NOTE)
 

@@ -46,6 +46,7 @@ from snapkit.restore.planning.preflight import decreased_indexes
 from snapkit.restore.planning.preflight_inputs import AUTOPILOT, autopilot_settings, settings_text
 from snapkit.restore.planning.replication import is_replicated
 from snapkit.restore.planning.token_checks import way_to_access
+from snapkit.restore.state.absent_clients import stranded_jobs
 from snapkit.snapshot import Snapshot
 
 BLOCKED = "check.blocked"
@@ -152,6 +153,8 @@ def check_cluster(
             findings += _counts(drift, live, expected)
             findings += _variables(client, expected, live)
             findings += _nodes(live, expected, before, silent)
+            if before is not None:
+                findings += stranded_jobs(live, expected, before, silent)
             findings += _evaluations(live, expected, now)
             blocked = sorted(_blocked(live) - _blocked(expected))
             findings += blocked_findings(blocked)

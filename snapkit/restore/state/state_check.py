@@ -19,6 +19,7 @@ from snapkit.restore.planning.impact import Effect, effects
 from snapkit.restore.planning.node_effects import DATA_LOST, deleted_data
 from snapkit.restore.planning.preflight import limit_findings
 from snapkit.restore.planning.preflight_inputs import RegionServer, region_servers
+from snapkit.restore.planning.replication import compare_regions
 from snapkit.restore.state.after_restore import Checked, check_cluster
 from snapkit.restore.state.client_status import advice_to_restart
 from snapkit.restore.state.planned_stops import stopped_as_planned
@@ -43,6 +44,7 @@ def compare_state(replacement: Replacement) -> Checked:
             work=work_before(replacement.saved),
             following=replacement.following,
             may_have_newer=bool(restart_advice),
+            is_secondary=run.plan.live.get("secondary", False),
             autopilot=autopilot,
             timeout=run.timeout,
             now=run.options.now,
@@ -54,6 +56,7 @@ def compare_state(replacement: Replacement) -> Checked:
             checked = replace(checked, report=replace(checked.report, finding_list=(other,)))
         else:
             findings = [*compare_named_servers(replacement), *_deleted_data(replacement)]
+            findings += compare_regions(run.find_client(), run.plan.live.get("followers", ()))
             checked = checked.with_findings([*findings, *restart_advice])
         checked = checked.with_findings(_unsaved_writes(replacement))
         details |= journal_details(checked)

@@ -1,0 +1,82 @@
+"""The part of a plan's screen that says what happens on the connected clients if the others do not return."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+
+from snapkit._internal.display.text import counted, listed
+from snapkit.restore.planning.job_effect import JobEffect, Relocation, RelocationKind
+from snapkit.restore.planning.plan_content import PlanContent
+from snapkit.restore.screens.lines import Line
+from snapkit.restore.screens.plan_table import job_names
+
+MAX_LISTED = 8  # names in a line, and lines of one kind
+_IF_GONE: Mapping[RelocationKind, str] = {
+    "no client": "NO CLIENT FITS",
+    "not replaced": "NOT REPLACED until you purge its node",
+    "runs again": "batch work WILL RUN AGAIN",
+    "placed": "will be placed",
+}
+_IN_ANY_CASE: Mapping[RelocationKind, str] = {"at once": "will start", "on schedule": "will be launched on schedule"}
+
+
+def is_on_other_machines(plan: PlanContent) -> bool:
+    """Whether the servers have clients, and none of them is one of the backup."""
+    absent = set(plan.live.get("absent_clients", ()))
+    return absent >= set(plan.archive.get("clients", ())) and any(job.relocations for job in plan.jobs)
+
+
+def plan_relocations(plan: PlanContent, *, every_job: bool = False) -> Iterator[Line]:
+    absent = plan.live.get("absent_clients", [])
+    if is_on_other_machines(plan):
+        yield Line(f"None of the backup's clients ({listed(absent, MAX_LISTED)}) is connected.", "warning")
+    yield from relocation_lines(plan.jobs, absent, every_job=every_job)
+    if is_on_other_machines(plan) and plan.has_new_servers:
+        yield Line("If this is a copy of production, these jobs use production's secrets.", "warning")
+
+
+def relocation_lines(jobs: Sequence[JobEffect], absent: Sequence[str], *, every_job: bool = False) -> Iterator[Line]:
+    if_gone = list(_lines(jobs, _IF_GONE, every_job))
+    in_any_case = list(_lines(jobs, _IN_ANY_CASE, every_job))
+    if if_gone:
+        subject = f"{absent[0]} does" if len(absent) == 1 else f"{listed(absent, MAX_LISTED) or 'their clients'} do"
+        yield Line(f"If {subject} not return, after about 5 minutes:")
+        yield from if_gone
+    if in_any_case:
+        yield Line("Without waiting for any client:")
+        yield from in_any_case
+    if if_gone or in_any_case:
+        yield Line("Free capacity and free ports were not checked.")
+
+
+def _lines(jobs: Sequence[JobEffect], headings: Mapping[RelocationKind, str], every_job: bool) -> Iterator[Line]:
+    for kind, heading in headings.items():
+        groups = list(_by_result(jobs, kind).items())
+        shown = groups if every_job else groups[:MAX_LISTED]
+        for (where, remark), names in shown:
+            most = len(names) if every_job else MAX_LISTED
+            yield Line(f"{heading}{where}: {listed(names, most)}{remark}", "item")
+        if omitted := sum(len(names) for _, names in groups[len(shown) :]):
+            yield Line(f"{heading}: {counted(omitted, 'more job')}", "item")
+
+
+def _by_result(jobs: Sequence[JobEffect], kind: RelocationKind) -> Mapping[tuple[str, str], list[str]]:
+    """Return the names of jobs by their clients and their remark. A job whose groups differ is named by group."""
+    names = job_names(jobs)
+    groups = defaultdict(list)
+    for job in jobs:
+        results = {(each.kind, each.where, _remark(each)) for each in job.relocations}
+        is_uniform = len(results) == 1
+        for each in job.relocations[:1] if is_uniform else job.relocations:
+            if each.kind == kind:
+                name = names[job.key] if is_uniform else f"{names[job.key]} (group {each.group})"
+                groups[each.where, _remark(each)].append(name)
+    return groups
+
+
+def _remark(relocation: Relocation) -> str:
+    remarks = [f"needs {need}" for need in relocation.needs]
+    if relocation.leaves_data:
+        remarks.append("WITHOUT the data on the old node")
+    return f" ({'; '.join(remarks)})" if remarks else ""

@@ -1,0 +1,49 @@
+"""After a restore, names the jobs that stay down or run again if the clients that are not connected never return."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from snapkit._internal.display.text import listed
+from snapkit.analysis.health.evidence import Evidence
+from snapkit.client.upload_result import last_writes
+from snapkit.findings import Finding
+from snapkit.restore.messages import CHECKS
+from snapkit.restore.planning.job_effect import Relocation
+from snapkit.restore.planning.node_effects import job_place
+from snapkit.restore.planning.relocation import Relocator
+from snapkit.snapshot import Snapshot
+
+MAX_LISTED = 5  # clients in a finding
+
+
+def stranded_jobs(live: Snapshot, restored: Snapshot, before: Snapshot, silent: Collection[str]) -> Iterator[Finding]:
+    """`silent` has the IDs of the nodes that Nomad lists as ready, and that do not respond."""
+    nodes = Evidence(before).nodes | Evidence(live).nodes  # A new client may not have registered again yet.
+    relocator = Relocator(Evidence(restored), [node for node in nodes.values() if node.ID not in silent])
+    by_job = relocator.by_job()
+    if not by_job:
+        return
+    absent = listed(relocator.absent_clients, MAX_LISTED)
+    saved = last_writes(restored, "jobs", "JobModifyIndex")
+    current = last_writes(live, "jobs", "JobModifyIndex")
+    for job, relocations in by_job.items():
+        if current.get(job) != saved.get(job):  # The operator may have adapted it.
+            continue
+        results = dict.fromkeys(_result(each, is_pending=bool(silent)) for each in relocations)
+        for result in filter(None, results):
+            yield CHECKS["check.job-stranded"].finding(job_place(job), f"Without {absent}, {result}.")
+
+
+def _result(relocation: Relocation, *, is_pending: bool) -> str:
+    """`is_pending`: Nomad has not yet noticed that the clients are gone."""
+    needs = " and ".join(relocation.needs)
+    if relocation.kind == "no client":
+        return f"no client fits: it needs {needs}"
+    if relocation.kind == "runs again" and is_pending:
+        return f"this batch work runs again{relocation.where}"
+    if relocation.kind == "not replaced" and is_pending:
+        return "it is not replaced until you purge its node"
+    if relocation.kind == "placed" and needs and is_pending:
+        return f"it needs {needs}"
+    return ""

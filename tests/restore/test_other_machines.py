@@ -1,0 +1,137 @@
+"""A restore onto other machines says what will be placed there, what runs again, and what fits nowhere."""
+
+import json
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+import snapkit
+from snapkit import Client
+from snapkit.restore.planning.plan import Plan
+from snapkit.restore.state.absent_clients import stranded_jobs
+from tests.conftest import ROOT
+from tests.restore.restoring import client_of, found
+from tests.restore.test_plan_screen import displays, plan_of, rows
+from tests.support import samples
+from tests.support.agents import agent, until
+
+RECORDED = Path(__file__).with_name("snapshots") / "other-machine"
+OLD, NEW, AFTER = (RECORDED / f"{name}.snap" for name in ("old-machine", "new-machine", "after-restore"))
+PRODUCTION = ROOT / "tests/investigate/why/farm/day1.snap"
+
+
+def planned(live, backup):
+    with snapkit.serve(live) as cluster:
+        return snapkit.plan_restore(client_of(cluster), backup)
+
+
+def kinds(plan):
+    return {job.id: job.relocations[0].kind for job in plan.jobs if job.relocations}
+
+
+@pytest.mark.essential
+def test_the_plan_and_the_outcome_have_the_reasons_for_a_replacement_machine():
+    plan = planned(NEW, OLD)
+    assert Plan.from_json(json.loads(json.dumps(plan.to_json()))).jobs == plan.jobs
+    (run,) = (name for name, kind in kinds(plan).items() if kind == "runs again")
+    assert rows(plan)[run][4].startswith("RUNS AGAIN")
+    assert {name for name, kind in kinds(plan).items() if kind == "no client"} == {"photos", "printer", "postgres"}
+    for display in displays(plan):
+        assert "If nuc does not return" in display
+        assert "will be placed on minipc: resolver" in display
+        assert "photos (needs the datacenter home)" in display
+    with snapkit.open(AFTER) as live, snapkit.open(OLD) as backup, snapkit.open(NEW) as before:
+        reasons = {each.place: each.message for each in stranded_jobs(live, backup, before, ())}
+    assert len(reasons) == 3
+    assert "host volume" in reasons["job default/postgres"]
+
+
+def test_the_jobs_of_production_will_start_on_staging():
+    plan = planned(RECORDED / "staging.snap", PRODUCTION)
+    assert "will be placed on clover" in plan.to_text()
+    assert "production's secrets" in plan.to_text()
+    (claim,) = found(plan.report, "preflight.volume-claims")
+    assert claim.startswith("job farm/ledger")
+    assert "on cedar" in claim
+
+
+def test_nothing_is_predicted_with_all_clients_or_without_any():
+    assert not kinds(plan_of(OLD, OLD))
+    assert not kinds(plan_of(samples.archive({}), OLD, are_new_servers=True))
+
+
+@contextmanager
+def machine(folder, name, datacenter, **client_settings):
+    """Start an agent that is server and client. Its server waits 15 seconds for a client, instead of 5 minutes."""
+    server = {"enabled": True, "bootstrap_expect": 1, "failover_heartbeat_ttl": "15s", "heartbeat_grace": "30s"}
+    settings = {"server": server, "client": {"enabled": True, **client_settings}, "acl": {"enabled": False}}
+    with agent(folder, name, datacenter=datacenter, **settings) as running:
+        client = Client(running.address)
+        until(lambda: [node["Status"] for node in client.nodes()] == ["ready"])
+        yield client
+
+
+def job(name, kind="service", *, datacenter="*", seconds=600, **group):
+    config = {"command": "/bin/sleep", "args": [str(seconds)]}
+    task = {"Name": "t", "Driver": "raw_exec", "Config": config, "Resources": {"CPU": 10, "MemoryMB": 16}}
+    if kind == "service":
+        group["Update"] = {"MaxParallel": 0}
+    return {
+        "ID": name,
+        "Type": kind,
+        "Datacenters": [datacenter],
+        "TaskGroups": [{"Name": "g", "Tasks": [task], **group}],
+    }
+
+
+def placed_on(client, node, *statuses):
+    allocs = [each for each in client.get("/v1/allocations").value if each["NodeName"] == node]
+    return {each["JobID"] for each in allocs if not statuses or each["ClientStatus"] in statuses}
+
+
+@pytest.mark.nomad
+def test_what_nomad_places_on_another_machine_equals_the_plan(tmp_path):
+    jobs = [
+        job("resolver"),
+        job("logs", "system"),
+        job("export", "batch"),
+        job("done", "batch", seconds=0),
+        job("setup", "sysbatch", seconds=0),
+        job("photos", datacenter="home"),
+        job("waiting", datacenter="office"),
+        job("printer", Constraints=[{"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": "nuc"}]),
+        job("postgres", Volumes={"data": {"Name": "data", "Type": "host", "Source": "data"}}),
+        job("single", Disconnect={"LostAfter": 3600 * 10**9, "Replace": False}),
+    ]
+    names = {each["ID"] for each in jobs}
+    backup = tmp_path / "night.snap"
+    with machine(tmp_path, "nuc", "home", host_volume=[{"data": [{"path": str(tmp_path)}]}]) as old:
+        for each in jobs:
+            old.put("/v1/jobs", {"Job": each})
+        until(lambda: placed_on(old, "nuc", "complete") == {"done", "setup"})
+        until(lambda: placed_on(old, "nuc", "running") == names - {"done", "setup", "waiting"})
+        old.save(backup)
+        (nuc,) = old.nodes()
+
+    with machine(tmp_path, "minipc", "office") as new:
+        plan = snapkit.plan_restore(new, backup)
+        options = {"journal": tmp_path / "j", "confirm": plan.confirmation, "timeout": 0}
+        outcome = snapkit.apply_restore(new, plan, backup, **options)
+        reasons = " ".join(found(outcome.report, "check.job-stranded"))
+        assert all(need in reasons for need in ("datacenter home", "host volume data", "node.unique.name"))
+
+        expected = {each.id for each in plan.jobs if each.relocations and each.relocations[0].nodes == ("minipc",)}
+        assert expected == {"resolver", "logs", "export", "setup", "waiting"}
+        until(lambda: placed_on(new, "minipc", "running", "complete") >= expected)
+        until(
+            lambda: (
+                {each["JobID"] for each in new.get("/v1/evaluations", status="blocked").value}
+                >= {"photos", "printer", "postgres"}
+            )
+        )
+        assert placed_on(new, "minipc") & names == expected
+
+        assert kinds(plan)["single"] == "not replaced"
+        new.put(f"/v1/node/{nuc['ID']}/purge", {})
+        until(lambda: "single" in placed_on(new, "minipc", "running"))

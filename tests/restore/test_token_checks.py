@@ -1,0 +1,46 @@
+"""The way back to a management token follows from the restored state, and a token must outlast the restore."""
+
+from datetime import timedelta
+
+import pytest
+
+import snapkit
+from snapkit.restore.planning.token_checks import token_findings
+from tests.restore.test_checks import NOW, inputs_of
+from tests.support import samples
+
+pytestmark = pytest.mark.essential
+
+TOKEN = {"Type": "management", "AccessorID": "a", "SecretID": "secret"}
+BOOTSTRAPPED = {"indexes": [{"Key": "acl_token_bootstrap", "Value": 7}]}
+
+
+def with_login(bind_type):
+    rule = {"ID": "r", "AuthMethod": "my sso", "BindType": bind_type}
+    return BOOTSTRAPPED | {"acl_auth_methods": [{"Name": "my sso", "Type": "OIDC"}], "acl_binding_rules": [rule]}
+
+
+def findings(tables, token=TOKEN):
+    with snapkit.open(samples.archive(tables)) as backup:
+        return list(token_findings(inputs_of(token=token, backup=backup)))
+
+
+@pytest.mark.parametrize(
+    ("tables", "way"),
+    [
+        (with_login("management"), "`nomad login '-method=my sso'`"),
+        (with_login("role"), "runbook lost-token"),
+        ({}, "`nomad acl bootstrap`"),
+    ],
+    ids=["a login", "a weak login", "no ACLs"],
+)
+def test_the_way_to_a_token_depends_on_the_backup(tables, way):
+    (lost,) = findings(tables)
+    assert way in lost.advice
+
+
+@pytest.mark.parametrize(("seconds", "severities"), [(13, ["error"]), (300, ["warning"]), (3600, [])])
+def test_a_token_that_expires_soon_is_named(seconds, severities):
+    token = TOKEN | {"ExpirationTime": (NOW + timedelta(seconds=seconds)).isoformat()}
+    found = findings({"acl_tokens": [TOKEN]}, token)
+    assert [each.severity for each in found if each.check == "preflight.token"] == severities
