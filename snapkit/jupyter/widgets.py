@@ -136,15 +136,17 @@ def hide_static() -> Any:
 _OUTPUT = ".jp-OutputArea-child"
 #: A static version whose widget JupyterLab can't draw. It shows an error without anywidget, and else the empty HTML.
 _UNSUPPORTED = f"{_OUTPUT}:has(+{_OUTPUT} .jupyter-widgets-error-widget,+{_OUTPUT}>.lm-Widget.jp-RenderedHTML:empty)"
+#: It is part of the style sheet, because a sanitizer would reveal a hidden element.
+_HOW_TO_SUPPORT = (
+    "Jupyter could not load the interactive view. "
+    "It needs the packages anywidget and ipywidgets in the environment of the Jupyter server too."
+)
 #: The first rule hides a widget until a kernel responds. Without a kernel, JupyterLab would show "model not found".
 _STYLE = (
     f"<style>{_OUTPUT}:has(.snapkit-static)+{_OUTPUT}:not(:has(.snapkit-live)){{display:none}}"
     f"{_UNSUPPORTED} .snapkit-hint{{display:none}}"
-    f"{_UNSUPPORTED} .snapkit-unsupported{{display:block!important}}</style>"
-)
-_HOW_TO_SUPPORT = (
-    '<p class="snapkit-unsupported" hidden><b>Jupyter could not load the interactive view.</b> It needs '
-    "<code>anywidget</code> and <code>ipywidgets</code> in the environment of the Jupyter server too.</p>"
+    f"{_UNSUPPORTED} .snapkit-static::before{{content:'{_HOW_TO_SUPPORT}';display:block;font-weight:600;margin:0 0 1em}}"
+    "</style>"
 )
 
 
@@ -172,5 +174,5 @@ class Displayed:
         self._handle.update(self._static(html, text), raw=True)  # type: ignore[no-untyped-call]
 
     def _static(self, html: str, text: str) -> dict[str, str]:
-        content = f"{_STYLE}{_HOW_TO_SUPPORT}{self._hint}{without_math(html)}"
+        content = f"{_STYLE}{self._hint}{without_math(html)}"
         return {"text/html": f'<div class="snapkit-static">{content}</div>', "text/plain": text}

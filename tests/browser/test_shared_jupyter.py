@@ -19,6 +19,8 @@ pytestmark = pytest.mark.slow
 LAPTOP = {"width": 1366, "height": 768}
 SNAPSHOT = DATA / "nightly/intrusion/thursday.snap"
 OPEN = f"import snapkit\n\nsnap = snapkit.open({str(SNAPSHOT)!r})\n"
+SAYS_WHY = """() => [...document.querySelectorAll(".snapkit-static")].some(
+    copy => copy.checkVisibility() && getComputedStyle(copy, "::before").content.includes("anywidget"))"""
 
 
 @pytest.fixture
@@ -102,12 +104,12 @@ def test_a_kernel_in_its_own_environment(browser, tmp_path: Path, web_ui: str) -
         name = hub.write("separate", f"{OPEN}snapkit.capacity_chart(snap)", web_ui, "snapkit.browse(snap)")
         with hub.page(browser, name) as page:
             run_all(page)
-            reason = page.get_by_text("Jupyter could not load the interactive view")
-            expect(reason).to_be_visible()
+            static = page.locator(".snapkit-static")
+            page.wait_for_function(SAYS_WHY)
             expect(page.get_by_text("Run this cell")).to_be_hidden()
             expect(page.get_by_text("Open this link on the machine that runs the kernel")).to_be_visible()
             expect(page.locator(f"{PANEL} iframe")).to_have_count(0)
-            show_on_a_laptop(page, reason, "separate-kernel")
+            show_on_a_laptop(page, static.locator("b").first, "separate-kernel")
 
             chart = page.locator(f"{PANEL} .jp-OutputArea-output > img")
             assert chart.evaluate("chart => chart.naturalWidth > chart.parentElement.clientWidth")
@@ -116,7 +118,7 @@ def test_a_kernel_in_its_own_environment(browser, tmp_path: Path, web_ui: str) -
 
             shutil.rmtree(extensions)  # The server lacks ipywidgets too.
             page.goto(f"{hub.address}/lab/tree/{name}")
-            expect(reason).to_be_visible()
+            page.wait_for_function(SAYS_WHY)
 
             for extension in ("@jupyter-widgets", "anywidget"):
                 shutil.copytree(Path(sys.prefix, "share/jupyter/labextensions", extension), extensions / extension)
@@ -124,7 +126,7 @@ def test_a_kernel_in_its_own_environment(browser, tmp_path: Path, web_ui: str) -
             wait_until_idle(page)
             run_all(page)
             expect(page.get_by_role("button", name="payments/payments").first).to_be_visible()
-            expect(reason).to_be_hidden()
+            expect(static).to_be_hidden()
             hub.errors.clear()  # JupyterLab logs each widget that it can't load.
         hub.context.close()
 
