@@ -18,7 +18,7 @@ from snapkit.findings import Finding, Report
 from snapkit.restore.restore import apply, plan, preflight, rollback
 from snapkit.restore.state.after_restore import check_cluster
 from tests.client.raw import Raw, http
-from tests.conftest import path_of
+from tests.conftest import ROOT, path_of
 from tests.restore.restoring import FRIDAY, THURSDAY, build_archive, check
 from tests.support import damage, forge
 
@@ -173,6 +173,31 @@ def test_autopilot_s_settings_are_in_the_plan_and_written_back() -> None:
         client.answers["autopilot"] = ServerError("The server returned 500", status=500)
         report = check_cluster(client, restored, autopilot=SETTINGS, timeout=0, now=NOW).report
         assert "CleanupDeadServers false" in found(report, "check.autopilot")[0].message
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(("authoritative", "followers"), [("global", ["mars"]), ("mars", [])])
+def test_only_a_secondary_region_leaves_its_policies_to_replication(authoritative: str, followers: list[str]) -> None:
+    config = {"config": {"Server": {"AuthoritativeRegion": authoritative}}}
+    with snapkit.serve(build_archive(damage.without("acl_policies"))) as cluster:
+        client = answering(cluster, **{"/v1/regions": ["global", "mars"], "/v1/agent/self": config})
+        planned = plan(client, FRIDAY)
+        report = check(client, FRIDAY, timeout=0, is_secondary=planned.live["secondary"])
+    assert planned.live["followers"] == followers
+    assert bool(found(planned.report, "preflight.policies")) == bool(followers)
+    assert bool(found(report, "check.missing")) == bool(followers)
+
+
+@pytest.mark.essential
+def test_a_key_in_a_kms_needs_the_keyring_block_and_no_keystore() -> None:
+    backup = ROOT / "tests/investigate/why/farm/kms-3-rekeyed.snap"
+    with snapkit.serve(backup) as cluster:
+        client = answering(cluster, **{"/v1/var/": ServerError("The server returned 500", status=500)})
+        before = found(preflight(client, backup), "preflight.key-external")
+        after = found(check(client, backup, timeout=0), "check.variable")
+    for finding in (before[0], after[0]):
+        assert "`keyring` block" in str(finding)
+        assert "keystore" not in str(finding)
 
 
 def test_evaluations_that_wait_on_purpose_are_no_problem() -> None:

@@ -4,7 +4,6 @@ import json
 import os
 import re
 import shlex
-import subprocess
 from contextlib import chdir
 from dataclasses import replace
 from html import unescape
@@ -269,7 +268,7 @@ def test_the_file_beside_a_plan_carries_a_disk_to_another_node(tmp_path, capsys)
     for machine, block in re.findall(r"^: 'On (.+)'\n(.+)", commands, re.M):
         saved = "saved" if machine == "your machine" else str(tmp_path / machine / "saved")
         environment = os.environ | {"DATA_DIR": "data", "SAVE_DIR": saved}
-        subprocess.run(["bash", "-c", ssh + block], cwd=tmp_path / machine, env=environment, check=True)
+        paste(ssh + block, cwd=tmp_path / machine, env=environment, check=True)
     assert [file.read_text() for file in (tmp_path / "one/data/alloc/old-$(false) db").rglob("rows")] == ["1 2 3"] * 2
 
 
