@@ -17,7 +17,11 @@ RESTART_AGENT = Procedure(
     "drained itself, `nomad node eligibility -enable ID` lets it take work again.",
     (
         AVOID_DRAIN,
-        Step("Restart the Nomad agent of <nodes>. Take one at a time, and wait until the node serves again."),
+        Step("Restart the Nomad agent of <nodes>."),
+        Step(
+            "take one at a time, and wait until the node serves again.",
+            condition=Condition("several", "there are several"),
+        ),
     ),
-    {"nodes": "each node"},
+    {"nodes": "the node"},
 )

@@ -92,7 +92,8 @@ def _blocking_allocations(workloads: Workloads, explained: set[JobKey]) -> list[
 def restart_step(nodes: Iterable[str], *, is_first: bool) -> OperatorStep:
     """Return the step that restarts agents. `is_first`: one of them may not have acted on the restored state yet."""
     names = tuple(sorted(nodes))
-    instructions = RESTART_AGENT.instructions({"nodes": ", ".join(names)}, drains=False)  # see `drain_caveat()`
+    # `drain_caveat()` has the step that this omits.
+    instructions = RESTART_AGENT.instructions({"nodes": ", ".join(names)}, drains=False, several=len(names) > 1)
     text = " ".join(instruction.text for instruction in instructions)
     if is_first:
         text += f" This {STOPS_NEWER_TASKS}."

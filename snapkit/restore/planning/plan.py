@@ -184,17 +184,18 @@ class Plan:
     def _repr_html_(self) -> str:
         return self._display(MAX_ROWS)
 
-    def _display(self, limit: int | None) -> str:
+    def _display(self, limit: int | None, commands_file: Path | None = None) -> str:
         """Return the fragment with the style sheet for a notebook."""
-        return display(self._fragment(limit))
+        return display(self._fragment(limit, commands_file))
 
-    def _fragment(self, limit: int | None) -> str:
+    def _fragment(self, limit: int | None, commands_file: Path | None = None) -> str:
         """Return the plan as an HTML fragment, with at most `limit` objects, or all for None."""
         screen = plan_screen(self)
         return render(
             "plan.html",
             plan=self,
             screen=screen,
+            commands_file=commands_file,
             every_job=job_table(self.jobs, every_job=True) if screen.table.is_folded and limit is None else None,
             known=list(self._facts()),
             most=limit,

@@ -23,11 +23,14 @@ class Line(NamedTuple):
 
 def with_recipe_file(lines: Iterable[Line], file: Path | None) -> list[Line]:
     """Turn each call of the recipe into a command. Only the front end knows which file it has written."""
-    path = str(file or PASTED_FILE)
     resolved = []
     for line in lines:
-        is_call = line.kind == "recipe"
-        resolved.append(Line(shell_line(["bash", "--", path, line.text]), "command") if is_call else line)
+        if line.kind != "recipe":
+            resolved.append(line)
+            continue
+        if file is None:
+            resolved.append(Line("(The commands below write this script.)", "item"))
+        resolved.append(Line(shell_line(["bash", "--", str(file or PASTED_FILE), line.text]), "command"))
     return resolved
 
 

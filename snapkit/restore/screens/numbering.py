@@ -24,14 +24,14 @@ def steps_on_new_servers(plan: PlanContent) -> Iterator[Line]:
     """Yield the steps for the plan's screen."""
     yield Line("RESTART NO AGENT yet: that deletes its tasks' data.")
     if any(job.possible_disks for job in plan.jobs):
-        yield numbered(SAVE, "Save the sticky data. At a prompt, use another terminal:")
+        yield numbered(SAVE, "Save the sticky data. At a prompt, use another terminal.")
         yield Line("save", "recipe")
     else:
         jobs = "newer jobs" if plan.jobs else "jobs"  # The plan of an earlier version lists no jobs.
         yield numbered(SAVE, f"If {jobs} have sticky data, save it: {SAVE_THE_DATA}")
     names = plan.archive.get("clients") or ["all clients"]
     clients = ", ".join(names) if len(names) <= MAX_LISTED else counted(len(names), "client")
-    yield numbered(RESTORE, "Restore. After a quiet day, that already stops the newer tasks on all nodes.")
+    yield numbered(RESTORE, "Restore. After a quiet day, that already stops all newer tasks.")
     yield numbered(RESTART_AGENTS, f"Restart the agents of {clients}.")
     yield numbered(PUT_BACK, "Put the saved data back.")
     yield numbered(RESTART_JOBS, "Restart the remaining jobs.")

@@ -9,7 +9,7 @@ from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.procedures import RESTART_AGENT
 from snapkit.errors import as_sentence
-from snapkit.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, Finding, by_kind
+from snapkit.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, NODE_BLOCKED, Finding, by_kind
 from snapkit.restore.clients.job_findings import JOB_UNKNOWN, STILL_RESERVED
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.messages import FOLLOW_STEPS, SWAP_TOKENS
@@ -38,7 +38,12 @@ def outcome_screen(replacement: Replacement, checked: Checked, outcome: Outcome,
     warnings = []
     for finding in findings:
         has_row = finding.job in in_rows and finding.check in _IN_ROWS
-        if not has_row and finding.check not in LATER:
+        if finding.check == NODE_BLOCKED and (restart := steps.numbers.get("restart agents")):
+            # This is expected after the replacement of a sticky job, and the list has its cure.
+            warnings.append(
+                replace(finding, severity="warning", advice=f"Nomad places nothing there until step {restart}")
+            )
+        elif not has_row and finding.check not in LATER:
             warnings.append(finding)
     return OutcomeScreen(
         result=list(_result(replacement, checked, outcome)),

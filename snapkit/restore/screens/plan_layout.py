@@ -59,7 +59,7 @@ class PlanScreen:
             [*laid_out(map(Line, self.table.footnotes), width)],
             [*laid_out(self.relocations, width)],
             [*laid_out(self.warnings, width)],
-            [*laid_out(with_recipe_file(self.steps, file), width), *self._command_lines(file, all_commands, width)],
+            self._step_lines(file, all_commands, width),
             [*laid_out([*self.alternative, Line(self.decision)], width)],
         ]
         lines = []
@@ -67,10 +67,10 @@ class PlanScreen:
             lines += [*map(plain_line, paragraph), ""]
         return lines[:-1]
 
-    def fragment(self) -> str:
-        """Return the screen as HTML."""
-        steps = with_recipe_file(self.steps, None)
-        return render("plan_screen.html", screen=self, steps=steps, commands=to_paste(self.commands))
+    def fragment(self, file: Path | None = None) -> str:
+        """Return the screen as HTML. `file` has the commands, which are shown all the same."""
+        commands = to_paste(self.commands) if file is None else self.commands
+        return render("plan_screen.html", screen=self, steps=with_recipe_file(self.steps, file), commands=commands)
 
     def _table_lines(self, width: int) -> Iterator[str]:
         if not self.table.rows:
@@ -83,15 +83,17 @@ class PlanScreen:
         for line in aligned(_fitted(rows, width) if width else rows, gap=GAP):
             yield line.rstrip()
 
-    def _command_lines(self, file: Path | None, all_commands: bool, width: int) -> list[str]:
+    def _step_lines(self, file: Path | None, all_commands: bool, width: int) -> list[str]:
+        steps = list(laid_out(with_recipe_file(self.steps, file), width))
         if not self.commands:
-            return []
+            return steps
         if file is not None:
-            return [f"The commands are in {file}"]
+            return [*steps, f"The commands are in {file}"]
         are_long = self.has_long_commands if width else len(self.commands) > MAX_COMMAND_LINES
         if are_long and not all_commands:
-            return [remedy("disk_commands")]
-        return ["", *to_paste(self.commands)]
+            without_calls = [line for line in self.steps if line.kind != "recipe"]
+            return [*laid_out(without_calls, width), remedy("disk_commands")]
+        return [*steps, "", *to_paste(self.commands)]
 
 
 def _fitted(rows: Sequence[Sequence[str]], width: int) -> list[Sequence[str]]:

@@ -60,7 +60,7 @@ def refusal(plan: Plan, journal: Journal | None = None) -> str:
 def require_raisable(plan: Plan) -> None:
     """Raise an error if new servers may need a raised index, and can't get one. A restore in place needs none."""
     if plan.has_new_servers and (reason := refusal(plan)):
-        advice = f"Restore without {remedy('raise_index_option')}, and restart each client agent afterwards."
+        advice = f"Restore without {remedy('raise_index_option')}, and follow the numbered steps."
         raise RestoreError(f"{reason} Nothing was sent.", "", advice)
 
 
