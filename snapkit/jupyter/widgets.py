@@ -145,8 +145,8 @@ _HOW_TO_SUPPORT = (
 _STYLE = (
     f"<style>{_OUTPUT}:has(.snapkit-static)+{_OUTPUT}:not(:has(.snapkit-live)){{display:none}}"
     f"{_UNSUPPORTED} .snapkit-hint{{display:none}}"
-    f"{_UNSUPPORTED} .snapkit-static::before{{content:'{_HOW_TO_SUPPORT}';display:block;font-weight:600;margin:0 0 1em}}"
-    "</style>"
+    f"{_UNSUPPORTED} .snapkit-static::before{{content:'{_HOW_TO_SUPPORT}';"
+    "display:block;font-weight:600;margin:0 0 1em}</style>"
 )
 
 
