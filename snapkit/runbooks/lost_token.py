@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter
-from collections.abc import Container, Generator, Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
 from itertools import cycle, groupby
 from operator import attrgetter
@@ -43,9 +43,11 @@ SHORT_ID = 8  # characters, as the nomad command prints them
 _RESET_FILE = f"{UNKNOWN_SERVER_DIRECTORY}/acl-bootstrap-reset"
 _REMOVE_RESET_FILE = f"rm {_RESET_FILE}"
 _RESET_SERVER = "the leader (with several regions, that of the authoritative one)"
-_STEPS = ("Regain access", LIST, "Create your own token", REVOKE, "Check the result")
-_ACCESS_GOAL = Goal(_STEPS, reached="You have management access")
-_LOCK_OUT_GOAL = Goal((*_STEPS, LOCK_OUT, CHECK_LOCK_OUT), reached="The lock-out has passed its check")
+_CHECK = "Check the result"
+_FIRST_STEPS = ("Regain access", LIST, "Create your own token", REVOKE)
+#: Older copies of the notebook lack the steps of the lock-out, so these count only if one is needed.
+_ACCESS_GOAL = Goal((*_FIRST_STEPS, _CHECK), reached="You have management access")
+_LOCK_OUT_GOAL = Goal((*_FIRST_STEPS, LOCK_OUT, CHECK_LOCK_OUT, _CHECK), reached="The lock-out has passed its check")
 _LOCK_OUT_FIRST = (
     f'Rotate nothing until the steps "{LOCK_OUT}" and "{CHECK_LOCK_OUT}" have passed. If this notebook lacks them, '
     "`snapkit lab --folder NEW_FOLDER` has a current copy."
@@ -192,7 +194,7 @@ class LostToken(LockOutSteps):
         if self._leaked and state is live:
             details.append(f"The leaked token {self._leaked} still exists. Delete it before you rotate anything:")
             details.append(Code(self._command("acl token delete", self._leaked.accessor)))
-        steps = list(_instructions(rotation, set(rows), compared_with))
+        steps = list(_instructions(rows, compared_with))
         if not todo:
             return self.ok("The leaked token could read no other secret.", *details, *steps, warn=details)
         return self.ok("Deleting the leaked token is not enough.", *details, *steps, warn=True, todo=todo)
@@ -200,9 +202,9 @@ class LostToken(LockOutSteps):
     def _announce_lock_out(self, rotation: Rotation, rows: Sequence[RotationRow], compared_with: str) -> Verdict:
         self._needs_lock_out = True
         self._goal = _LOCK_OUT_GOAL
-        self._rotation_tasks = _tasks([row for each in rotation.others for row in each.rows])
+        self._rotation_tasks = _tasks(rotation.others)
         to_review = _tables([row for row in rows if row.step == "review"], compared_with)
-        to_rotate = _instructions(rotation, set(rows), compared_with)
+        to_rotate = _instructions(rotation.others, compared_with)
         text = "The leak exposes all tokens, so deleting one is not enough."
         return self.ok(text, *to_review, *to_rotate, warn=True, todo=_LOCK_OUT_FIRST)
 
@@ -312,7 +314,7 @@ class LostToken(LockOutSteps):
         self._wrote(text, deleted_token=token.name)
         return self.ok(text, "If its owner still needs access, give them a new token last.", outcome=text)
 
-    @step("Check the result", after=REVOKE)
+    @step(_CHECK, after=REVOKE)
     def check(self) -> Verdict:
         """Check that the leaked token is rejected, and that no reset file lets anybody bootstrap the ACLs again."""
         if not has_management_rights(self.client):
@@ -392,13 +394,13 @@ def _counts(rows: Sequence[RotationRow]) -> str:
     return ", ".join(counted(count, kind) for kind, count in kinds.items())
 
 
-def _instructions(rotation: Rotation, shown: Container[RotationRow], baseline: str) -> Iterator[Detail]:
+def _instructions(rows: Sequence[RotationRow], baseline: str) -> Iterator[Detail]:
     """Yield each kind of object with its instruction. It has a letter, because the cells have numbers."""
     letters = cycle(ascii_lowercase)
-    for each in rotation.others:
-        if rows := [row for row in each.rows if row in shown]:
-            yield f"{next(letters)}. {rows[0].how}"
-            yield from _tables(rows, baseline)
+    for _, group in groupby(rows, key=attrgetter("step", "kind", "how")):
+        alike = list(group)
+        yield f"{next(letters)}. {alike[0].how}"
+        yield from _tables(alike, baseline)
 
 
 def _tables(rows: Sequence[RotationRow], baseline: str) -> Iterator[Table]:

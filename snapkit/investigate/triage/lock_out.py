@@ -31,7 +31,7 @@ class RotationRow(NamedTuple):
 
 
 class RotationStep(NamedTuple):
-    """A step of the lock-out, or the rotation of one kind of secret."""
+    """A step of the lock-out."""
 
     title: str
     text: str

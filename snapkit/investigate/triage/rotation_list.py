@@ -42,16 +42,13 @@ class Rotation(NamedTuple):
     """What ends an intruder's access, in order."""
 
     lock_out: Sequence[RotationStep] = ()  # empty if the leaked token could read no other token
-    others: Sequence[RotationStep] = ()  # one for each remaining kind of object
-
-    @property
-    def steps(self) -> list[RotationStep]:
-        return [*self.lock_out, *self.others]
+    others: Sequence[RotationRow] = ()  # the objects that the lock-out does not deal with
 
     @property
     def rows(self) -> list[RotationRow]:
-        """The objects of all steps."""
-        return [row for step in self.steps for row in step.rows]
+        """All objects."""
+        of_lock_out = [row for step in self.lock_out for row in step.rows]
+        return [*of_lock_out, *self.others]
 
 
 def rotation_list(
@@ -98,7 +95,7 @@ def rotation_list(
         rotation = plan_rotation(given, log, token, now)
         clients = _client_tokens(given)
     rows = [row for step in rotation.lock_out for row in _lock_out_rows(step)]
-    rows += [row for step in rotation.others for row in step.rows]
+    rows += rotation.others
     rows = [_sparing_own_token(row, clients) for row in rows]
     return typed_frame([name.capitalize() for name in RotationRow._fields], rows)
 
@@ -148,12 +145,12 @@ def plan_rotation(
     if not needs_lock_out:
         exposed_tokens = {secret.command for secret in secrets}
         rows = [_only_to_review(row) if row.command and row.command not in exposed_tokens else row for row in rows]
-        return Rotation(others=_steps_by_kind(rows))
+        return Rotation(others=rows)
 
     access = [row for row in rows if _is_access(row)]
     others = [row for row in rows if not _is_access(row)]
     has_acls = not states or has_tokens(states) or any(row.kind == "token" for row in access)
-    return Rotation(lock_out_steps(access, last, has_acls=has_acls), _steps_by_kind(others))
+    return Rotation(lock_out_steps(access, last, has_acls=has_acls), others)
 
 
 def _only_to_review(row: RotationRow) -> RotationRow:
@@ -163,21 +160,6 @@ def _only_to_review(row: RotationRow) -> RotationRow:
 
 def _is_access(row: RotationRow) -> bool:
     return row.step == "review" or row.kind in _OF_LOCK_OUT
-
-
-def _steps_by_kind(rows: Sequence[RotationRow]) -> list[RotationStep]:
-    groups: dict[tuple[str, str], list[RotationRow]] = defaultdict(list)
-    for row in rows:
-        groups[row.step, row.kind].append(row)
-    steps = []
-    for (step, kind), group in groups.items():
-        title = f"{step.capitalize()} {counted(len(group), kind)}"
-        if step == "check":
-            title = "Check what this list leaves out"
-        elif step == "rotate" and kind not in ("token", "variable"):
-            title = f"Rotate the secrets of {counted(len(group), kind)}"
-        steps.append(RotationStep(title, group[0].how, rows=group))
-    return steps
 
 
 def _lock_out_rows(step: RotationStep) -> list[RotationRow]:

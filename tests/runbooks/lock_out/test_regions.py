@@ -7,7 +7,8 @@ import pytest
 from snapkit import Client
 from snapkit.runbooks.tokens import has_management_rights
 from tests.runbooks.lock_out.responder import answer_with, before_lock_out, insist, new_secret, token_names
-from tests.support.agents import bootstrap, servers, until
+from tests.support.agents import until
+from tests.support.regions import two_regions
 
 
 def switched(client, name):
@@ -23,39 +24,30 @@ def delete_tokens(client, *kept, only_local=False):
 @pytest.mark.nomad
 @pytest.mark.usefixtures("operator")
 def test_the_runbook_refuses_and_the_manual_locks_out(tmp_path, monkeypatch):
-    for region in ("east", "west"):
-        (tmp_path / region).mkdir()
-    with servers(tmp_path / "east", 1, region="east") as (primary,):
-        root = bootstrap(primary.address)
-        east = Client(primary.address, token=root)
-        replication = new_secret(east, "replication", Global=True)
-        join = {"retry_join": [f"127.0.0.1:{primary.ports['serf']}"]}
-        settings = {"server": {"authoritative_region": "east", "server_join": join}}
-        settings["acl"] = {"replication_token": replication}
-        with servers(tmp_path / "west", 1, region="west", **settings) as (secondary,):
-            west = Client(secondary.address, token=root)
-            until(lambda: has_management_rights(west))
-            old = [root, replication, new_secret(east, "intruder"), new_secret(west, "intruder")]
+    with two_regions(tmp_path) as (primary, secondary, root):
+        east, west = Client(primary.address, token=root), Client(secondary.address, token=root)
+        config = json.loads(secondary.config.read_text())
+        replication = config["acl"]["replication_token"]
+        old = [root, replication, new_secret(east, "intruder"), new_secret(west, "intruder")]
 
-            answer_with(monkeypatch, insist)
-            for client in (east, west):
-                verdict = before_lock_out(client.address, root, "work").lock_out()
-                assert "the regions east, west" in verdict.text
-                assert token_names(client) == ["Bootstrap Token", "intruder", "replication"]
+        answer_with(monkeypatch, insist)
+        for client in (east, west):
+            verdict = before_lock_out(client.address, root, "work").lock_out()
+            assert "the regions east, west" in verdict.text
+            assert token_names(client) == ["Bootstrap Token", "intruder", "replication"]
 
-            east, west = switched(east, "east-1"), switched(west, "west-1")
-            delete_tokens(east, "east-1", "replication")
-            until(lambda: "Bootstrap Token" not in token_names(west))
-            delete_tokens(west, "west-1", only_local=True)
-            east = switched(east, "east-2")
-            delete_tokens(east, "east-2")
-            config = json.loads(secondary.config.read_text())
-            config["acl"]["replication_token"] = new_secret(east, "replication-2", Global=True)
-            secondary.config.write_text(json.dumps(config))
-            secondary.stop()
-            secondary.start()
-            until(lambda: token_names(west) == ["replication-2", "west-1"])
-            west = switched(west, "west-2")
-            delete_tokens(west, "west-2", only_local=True)
-            for client in (east, west):
-                assert not [secret for secret in old if has_management_rights(client.with_token(secret))]
+        east, west = switched(east, "east-1"), switched(west, "west-1")
+        delete_tokens(east, "east-1", "replication")
+        until(lambda: "Bootstrap Token" not in token_names(west))
+        delete_tokens(west, "west-1", only_local=True)
+        east = switched(east, "east-2")
+        delete_tokens(east, "east-2")
+        config["acl"]["replication_token"] = new_secret(east, "replication-2", Global=True)
+        secondary.config.write_text(json.dumps(config))
+        secondary.stop()
+        secondary.start()
+        until(lambda: token_names(west) == ["replication-2", "west-1"])
+        west = switched(west, "west-2")
+        delete_tokens(west, "west-2", only_local=True)
+        for client in (east, west):
+            assert not [secret for secret in old if has_management_rights(client.with_token(secret))]
