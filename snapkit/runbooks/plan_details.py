@@ -34,7 +34,7 @@ def outcome_details(outcome: Outcome) -> Iterator[Detail]:
     file = write_commands(outcome)
     yield from _details(screen.result)
     yield Table("Jobs that are not back", JOB_COLUMNS, screen.jobs, always_open=True)
-    yield from _details([*screen.relocations, *screen.warnings, *screen.step_lines(file)])
+    yield from _details([*screen.warnings, *screen.step_lines(file)])
     if commands := screen.shown_commands(file):
         yield Code("\n".join(commands))
 
