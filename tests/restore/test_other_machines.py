@@ -63,8 +63,8 @@ def test_nothing_is_predicted_with_all_clients_or_without_any():
 
 @contextmanager
 def machine(folder, name, datacenter, **client_settings):
-    """Start an agent that is server and client. Its server waits 15 seconds for a client, instead of 5 minutes."""
-    server = {"enabled": True, "bootstrap_expect": 1, "failover_heartbeat_ttl": "15s", "heartbeat_grace": "30s"}
+    """Start an agent that is server and client. Its server waits 5 seconds for a client, instead of 5 minutes."""
+    server = {"enabled": True, "bootstrap_expect": 1, "failover_heartbeat_ttl": "5s", "heartbeat_grace": "30s"}
     settings = {"server": server, "client": {"enabled": True, **client_settings}, "acl": {"enabled": False}}
     with agent(folder, name, datacenter=datacenter, **settings) as running:
         client = Client(running.address)
@@ -122,7 +122,7 @@ def test_what_nomad_places_on_another_machine_equals_the_plan(tmp_path):
         assert all(need in reasons for need in ("datacenter home", "host volume data", "node.unique.name"))
 
         expected = {each.id for each in plan.jobs if each.relocations and each.relocations[0].nodes == ("minipc",)}
-        assert expected == {"resolver", "logs", "export", "setup", "waiting"}
+        assert expected == {"resolver", "logs", "export", "waiting"}
         until(lambda: placed_on(new, "minipc", "running", "complete") >= expected)
         until(
             lambda: (

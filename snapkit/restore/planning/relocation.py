@@ -83,28 +83,24 @@ class Relocator:
                 if self._are_all_absent and _is_scheduled(job):
                     yield self._placed(job, group, "on schedule")
             elif job.is_system:
-                yield from self._on_each_node(job, group, allocs, is_stranded)
+                yield from self._on_each_node(job, group, is_stranded)
             elif is_stranded and not group_policy.replaces:
                 yield Relocation("not replaced", group.Name)
             elif is_stranded:
                 yield self._placed(job, group, "runs again" if job.is_batch else "placed")
             elif _waits_for_node(job, policy, group, allocs):
-                yield from self._on_added_nodes(job, group, "at once")
+                yield from self._on_added_nodes(job, group)
 
-    def _on_each_node(
-        self, job: Job, group: JobGroup, allocs: Sequence[Alloc], is_stranded: bool
-    ) -> Iterator[Relocation]:
-        # Nomad evaluates the system jobs for a new node, and each job with any allocation on a lost one.
+    def _on_each_node(self, job: Job, group: JobGroup, is_stranded: bool) -> Iterator[Relocation]:
+        if job.is_batch:  # No change of a node evaluates a sysbatch job: createNodeEvals() in nomad/node_endpoint.go.
+            return
         if is_stranded and not self._check.fitting_nodes(job, group):
             yield self._placed(job, group, "no client")
-        elif not job.is_batch:
-            yield from self._on_added_nodes(job, group, "at once")
-        elif any(alloc.NodeID in self._absent for alloc in allocs):
-            yield from self._on_added_nodes(job, group, "runs again")
+        yield from self._on_added_nodes(job, group)
 
-    def _on_added_nodes(self, job: Job, group: JobGroup, kind: RelocationKind) -> Iterator[Relocation]:
+    def _on_added_nodes(self, job: Job, group: JobGroup) -> Iterator[Relocation]:
         if nodes := [node for node in self._check.fitting_nodes(job, group) if node.ID in self._added]:
-            yield self._relocation(job, group, kind, nodes)
+            yield self._relocation(job, group, "at once", nodes)
 
     def _placed(self, job: Job, group: JobGroup, kind: RelocationKind) -> Relocation:
         job, group = self._check.version_to_start(job, group)

@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 
 import pandas as pd
 
-from snapkit._internal.display.text import duration_text
+from snapkit._internal.display.text import counted
 from snapkit._internal.remedies import remedy
 from snapkit.findings import Finding, Severity
 from snapkit.restore.messages import CHECKS, nomad_command
@@ -35,7 +35,7 @@ def _expiry(subject: str, expiry: pd.Timestamp, now: datetime, advice: str = "")
         return
     left = expiry - now
     severity: Severity = "error" if left.total_seconds() < TIMEOUT else "warning"
-    message = f"{subject} expires in {duration_text(left)}, so the restore could stop halfway."
+    message = f"{subject} expires in {counted(int(left.total_seconds()), 'second')}, so the restore could stop halfway."
     yield CHECKS["preflight.token"].finding("the token", message, advice, severity)
 
 
@@ -76,9 +76,10 @@ def _is_replicated(inputs: PreflightInputs) -> bool:
 
 
 def _without_token(inputs: PreflightInputs, backup: Snapshot) -> str:
+    accept = remedy("accept_lost_token")
     if _is_replicated(inputs):
-        return "Accept this error. Your token is global, so it returns as soon as replication works."
-    return f"Accept this error. After the restore, {way_to_access(backup, inputs.now)}, and {remedy('check_again')}."
+        return f"{accept}. Your token is global, so it returns as soon as replication works."
+    return f"{accept}. After the restore, {way_to_access(backup, inputs.now)}, and {remedy('check_again')}."
 
 
 def way_to_access(restored: Snapshot, now: datetime) -> str:

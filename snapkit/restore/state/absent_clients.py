@@ -20,7 +20,8 @@ MAX_LISTED = 5  # clients in a finding
 def stranded_jobs(live: Snapshot, restored: Snapshot, before: Snapshot, silent: Collection[str]) -> Iterator[Finding]:
     """`silent` has the IDs of the nodes that Nomad lists as ready, and that do not respond."""
     nodes = Evidence(before).nodes | Evidence(live).nodes  # A new client may not have registered again yet.
-    relocator = Relocator(Evidence(restored), [node for node in nodes.values() if node.ID not in silent])
+    connected = [node for node in nodes.values() if node.ID not in silent and not node.is_unreachable]
+    relocator = Relocator(Evidence(restored), connected)
     by_job = relocator.by_job()
     if not by_job:
         return

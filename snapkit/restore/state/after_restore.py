@@ -202,6 +202,8 @@ def _set_autopilot(client: Client, settings: Mapping[str, Any]) -> Iterator[Find
     try:
         if autopilot_settings(client) != settings:
             client.put(AUTOPILOT, settings)
+    except PermissionDeniedError:  # `check.unreadable` reports the token, and the next check tries again.
+        return
     except ClusterError as error:
         message = f"{as_sentence(error.message)} The settings were: {settings_text(settings)}."
         put = nomad_command("operator api", AUTOPILOT, X="PUT")
