@@ -256,6 +256,13 @@ def test_each_command_of_a_page_has_the_options_that_it_is_shown_with(page: str)
         assert set(re.findall(r" (--?[a-z][a-z-]*)", rest)) <= known | {"--help"}, f"snapkit {name}{rest}"
 
 
+def test_no_documented_command_has_a_comment() -> None:
+    """Interactive zsh takes it as arguments. This covers the commands that no test runs, such as `make test`."""
+    commented = re.compile(r"^(?:\$|snapkit|nomad|make|pip|papermill|export) .* # .*", re.M)
+    for path in [*ROOT.glob("*.md"), *DOCS.rglob("*.md")]:
+        assert commented.findall(path.read_text(encoding="utf-8")) == [], path
+
+
 def test_the_generated_pages_are_current() -> None:
     generate = runpy.run_path(str(DOCS / "generate.py"))
     for page in generate["PAGES"]:
@@ -319,7 +326,8 @@ def test_the_backup_job_saves_a_snapshot(place: Path) -> None:
             for command in commands:
                 if command.startswith("nomad "):
                     subprocess.run([binary(), *shlex.split(command)[1:]], cwd=place, env=login, check=True)
-            until(lambda: list(place.glob("backups/prod/*.snap")), 90)
+            saved = until(lambda: list(place.glob("backups/prod/*.snap")), 90)
+    assert saved[0].stat().st_mode & 0o777 == 0o640
 
 
 # -- the workflow in backup.md, and the evidence in investigate.md

@@ -21,7 +21,7 @@ from snapkit.errors import SnapshotError
 @app.subcommand(
     "triage friday.snap",
     "triage monday.snap tuesday.snap wednesday.snap",
-    "triage backups/*.snap --log /var/lib/nomad/server",
+    "triage backups --log /var/lib/nomad/server",
 )
 def triage(
     files: Annotated[list[str], argument(f"Snapshots of one cluster. {FILE}", "FILE")],
