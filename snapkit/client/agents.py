@@ -123,7 +123,7 @@ class Agent:
         lines = [line.strip() for line in self.log.strip().splitlines()]
         # Nomad prints its buffered log after the error.
         errors = [line for line in lines if line.startswith("==> Error")]
-        reason = " ".join(errors[-1:] or lines[-3:]) or "it logged nothing"
+        reason = " ".join(errors[-1:] or lines[-1:]) or "it logged nothing"
         role = self.name.partition("-")[0]
         return SnapshotError(f"The Nomad {role} {self.nomad} did not start ({reason})")
 

@@ -223,7 +223,7 @@ def open_a_finding(page, cell) -> None:
     expect(cell.get_by_role("status").first).to_have_text("2 of 6 rows")
     cell.get_by_role("grid").focus()
     page.keyboard.press("Enter")
-    expect(cell.get_by_text("Nomad garbage-collects the record when").last).to_be_visible()
+    expect(cell.locator("details[open]").filter(has_text="refs.eval-job").last).to_be_visible()
 
 
 #: The selected item of each browser, and the note about it.
