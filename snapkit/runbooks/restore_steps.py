@@ -541,12 +541,11 @@ class RestoreSteps(Runbook):
         table = self.findings("Findings", relevant)
         if not report.ok:
             self.fail(f"The new backup {saved.path} does not pass verification.", "Run this cell again.", table)
-        lacks_keys = any(finding.check == "refs.variable-key" for finding in report.finding_list)
+        key_findings = [finding for finding in report.finding_list if finding.check == "refs.variable-key"]
         todo = ["Check that your backup job runs, and restart programs that watch the cluster, such as proxies."]
-        if lacks_keys:
-            todo.append("The new backup lacks root keys. Keep your copy of the keystore until one has them.")
+        todo += dict.fromkeys(finding.advice for finding in key_findings)
         text = f"Saved {'and encrypted ' if encrypt_to else ''}`{saved.path}`. It passes verification."
-        return self.ok(text, table, warn=lacks_keys, outcome=f"The new backup is `{saved.path}`.", todo=todo)
+        return self.ok(text, table, warn=key_findings, outcome=f"The new backup is `{saved.path}`.", todo=todo)
 
     def _verify_new_backup(self, path: str) -> Report:
         """Verify a backup of the cluster, and fail if it does not descend from the restored state."""

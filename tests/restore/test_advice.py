@@ -112,6 +112,7 @@ def test_a_disk_that_fell_behind_brings_back_machines_that_are_clients_too(tmp_p
         with pytest.raises(StepFailedError, match="lacks writes"):
             run.check()
         client = Client(stale.address)
+        assert "recover" not in output_of("restore", backup, "--plan", "--address", stale.address)
         client.restore(backup)
         until(client.jobs)
         run.check()

@@ -264,7 +264,9 @@ def _alternative(plan: PlanContent, backup: Sequence[str], *, is_large: bool) ->
     """Point to `recover` if the cluster works. There is a command only if it reverts all that the restore would."""
     is_copy = any(finding.check == COPY for finding in plan.report.finding_list)
     is_disconnected = any(job.disconnected for job in plan.jobs)
-    if plan.has_new_servers or is_copy or is_disconnected or plan.errors(_ONLY_OF_RESTORE):
+    # Servers that fell behind lack allocations that still run. `recover` would replace them, with empty disks.
+    is_behind = any(finding.check == "preflight.ahead" for finding in plan.report.finding_list)
+    if plan.has_new_servers or is_behind or is_copy or is_disconnected or plan.errors(_ONLY_OF_RESTORE):
         return
     effects = [effect for effect in plan.effects if effect.table != "scaling_policies"]  # A job has its policies.
     runs_again = {job.key for job in plan.jobs if job.is_batch and job.after != "idle"}
