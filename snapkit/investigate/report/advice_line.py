@@ -132,6 +132,8 @@ def _for_flagged_jobs(incident: Incident, covered: Container[int]) -> list[str]:
     for job in flagged_jobs(incident):
         finding = incident.findings[job.number - 1]
         is_wanted = job.number in covered or finding.severity == "error" or finding.links
+        if not job.is_new and finding.outcome == "changed again":  # A revert would undo the later change.
+            continue
         if is_wanted and not finding.is_exposure:  # A stopped job still shows its secret.
             names["stop" if job.is_new else "revert"].append(shorten(job.name, MAX_CLAUSE))
     remedies = []

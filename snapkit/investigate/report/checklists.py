@@ -56,7 +56,7 @@ def checklists(
     ordered = [Checklist("Account for each change", "", _inquiries(incident, limit))]
     if incident.to_review or incident.unflagged or lock_out.differences or lock_out.problem:
         ordered.append(_lock_out(incident, used, lock_out, limit))
-    ordered.insert(0 if incident.leads_with_jobs else len(ordered), repair)
+    ordered.insert(0 if incident.leads_with_jobs else 1, repair)
     ordered.append(Checklist("Check the evidence", "", _file_checks(files)))
     return [checklist for checklist in ordered if checklist.steps]
 
@@ -112,11 +112,9 @@ def _lock_out(incident: Incident, files: Sequence[EvidenceFile], lock_out: LockO
         title = f"Account for {counted(len(differences), 'difference')} from the first snapshot"
         text = "Each gives access or runs code, so it can get new secrets. Ordinary releases are among them."
         steps.append(ChecklistItem(title, text, objects=_limited(differences, limit)))
-    if others := list(other_ways_in(incident, lock_out)):
-        text = "Such as new tokens, and what gives access without one."
-        steps.append(
-            ChecklistItem(f"Review {counted(len(others), 'other object')}", text, objects=_limited(others, limit))
-        )
+    if others := list(dict.fromkeys(other_ways_in(incident, lock_out))):  # Repeated logins share a line.
+        text = "What gives access without a token, even if it is unchanged, and the new tokens."
+        steps.append(ChecklistItem("Review the other ways in", text, objects=_limited(others, limit)))
     is_cut = limit is not None and len(lock_out.rotation.rows) > limit
     if incident.urgent and (is_cut or not lock_out.has_secrets):
         arguments = [repr(file.source) for file in files]

@@ -56,9 +56,9 @@ def other_ways_in(incident: Incident, lock_out: LockOut) -> Iterator[tuple[str, 
     for job in flagged_jobs(incident):
         if job.name not in listed_jobs:
             yield f"job {job.name}", f"{incident.findings[job.number - 1].title} (see {job.number})"
-    for row in lock_out.rotation.rows:
+    for row in sorted(lock_out.rotation.rows, key=lambda row: row.kind == "token"):
         if row.step == "review" and listed.isdisjoint({(row.kind, row.name), (row.kind, row.label)}):
-            yield f"{row.kind} {row.label}", f"{row.what} ({row.why})"
+            yield f"{row.kind} {row.label}", row.what
 
 
 def _name(kind: str, name: str) -> str:

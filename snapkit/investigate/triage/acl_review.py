@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from datetime import datetime
+from functools import cached_property
 
 import pandas as pd
 
@@ -91,6 +92,20 @@ class AclReview:
         authors = ", ".join(dict.fromkeys(filter(None, names)))
         return f"{verbs} by {authors}" if authors else verbs
 
+    def _with_role_names(self, grant: str) -> str:
+        """Replace the IDs of roles, which are all that a stored token has."""
+        for id_, name in self._role_names.items():
+            grant = grant.replace(id_, name)
+        return grant
+
+    @cached_property
+    def _role_names(self) -> dict[str, str]:
+        names = {}
+        for state in self._states:
+            for key, role in state.records("acl_roles").items():
+                names[key_text(key)] = str(masked_fields("acl_roles", bytes(role), self._mask).get("Name"))
+        return {id_: name for id_, name in names.items() if id_}
+
     def _row(self, table: str, key: Key, record: bytes, when: str, why: str) -> RotationRow:
         kind = _KINDS[table]
         own_name = masked_fields(table, record, self._mask).get("Name")
@@ -106,6 +121,8 @@ class AclReview:
         if own_name not in (None, name):
             name = f"{own_name} ({name})"
         what = describe_grant(table, key, self._in_baseline(table, key), record, self._mask)
+        if kind == "token":
+            what = self._with_role_names(what)
         return RotationRow("review", kind, name, what, when, why, how, instruction, command, label)
 
 

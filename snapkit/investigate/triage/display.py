@@ -105,7 +105,7 @@ def _lane(finding: TriageFinding, start: Event, axis: Axis) -> list[Cell]:
     if end is None:
         return axis.change_lane(first, lasts=finding.outcome == "no later change seen")
     label = end.verb
-    if end.verb == Verb.COLLECTED:
+    if end.verb == Verb.COLLECTED.value:
         label = "expired" if finding.place.startswith("acl_tokens/") else "removed"
     if end.verb == start.verb:
         label = "reverted" if finding.outcome == "undone" else "changed again"

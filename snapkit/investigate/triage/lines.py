@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from snapkit.analysis.actions import Action
 
 #: How an action belongs to the trail of a finding.
-Relation: TypeAlias = Literal["same token", "same login name", "its token", "exposed token", "granted access"]
+Relation: TypeAlias = Literal["same token", "same login name", "its token", "exposed token", "with that access"]
 
 
 class ActionDetail(NamedTuple):

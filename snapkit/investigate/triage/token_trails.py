@@ -41,7 +41,7 @@ class Trails:
         for _ in range(MAX_DEPTH):
             grants = list(dict.fromkeys(use for grant in grants for use in self._access.uses(grant)))
             for use in grants:
-                trail.setdefault(use, "granted access")
+                trail.setdefault(use, "with that access")
         in_order = sorted(trail, key=lambda action: action.latest_index)
         return {action: trail[action] for action in in_order if action not in finding.actions}
 

@@ -228,7 +228,7 @@ def test_a_job_that_came_and_went_is_not_in_the_headline():
 
 @pytest.mark.parametrize(("has_secrets", "limit"), [(False, 200), (True, 1)])
 def test_an_incomplete_rotation_names_the_call_for_the_rest(has_secrets, limit):
-    steps = LockOut(SimpleNamespace(rows=[SimpleNamespace(step="rotate")] * 2), has_secrets)
+    steps = LockOut(SimpleNamespace(rows=[SimpleNamespace(step="rotate", kind="job")] * 2), has_secrets)
     _, lockout = checklists(incident_with(findings=[finding("error")]), [*INTACT, DAMAGED], steps, limit)[:2]
     assert lockout.steps[-1].commands == ["snapkit.rotation_list('a.snap', 'b.snap')"]
 
@@ -275,6 +275,11 @@ def test_a_new_job_is_to_be_stopped_and_an_old_one_reverted():
         job("miner", "absent", "healthy"), FINE, findings=[about_job("miner"), about_job("blog", version=4)]
     )
     assert what_to_do(case, INTACT).endswith("lock out with the runbook lost-token; stop job miner; revert job blog.")
+
+
+def test_a_job_that_was_changed_again_is_not_to_be_reverted():
+    case = incident_with(FINE, findings=[about_job("blog", version=4, outcome="changed again")])
+    assert "revert" not in what_to_do(case, INTACT)
 
 
 def test_the_changed_field_is_in_the_headline_and_in_the_first_step():

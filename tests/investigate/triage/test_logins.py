@@ -49,6 +49,11 @@ def test_logins_are_no_finding_and_a_returning_policy_has_gained(has_log, tmp_pa
     assert found.lacks_authors != has_log
 
 
+def test_the_roles_of_a_login_are_listed_by_name():
+    rows = snapkit.rotation_list(EAST).query("Label == 'sso-pia'")
+    assert set(rows["What"]) == {"roles shop"}
+
+
 def test_an_expiring_twin_of_a_permanent_token_is_a_finding():
     [finding] = triage([], login("twin", "root")).finding_list
     assert finding.check == "triage.management-token-twin"
@@ -78,8 +83,8 @@ def test_an_urgent_finding_leads_to_other_logins_and_to_the_use_of_the_access(tm
     assert "created token sso-guest7" in urgent.follow_ups[2].line.what
     assert rows[:2] + rows[3:] == [
         ("same login name", "acl_policies/vendor-sync"),
-        ("granted access", "jobs/finance/ledger"),
-        ("granted access", "variables/finance/payout"),
+        ("with that access", "jobs/finance/ledger"),
+        ("with that access", "variables/finance/payout"),
         ("same login name", "jobs/shop/helper"),
     ]
     assert not any(finding.follow_ups for finding in others)
@@ -101,7 +106,7 @@ def test_a_grant_explains_only_later_writes_in_its_namespace():
 
     grant = policy("write", "lab", "anonymous")
     steps = [anonymous_job("early", "lab"), grant, anonymous_job("late", "lab"), anonymous_job("other", "shop")]
-    assert followed(triage([], steps).finding_list[0]) == [("granted access", "jobs/lab/late")]
+    assert followed(triage([], steps).finding_list[0]) == [("with that access", "jobs/lab/late")]
 
 
 def test_a_pipeline_is_not_followed_or_asked():
