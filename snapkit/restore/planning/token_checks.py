@@ -30,8 +30,8 @@ def token_findings(inputs: PreflightInputs) -> Iterator[Finding]:
         yield from _token_after(inputs, inputs.backup)
 
 
-def _expiry(subject: str, expiry: pd.Timestamp, now: datetime, advice: str = "") -> Iterator[Finding]:
-    if pd.isna(expiry) or not now < expiry < now + EXPIRES_SOON:
+def _expiry(subject: str, expiry: object, now: datetime, advice: str = "") -> Iterator[Finding]:
+    if not isinstance(expiry, pd.Timestamp) or not now < expiry < now + EXPIRES_SOON:  # NaT: it never expires
         return
     left = expiry - now
     severity: Severity = "error" if left.total_seconds() < TIMEOUT else "warning"
