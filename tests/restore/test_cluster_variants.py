@@ -184,6 +184,7 @@ def test_only_a_secondary_region_leaves_its_policies_to_replication(authoritativ
         planned = plan(client, FRIDAY)
         report = check(client, FRIDAY, timeout=0, is_secondary=planned.live["secondary"])
     assert planned.live["followers"] == followers
+    assert ("recover" in planned.to_text()) == bool(followers)
     assert bool(found(planned.report, "preflight.policies")) == bool(followers)
     assert bool(found(report, "check.missing")) == bool(followers)
 

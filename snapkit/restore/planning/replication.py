@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from snapkit._internal.schema.codec import pick
 from snapkit.analysis.records.packed import REPLICATED
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.cluster_errors import ClusterError, ServerError
 from snapkit.findings import Finding
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.preflight_inputs import PreflightInputs
@@ -79,6 +79,9 @@ def _differs(client: Client, path: str, region: str) -> bool:
 
 
 def _versions(client: Client, path: str, region: str | None) -> set[str]:
-    response = client.find(path, region=region)  # Older releases lack some lists.
+    try:
+        response = client.find(path, region=region)  # Older releases lack some lists.
+    except ServerError:  # After a restart in the other region, the first request fails on the old connection.
+        response = client.find(path, region=region)
     stubs = response.value if response is not None else None
     return {json.dumps([stub.get(name) for name in _COMPARED]) for stub in stubs or () if stub.get("Global", True)}

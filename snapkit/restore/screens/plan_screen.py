@@ -165,6 +165,8 @@ def _title(plan: PlanContent, name: str) -> str:
 def _preface(plan: PlanContent) -> Iterator[Line]:
     if _is_empty_cluster(plan):
         yield Line("The servers get the backup's cluster ID, clients, ACLs and keys.")
+    elif plan.live.get("secondary"):
+        yield Line("All newer writes of this region are reverted, local ACL tokens included.")
     else:
         yield Line("All newer writes are reverted, ACL tokens included.")
     if has_unknown_clients(plan) and any(job.now != "unknown" or job.relocations for job in plan.jobs):
@@ -269,6 +271,7 @@ def _alternative(plan: PlanContent, backup: Sequence[str], *, is_large: bool) ->
     if plan.has_new_servers or is_behind or is_copy or is_disconnected or plan.errors(_ONLY_OF_RESTORE):
         return
     effects = [effect for effect in plan.effects if effect.table != "scaling_policies"]  # A job has its policies.
+    effects = [effect for effect in effects if not effect.is_replicated]
     runs_again = {job.key for job in plan.jobs if job.is_batch and job.after != "idle"}
     objects = []
     for effect in effects:
