@@ -115,7 +115,8 @@ _SWEEP_AGAIN = RotationStep(
 _END_IDENTITIES = RotationStep(
     "End the copied workload identities",
     "A copy works until its allocation ends, even after a new root key and a restart in place. So reschedule each "
-    "service and system job. Let batch and sysbatch jobs finish: a stop repeats or abandons their work.",
+    "service and system job, once its deployment has ended. Let batch and sysbatch jobs finish: a stop repeats or "
+    "abandons their work.",
     forms=('nomad job restart -yes -on-error=fail -reschedule -namespace="${NAMESPACE:?}" "${JOB:?}"',),
 )
 _RECOVER_TOKENS = RotationStep(

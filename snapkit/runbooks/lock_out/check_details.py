@@ -44,7 +44,7 @@ def way_back_details(deleted: Sequence[DeletedObject], baseline: ListedBackup) -
 
 def allocations_table(old: Sequence[OldAllocations]) -> Table:
     rows = [(each.name, each.type, len(each.running) + len(each.ending), each.next_step) for each in old]
-    title = "Jobs with old allocations, whose copied identities still work"
+    title = "Jobs with old allocations, whose identities may have been copied"
     return Table(title, ("Job", "Type", "Allocations", "Next step"), rows)
 
 
@@ -56,7 +56,7 @@ def reschedule_details(
     for job in sorted(old, key=lambda job: job.name in without_variables):
         commands += job.commands(release, can_start=job.name not in without_variables)
     if commands:
-        yield "These commands replace the allocations. First copy the local files that you need:"
+        yield "These commands replace the allocations. First let deployments end, and copy local files that you need:"
         yield Code.chain(*commands)
     if without_variables:
         names = ", ".join(sorted(without_variables))

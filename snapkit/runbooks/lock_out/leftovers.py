@@ -20,6 +20,7 @@ from snapkit.snapshot import Snapshot
 _LISTS = {"jobs": "/v1/jobs", "variables": "/v1/vars", "nodes": "/v1/nodes", "namespaces": "/v1/namespaces"}
 _ENDED = ("complete", "failed", "lost")  # Nomad rejects an identity by this status, and not by the desired one.
 _JOB_RESTART_SINCE = (1, 5, 4)
+_SYSTEM_RESTART_SINCE = (1, 7)
 
 
 class OldAllocations(NamedTuple):
@@ -50,6 +51,10 @@ class OldAllocations(NamedTuple):
         """Return the commands that replace the allocations. `job restart` waits until each replacement runs."""
         if not self.can_reschedule:
             return []
+        if self.type == "system" and (release < _SYSTEM_RESTART_SINCE or not can_start):
+            # The evaluation that stops a system allocation does not replace it.
+            stops = [nomad_command("alloc stop", each, namespace=self.namespace) for each in self.running]
+            return [*stops, nomad_command("job eval -detach", self.job, namespace=self.namespace)]
         if release < _JOB_RESTART_SINCE or not can_start:
             return [nomad_command("alloc stop -detach", each, namespace=self.namespace) for each in self.running]
         return [nomad_command("job restart -yes -on-error=fail -reschedule", self.job, namespace=self.namespace)]

@@ -23,6 +23,7 @@ from snapkit.restore.planning.preflight_inputs import oldest_release, region_ser
 from snapkit.runbooks.backups import ListedBackup, newest_first
 from snapkit.runbooks.inputs import ask
 from snapkit.runbooks.lock_out import check_details, leftovers
+from snapkit.runbooks.lock_out.leftovers import OldAllocations
 from snapkit.runbooks.lock_out.procedure import ListedToken, LockOutProcedure, created_at, live_tokens, run_of
 from snapkit.runbooks.lock_out.way_back import DeletedObject, acl_paths, way_back
 from snapkit.runbooks.lock_out.ways_in import WayIn, known_regions, ways_in
@@ -53,8 +54,8 @@ _SET_BASELINE = "Set `baseline` to one backup from before the leak."
 _NO_NEW_SECRETS = "Do NOT store new secrets yet."
 _UNSEEN = (
     "This check can't see whether somebody read your new token as it was created, or has a shell on a host, a node's "
-    "secret, an old root key, or access to your identity provider, backups, Consul or Vault. It compares neither "
-    "variables nor the contents of images and artifacts."
+    "secret, an old root key, or access to your identity provider, backups, Consul or Vault. It compares no "
+    "variables, payloads of dispatched jobs, or contents of images and artifacts."
 )
 
 
@@ -239,14 +240,14 @@ class LockOutSteps(Runbook):
         if backup:
             details += check_details.way_back_details(deleted, backup)
         details += [check_details.newer_tokens_table(live_tokens(self.client), record.index), _UNSEEN]
-        if old:
-            names = listed([each.name for each in old], MAX_NAMES)
-            todo.append(f"{'Then end' if todo else 'End'} the old allocations of {counted(len(old), 'job')}: {names}.")
+        todo += _allocation_tasks(old, are_next=not todo)
+        bring_back = _way_back_tasks(deleted)
         if todo:
-            text = f"{tested} {_NO_NEW_SECRETS}"
-            return self.ok(text, *details, warn=True, outcome=text, todo=todo)
+            text = f"{_NO_NEW_SECRETS} {tested}"
+            return self.ok(text, *details, warn=True, outcome=text, todo=[*todo, *bring_back])
         text = f"{tested} No old allocation runs, and no difference from the baseline is unaccounted for."
-        return self.ok(text, *details, outcome=f"{text} {_UNSEEN}", todo=self._follow_ups(deleted))
+        follow_ups = [*bring_back, *self._rotation_tasks, SAVE_BACKUP]
+        return self.ok(text, *details, outcome=f"{text} {_UNSEEN}", todo=follow_ups)
 
     def _baseline(self, source: str, record: LockOutRecord | None) -> ListedBackup | None:
         if not source and self.practice:
@@ -293,12 +294,6 @@ class LockOutSteps(Runbook):
             words.append(f'NOMAD_TOKEN="$(cat {shlex.quote(str(self._token_file))})"')
         return Code(f"export {' '.join(words)}")
 
-    def _follow_ups(self, deleted: Sequence[DeletedObject]) -> Iterator[str]:
-        yield from self._rotation_tasks
-        if deleted:
-            yield f"Bring back what is still needed: {listed([each.label for each in deleted], MAX_NAMES)}."
-        yield SAVE_BACKUP
-
 
 def _only_backup(backups: Sequence[ListedBackup]) -> ListedBackup:
     """Refuse to choose among several, because the newest may already have the intruder's changes."""
@@ -321,6 +316,19 @@ def _change(tokens: Sequence[ListedToken], ways: Sequence[WayIn]) -> str:
         return f"{text}."
     names = listed(policies, 2 * MAX_NAMES)
     return f"{text}, and {counted(len(policies), 'policy')}: {names}. A task that needs a deleted policy can fail."
+
+
+def _allocation_tasks(old: Sequence[OldAllocations], *, are_next: bool) -> Iterator[str]:
+    if jobs := [each.name for each in old if each.can_reschedule]:
+        verb = "Reschedule" if are_next else "Then reschedule"
+        yield f"{verb} {counted(len(jobs), 'job')} with old allocations: {listed(jobs, MAX_NAMES)}."
+    if jobs := [each.name for each in old if not each.can_reschedule]:
+        yield f"Wait for the end of the old allocations of {listed(jobs, MAX_NAMES)}."
+
+
+def _way_back_tasks(deleted: Sequence[DeletedObject]) -> list[str]:
+    labels = [each.label for each in deleted if not each.waits_for]
+    return [f"Bring back what backups, CI and people need: {listed(labels, MAX_NAMES)}."] if labels else []
 
 
 def _difference_tasks(baseline: ListedBackup | None, unsettled: Sequence[NetDifference]) -> list[str]:

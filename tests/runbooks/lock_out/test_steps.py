@@ -145,3 +145,8 @@ def test_a_jobs_policy_is_deleted_only_if_it_may_grant_more_than_variables(rules
 @pytest.mark.parametrize(("kind", "count"), [("service", 1), ("system", 1), ("batch", 0), ("sysbatch", 0)])
 def test_batch_work_is_never_stopped(kind, count):
     assert len(OldAllocations("shop", "job", kind, ["a"], []).commands((1, 9, 7), can_start=True)) == count
+
+
+def test_a_stopped_system_allocation_is_replaced():
+    commands = OldAllocations("shop", "logs", "system", ["a"], []).commands((1, 4, 9), can_start=True)
+    assert commands == ["nomad alloc stop -namespace=shop a", "nomad job eval -detach -namespace=shop logs"]
