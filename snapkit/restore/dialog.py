@@ -31,3 +31,9 @@ class Dialog:
     def accepts(self, offer: RestartOffer) -> bool:
         """Ask whether to restart these jobs."""
         return False
+
+
+class NotebookDialog(Dialog):
+    """A person confirms in the wizard or in a runbook, which show the progress themselves."""
+
+    was_prompted = True

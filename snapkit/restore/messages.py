@@ -20,6 +20,7 @@ CHECKS = {
 #: The sections of the manual that the advice points to.
 SAVE_THE_DATA = manual_page("sticky-data.md#save-the-sticky-data")
 PUT_THE_DATA_BACK = manual_page("sticky-data.md#put-the-sticky-data-back")
+STAYS_DOWN = manual_page("reference/restore.md#a-job-stays-down")
 CLIENT_DOES_NOT_CONNECT = manual_page("restore-new-servers.md#a-client-does-not-connect")
 
 #: A rollback needs the first token again.
@@ -28,10 +29,6 @@ FOLLOW_STEPS = "Follow the numbered steps"
 SET_DIRECTORIES = "Set DATA_DIR to the agent's data_dir, and SAVE_DIR to an absolute path outside it."
 #: What the first restart of an agent does after a restore, and what a probe does too.
 STOPS_NEWER_TASKS = "stops the tasks that were started since the backup, and deletes their directories"
-FREE_CSI_VOLUME = (
-    "restart the agent of its old node (it may need SIGKILL), run `nomad system gc`, and detach the disk at the "
-    "provider if the attach is refused"
-)
 
 
 def status_command(job: tuple[str, str]) -> str:

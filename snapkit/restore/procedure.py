@@ -295,7 +295,13 @@ def repair_jobs(
     untold = () if replacement.done_since_upload("end") else waiting_for_data(replacement, checked.workloads)
     ignoring = {probe.node for probe in client_status.ignoring(checked.probes or ())}
     repair, workloads = repairer.run(
-        named, run.timeout, ignoring, awaits_data=awaits_data, only=only, no_hand_over=untold
+        named,
+        run.timeout,
+        ignoring,
+        awaits_data=awaits_data,
+        only=only,
+        hands_over=replacement.dialog.was_prompted,
+        no_hand_over=untold,
     )
     return replace(checked, repair=repair, workloads=workloads, outlasting=repair.outlasting)
 
@@ -364,7 +370,14 @@ def _steps_after_repair(
     # The turn of the other jobs comes with the next repair.
     repaired = replace(workloads, down=tuple(job for job in workloads.down if job not in repair.held))
     unproven = checked.clients.keys() - replacement.following
-    return operator_steps(replacement.run.find_client(), repaired, repair.left, replacement.index_before, unproven)
+    return operator_steps(
+        replacement.run.find_client(),
+        repaired,
+        repair.left,
+        replacement.index_before,
+        unproven,
+        hands_over=repair.hands_over,
+    )
 
 
 def compare_servers(replacement: Replacement) -> list[Finding]:

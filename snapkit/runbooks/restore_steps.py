@@ -28,6 +28,7 @@ from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.job_findings import JOB_CHECKS
 from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.unreachable import CLIENT_UNREACHABLE
+from snapkit.restore.dialog import NotebookDialog
 from snapkit.restore.journal import JournalEntry, moved_with, newest_restore, read
 from snapkit.restore.messages import CHECKS, CLIENT_DOES_NOT_CONNECT, STOPS_NEWER_TASKS
 from snapkit.restore.options import TIMEOUT, RestoreOptions
@@ -193,6 +194,8 @@ class RestoreSteps(Runbook):
         options |= {"timeout": min(timeout, self.timeout), "folder": self.work}
         if self.practice:
             options["now"] = self.now
+        elif self._confirm == "":
+            options["dialog"] = NotebookDialog()
         return options
 
     def check_again(self, **more: Any) -> Outcome:

@@ -46,10 +46,15 @@ class Recovery(Incident):
         if all_tasks(self.cluster) != day.at_end.tasks:
             self.complain("the plan", ["processes have changed before the restore"])
 
-        outcome = operator.restore(plan, raise_index=way == "raise-index")
+        is_attended = way == "restart-clients"
+        if is_attended:
+            outcome = operator.restore_at_prompt(day.backup.name)
+        else:
+            outcome = operator.restore(plan, raise_index=way == "raise-index")
         outcome = self.repair(outcome)
         self.check_stage("after the run", lambda world: judge.after_run(world, outcome))
-        self.start_new_job("after the run")
+        if not is_attended:  # An attended repair blocks nodes until their agents are restarted.
+            self.start_new_job("after the run")
 
         self.finish(outcome)
         self.check_stage("after the steps", judge.after_steps)

@@ -53,20 +53,15 @@ class Terminal:
             ["bash", "-c", PROLOGUE + command],
             stdin=terminal,
             stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
+            # A resumed restore has no prompt, so this is how it knows that the person is still there.
+            stderr=terminal if "--resume" in command else subprocess.STDOUT,
             env=self._environment,
             cwd=self.folder,
             start_new_session=True,
         )
         try:
-            output = b""
-            while select.select([shell.stdout], [], [], TIMEOUT)[0] and (chunk := shell.stdout.read1()):
-                output += chunk
-                if PROMPT.search(so_far := output.decode(errors="replace")):
-                    os.write(keyboard, at_prompt(Screen(command, so_far, 0)).encode())
-                    output += b"\n\n"
+            text = _read(shell, keyboard, lambda so_far: at_prompt(Screen(command, so_far, 0)))
             shell.wait(60)
-            text = output.decode()
         finally:
             if shell.poll() is None:
                 os.killpg(shell.pid, signal.SIGKILL)
@@ -76,6 +71,24 @@ class Terminal:
             os.close(terminal)
         self._log(f"exit status {shell.returncode}", text)
         return Screen(command, text, shell.returncode)
+
+
+def _read(shell, keyboard, answer):
+    """Return the output of a shell, after what it has left on its terminal. Answer its prompts."""
+    output = on_terminal = b""
+    while ready := select.select([keyboard, shell.stdout], [], [], TIMEOUT)[0]:
+        if keyboard in ready:
+            on_terminal += os.read(keyboard, 4096)
+            continue
+        chunk = shell.stdout.read1()
+        if not chunk:
+            break
+        output += chunk
+        if PROMPT.search(so_far := output.decode(errors="replace")):
+            os.write(keyboard, answer(so_far).encode())
+            output += b"\n\n"
+    lines = [line.rpartition("\r\x1b[K")[2] for line in on_terminal.decode(errors="replace").split("\r\n")]
+    return "\n".join(lines) + output.decode()
 
 
 def _ssh(nodes):

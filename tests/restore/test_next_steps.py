@@ -61,6 +61,7 @@ def test_sticky_jobs_wait_for_their_data_even_if_all_clients_follow_at_once(reco
     recovery.lose("db", sticky=True, port=5432)
     recovery.lose("single")
     recovery.upload()
+    recovery.replacement.dialog.was_prompted = True
     assert procedure.is_first_outcome(recovery.replacement)
     steps = recovery.check(FOLLOWS, awaits_data=True)
     assert (recovery.restarted, beginnings(steps)) == ({"single"}, ["Put the saved", "Restart the lost"])
@@ -76,6 +77,7 @@ def test_sticky_jobs_wait_for_their_data_even_if_all_clients_follow_at_once(reco
 def test_a_sticky_job_with_a_static_port_is_not_replaced_before_an_outcome_has_named_its_data(recovery):
     recovery.lose("db", sticky=True, port=5432)
     recovery.upload()
+    recovery.replacement.dialog.was_prompted = True
     steps = recovery.check(FOLLOWS)
     assert (recovery.restarted, beginnings(steps)) == (set(), ["Put the saved", "Restart the lost"])
 

@@ -61,6 +61,16 @@ def test_on_new_servers_the_steps_keep_the_numbers_of_the_plan(recovery, sticky)
     assert "not running" not in recovery.checked.verdict
 
 
+def test_a_script_gets_the_command_for_a_sticky_job_with_a_static_port_in_the_file(recovery):
+    recovery.has_new_servers = False
+    recovery.lose("db", sticky=True, port=5432)
+    recovery.upload()
+    steps = recovery.check(FOLLOWS)
+    lines, commands = shown(recovery, steps)
+    assert f": 'Step 1'\n{steps[0].command}" in commands
+    assert (steps[0].command in lines, recovery.restarted) == (False, set())
+
+
 def numbers(lines):
     return [line.split()[0] for line in lines[lines.index("Next:") :] if line[:1].isdigit()]
 
@@ -69,6 +79,7 @@ def test_a_repair_continues_the_numbers_and_a_check_repeats_them(recovery):
     recovery.lose("db", sticky=True, port=5432)
     recovery.lose("queue", sticky=True, port=5672)
     recovery.upload()
+    recovery.replacement.dialog.was_prompted = True
     lines, _ = shown(recovery, recovery.check(IGNORES))
     assert lines.index("bash FILE save") < lines.index("bash FILE put-back") < lines.index(REPAIR)
     assert numbers(shown(recovery, recovery.check(FOLLOWS))[0]) == ["6.", "7."]

@@ -49,10 +49,12 @@ def repairer(cluster, journal, watch):
     return Repairer(cluster, journal, watch, no_newer_tasks, lambda *_: None, lambda _: None)
 
 
-def repaired(cluster, journal, named=()):
+def repaired(cluster, journal, named=(), *, hands_over=True):
     watch = JobWatch(cluster, cluster.goals())
-    repair, workloads = repairer(cluster, journal, watch).run(named, 120)
-    return repair, replace(workloads, steps=tuple(operator_steps(cluster, workloads, repair.left, 0)))
+    repair, workloads = repairer(cluster, journal, watch).run(named, 120, hands_over=hands_over)
+    return repair, replace(
+        workloads, steps=tuple(operator_steps(cluster, workloads, repair.left, 0, hands_over=hands_over))
+    )
 
 
 def in_place(cluster):
@@ -218,6 +220,13 @@ def test_sticky_jobs_with_static_ports_are_handed_over_one_at_a_time(journal):
     cluster = MockCluster()
     dead_allocs = [cluster.add_job(name, ["n0"], sticky=True, port=port)[0] for name, port in (("a", 1), ("b", 2))]
     cluster.ended.update([*dead_allocs, *cluster.add_job("ingress", ["n0", "n1"], kind="system", port=443)])
+    goals = cluster.goals()
+    cluster.goals = lambda: goals
+    _, workloads = repaired(cluster, journal, hands_over=False)
+    order = [step.restart_nodes or step.job for step in workloads.steps if step.restart_nodes or step.job]
+    assert order == [("default", "a"), ("n0",), ("default", "b"), ("n0",), ("n1",)]
+    assert cluster.collected.isdisjoint(dead_allocs)
+
     repair, workloads = repaired(cluster, journal)
     (waiting,) = repair.left
     assert [step.restart_nodes for step in workloads.steps] == [("n0", "n1")]
@@ -292,8 +301,7 @@ def test_a_disk_that_only_migrates_is_sticky_too(journal):
     (db,) = cluster.add_job("db", ["n0"], port=5432)
     cluster.job_specs["db"]["TaskGroups"][0]["EphemeralDisk"] = {"Migrate": True}
     cluster.ended.add(db)
-    watch = JobWatch(cluster, cluster.goals())
-    repair, _ = repairer(cluster, journal, watch).run((), 120, no_hand_over=[("default", "db")])
+    repair, _ = repaired(cluster, journal, hands_over=False)
     assert (cluster.collected, [allocation.id for allocation in repair.left]) == (set(), [db])
 
 

@@ -73,7 +73,7 @@ def job_findings(
     data_first = _data_first(waiting_for_data)
     for job, state in workloads.jobs.items():
         affected = [allocation for allocation in by_job[job] if allocation.state == state]
-        see_status = _Advice(f"See `{status_command(job)}` for the reason", status_command(job))
+        see_status = _Advice(f"For the reason, run `{status_command(job)}`", status_command(job))
         if_idle = _Advice(FOLLOW_STEPS) if may_have_newer else see_status
         find_out = _how_to_find_out(job, waits_for_data=job in waiting_for_data)
         if job not in waiting_for_data:

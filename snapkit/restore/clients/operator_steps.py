@@ -1,7 +1,8 @@
 """Lists what the operator has to do after a repair, in order, with as few restarts of agents as possible.
 
 1. Stopped allocations that still have data are collected, with a copy of the data.
-2. The nodes are restarted whose stopped allocations keep a job down, or block them.
+2. The nodes are restarted whose stopped allocations keep a job down, or block them. An unattended repair blocks no
+   node, so its list also replaces the sticky jobs with static ports, one at a time, each with a restart.
 3. CSI volumes are freed, which Nomad does only after that restart.
 4. Deployments are ended last. Earlier, a new version would replace dead allocations in ways that the repair avoids.
 """
@@ -23,12 +24,13 @@ from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import live_traits
 from snapkit.restore.clients.running_jobs import Allocation, OperatorStep, Workloads
 from snapkit.restore.messages import (
-    FREE_CSI_VOLUME,
     SET_DIRECTORIES,
+    STAYS_DOWN,
     STOPS_NEWER_TASKS,
     nomad_command,
     put_disk_command,
     save_disk_command,
+    status_command,
 )
 from snapkit.restore.planning.deployments import UnfinishedDeployment, if_unfinished
 
@@ -39,6 +41,8 @@ def operator_steps(
     left: Sequence[Allocation],
     restored_index: int,
     unproven: Collection[str] = (),
+    *,
+    hands_over: bool = False,
 ) -> list[OperatorStep]:
     """Return the steps.
 
@@ -48,6 +52,7 @@ def operator_steps(
         left: The dead allocations with sticky data that were not stopped.
         restored_index: Later Raft indexes are new writes.
         unproven: The IDs of the nodes that have accepted no probe, and so may run tasks that Nomad does not list.
+        hands_over: Whether the next repair replaces `left`. Otherwise, the steps have the commands.
     """
     deployments = []
     for job in workloads.down:
@@ -63,13 +68,25 @@ def operator_steps(
             steps += _collect_with_copy(stopped)
 
     full = {dead.node for dead in left if dead.sign == "silent" or not accepts_allocations(client, dead.node)}
-    in_the_way = [*blocking, *(stopped for stopped in workloads.leftovers if stopped.node in full)]
-    names = {stopped.node: stopped.node_name for stopped in in_the_way}
-    if names:
-        steps.append(restart_step(names.values(), is_first=any(node in unproven for node in names)))
-    steps += _open_nodes(client, [dead for dead in left if dead.node in full], restarted=names)
+    names = {allocation.node: allocation.node_name for allocation in (*left, *workloads.leftovers)}
 
-    waiting = {dead.job for dead in left}
+    def restart(nodes: Collection[str]) -> Iterator[OperatorStep]:
+        if nodes:
+            yield restart_step([names[node] for node in nodes], is_first=any(node in unproven for node in nodes))
+
+    blocked = {stopped.node for stopped in blocking}
+    freed = {stopped.node for stopped in workloads.leftovers} & full
+    opening = _open_nodes(client, [dead for dead in left if dead.node in full], restarted=freed)
+    if hands_over:
+        steps += [*restart(blocked | freed), *opening]
+    else:
+        steps += [*restart(freed), *_wait_for_reports([stopped for stopped in blocking if stopped.node in freed])]
+        steps += [step for step in opening if step.command]
+        for dead in left:
+            steps += [_replace_sticky(dead), *restart([dead.node]), *_wait_for_reports([dead])]
+        steps += restart(blocked - freed - {dead.node for dead in left})
+
+    waiting = {dead.job for dead in left if hands_over}
     replacing = list(replace_displaced(workloads))
     ending = [_end_deployment(each, restored_index) for each in deployments if each.job not in waiting]
     if replacing or ending:  # The next repair waits by itself, but these commands come before it.
@@ -110,15 +127,19 @@ def _free_volumes(client: Client, down: Iterable[JobKey]) -> Iterator[OperatorSt
     names = [key_text(job) for job in down if live_traits(client, job).has_csi_volume]
     if names:
         yield OperatorStep(
-            f"If {listed(names, len(names))} stays down, a dead allocation may hold its CSI volume: {FREE_CSI_VOLUME}. "
-            "None of that helps if the storage was deleted."
+            f"If {listed(names, len(names))} stays down, a dead allocation may hold its CSI volume: see {STAYS_DOWN}"
         )
+
+
+def _field(allocation: str, namespace: str, name: str) -> str:
+    """Return the command that prints a field of an allocation. `allocation` is a word for the shell."""
+    return f"{nomad_command('alloc status', namespace=namespace, t='{{.' + name + '}}')} {allocation}"
 
 
 def _wait_for_reports(allocations: Sequence[Allocation]) -> Iterator[OperatorStep]:
     loops = []
     for allocation in allocations:
-        status = nomad_command("alloc status", allocation.id, namespace=allocation.job[0], t="{{.ClientStatus}}")
+        status = _field(shlex.quote(allocation.id), allocation.job[0], "ClientStatus")
         loops.append(f"until {status} | grep -qxE 'complete|failed'; do sleep 1; done")
     if loops:
         yield OperatorStep("Wait until Nomad has noticed the restart.", " && ".join(loops))
@@ -127,6 +148,19 @@ def _wait_for_reports(allocations: Sequence[Allocation]) -> Iterator[OperatorSte
 def _collect_command(allocation: Allocation) -> str:
     path = f"/v1/client/allocation/{quote(allocation.id, safe='')}/gc?namespace={quote(allocation.job[0], safe='')}"
     return f"nomad operator api -X PUT {shlex.quote(path)} </dev/null"
+
+
+def _replace_sticky(dead: Allocation) -> OperatorStep:
+    namespace = dead.job[0]
+    stop = nomad_command("alloc stop", dead.id, namespace=namespace, detach=True)
+    successor = f'"$({_field(shlex.quote(dead.id), namespace, "NextAllocation")})"'
+    wait = f"until {_field(successor, namespace, 'ClientStatus')} 2>/dev/null | grep -qx running; do sleep 1; done"
+    text = (
+        f"Replace {key_text(dead.job)} on {dead.node_name}. The command waits until the replacement runs with the "
+        "sticky data, and then deletes the old directory. If it does not end, do not go on: "
+        f"see `{status_command(dead.job)}`."
+    )
+    return OperatorStep(text, f"{stop} && {wait} && {_collect_command(dead)}", job=dead.job)
 
 
 def _open_nodes(client: Client, left: Sequence[Allocation], restarted: Collection[str]) -> Iterator[OperatorStep]:

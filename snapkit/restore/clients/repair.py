@@ -38,6 +38,7 @@ class Repair:
 
     restarted: dict[JobKey, int] = field(default_factory=dict)  # with the index of its newest allocation before that
     left: list[Allocation] = field(default_factory=list)  # dead, sticky allocations whose turn has not come
+    hands_over: bool = False  # whether the next repair replaces those, or the operator
     deleted_addresses: int = 0
     kept_addresses: list[KeptAddress] = field(default_factory=list)  # those that the last attempt could not delete
     held: set[JobKey] = field(default_factory=set)  # the lost jobs that it was too early to restart
@@ -83,6 +84,7 @@ class Repairer:
         *,
         awaits_data: bool = False,
         only: Collection[JobKey] | None = None,
+        hands_over: bool = False,
         no_hand_over: Collection[JobKey] = (),
     ) -> tuple[Repair, Workloads]:
         """Return what was done, and the last status of the jobs.
@@ -93,14 +95,16 @@ class Repairer:
             ignoring: The IDs of nodes that ignore the scheduler. Replacements start when their agents are restarted.
             awaits_data: Whether the operator has had no chance yet to put the saved sticky data back.
             only: Restart no jobs but these.
-            no_hand_over: The jobs whose sticky allocations with static ports are left for a later repair.
+            hands_over: Also replace sticky allocations with static ports. Someone has to restart their agents soon.
+            no_hand_over: The jobs for which that is left to a later repair.
         """
         self._repair.only = only
+        self._repair.hands_over = hands_over
         self._ignoring = ignoring
         self._awaits_data = awaits_data
         workloads = self._replace_and_wait(named, timeout)
         # This comes last, because it blocks nodes.
-        if not ignoring and self._hand_over(no_hand_over):
+        if hands_over and not ignoring and self._hand_over(no_hand_over):
             workloads = self._replace_and_wait(named, timeout)
         self._clean_up(workloads)
         for job in self._repair.restarted:

@@ -62,7 +62,8 @@ def _with_following_clients(replacement: Replacement, checked: Checked, workload
         *_silent_clients(replacement, checked),
         *_put_back(jobs_to_put_back(replacement, workloads.to_restart())),
     ]
-    is_repaired = checked.repair is not None and not (checked.repair.held or checked.repair.left)
+    repair = checked.repair
+    is_repaired = repair is not None and not repair.held and not (repair.hands_over and repair.left)
     if workloads.to_restart() and not is_repaired:
         steps.append(_repair(replacement, f"Restart the lost jobs. {remedy('same_repair')}"))
     elif steps:

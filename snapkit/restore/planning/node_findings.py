@@ -10,9 +10,9 @@ from snapkit._internal.remedies import remedy
 from snapkit.findings import Finding
 from snapkit.restore.messages import (
     CHECKS,
-    FREE_CSI_VOLUME,
     SAVE_THE_DATA,
     SET_DIRECTORIES,
+    STAYS_DOWN,
     put_disk_command,
     save_disk_command,
 )
@@ -155,7 +155,7 @@ def _agent_restarts(jobs: Iterable[JobEffect]) -> Iterator[Finding]:
 
 
 def _csi_claims(jobs: Iterable[JobEffect]) -> Iterator[Finding]:
-    advice = f"If such a job stays down, {FREE_CSI_VOLUME}"
+    advice = f"If such a job stays down, see {STAYS_DOWN}"
     for job in jobs:
         if claims := job.csi_claims:
             subject = "If it was replaced since the backup, its" if job.may_be_replaced else "Its"

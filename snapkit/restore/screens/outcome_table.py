@@ -48,7 +48,11 @@ def _advice(job: JobKey, checked: Checked, workloads: Workloads, steps: StepList
         return "waiting for the newer task to stop"
     if workloads.jobs[job] in ("lost", "failed") and (checked.repair is None or job in checked.repair.held):
         return _restarted_at(repair, job, workloads)
-    if checked.repair is not None and any(dead.job == job for dead in checked.repair.left):
+    if (
+        checked.repair is not None
+        and checked.repair.hands_over
+        and any(dead.job == job for dead in checked.repair.left)
+    ):
         return f"waiting for its turn: step {repair} restarts one sticky job on each node"
     nodes = sorted({stopped.node_name for stopped in workloads.leftovers if stopped.job == job})
     if not nodes or any(step.job == job for step in workloads.steps):

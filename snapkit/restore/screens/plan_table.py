@@ -9,7 +9,7 @@ from string import ascii_lowercase
 from typing import NamedTuple
 
 from snapkit._internal.display.text import counted, key_text, listed
-from snapkit.restore.messages import FREE_CSI_VOLUME
+from snapkit.restore.messages import STAYS_DOWN
 from snapkit.restore.planning.impact import VOLUME_MESSAGES
 from snapkit.restore.planning.job_effect import AgentRestart, Allocations, JobEffect, RelocationKind
 from snapkit.restore.planning.node_findings import DISCONNECTED
@@ -17,7 +17,7 @@ from snapkit.restore.planning.node_findings import DISCONNECTED
 MAX_ROWS = 25  # Above this, jobs with the same consequences share a row.
 MAX_NAMES = 3  # in a cell
 MARKS = "!~+-"  # loses something or needs the operator, changes, comes back, stops
-_CSI_NOTE = f"If it stays down, {FREE_CSI_VOLUME}."
+_CSI_NOTE = f"If it stays down, see {STAYS_DOWN}"
 _BATCH_NOTE = "A batch job may have finished its work. snapkit restarts it only if you name it."
 #: For the jobs on clients that are not connected, the worst first.
 _WITHOUT_CLIENT: Mapping[RelocationKind, str] = {

@@ -122,7 +122,9 @@ def _first_number(replacement: Replacement, checked: Checked, steps: Sequence[Op
     earlier = replacement.done_since_upload("end")
     if not earlier:
         return after_plan
-    return int(earlier[-1].details.get("first_step" if checked.repair is None else "next_step", after_plan))
+    if checked.repair is None:
+        return earlier[-1].details.get("first_step", after_plan)
+    return earlier[-1].details.get("next_step", after_plan)
 
 
 def _has_deleted_disks(replacement: Replacement, checked: Checked) -> bool:
