@@ -152,7 +152,7 @@ def verify(
         if on_input is not None:
             on_input(subject)
         findings = content.findings + _run(subject, levels, most)
-        findings = sorted(_without_foreign_format(_without_effects_of_redaction(findings)), key=_sort_key)
+        findings = sorted(_without_foreign_format(findings), key=_sort_key)
         checks = tuple(check.id for check in CHECKS.values() if _can_run(check, subject, levels))
         reported = [finding.check for finding in findings]
         checked_levels = {CHECKS[check].level for check in (*checks, *reported)}
@@ -242,13 +242,6 @@ def find_damage(report: Report) -> set[str]:
     errors = {finding.check for finding in report.finding_list if finding.severity == "error"}
     file_checks = (id for id, check in CHECKS.items() if check.level in ("archive", "framing"))
     return {id for id in file_checks if id in errors and not id.startswith("target.")}
-
-
-def _without_effects_of_redaction(findings: list[Finding]) -> list[Finding]:
-    """Drop the findings about root keys if Nomad has redacted them. They would blame an edit, or ask for a keystore."""
-    if all(finding.check != "state.redacted" for finding in findings):
-        return findings
-    return [finding for finding in findings if not re.search("root[_ ]key", finding.place)]
 
 
 def _without_foreign_format(findings: list[Finding]) -> list[Finding]:

@@ -67,6 +67,12 @@ class CheckInput:
         return created_time(str(self.archive.meta.get("ID", "")))
 
     @cached_property
+    def is_redacted(self) -> bool:
+        """Whether Nomad has removed the root keys. Checks of them would blame an edit, or ask for a keystore."""
+        # helper/raftutil/snapshot.go removes the key material, and appends this to the ID.
+        return any(str(key_id).endswith(" [REDACTED]") for key_id in self.column("root_keys", "KeyID"))
+
+    @cached_property
     def release(self) -> tuple[int, ...]:
         """The lower bound of the releases that could have written the snapshot."""
         low = self.meta.version_range.partition(",")[0].lstrip(">=")

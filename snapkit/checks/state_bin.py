@@ -102,14 +102,15 @@ def no_key(subject: CheckInput) -> Iterator[PlaceAndMessage]:
 
 @check("state.redacted")
 def redacted(subject: CheckInput) -> Iterator[PlaceAndMessage]:
-    # helper/raftutil/snapshot.go removes the key material, and appends this to the ID.
-    if any(str(key_id).endswith(" [REDACTED]") for key_id in subject.column("root_keys", "KeyID")):
+    if subject.is_redacted:
         yield "", "Nomad redacted this file. It is not a usable backup, because it lacks the root keys"
 
 
 @check("state.duplicate")
 def duplicate(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     for kind in TYPES:
+        if _is_redacted(subject, kind.table):
+            continue
         if kind.key and len(subject.keys(kind.table)) < len(subject.column(kind.table, kind.key[0])):
             seen = set()
             for key in subject.rows(kind.table, kind.key):
@@ -152,6 +153,10 @@ def _last_indexes(subject: CheckInput) -> dict[str, int]:
     return {key: value for key, value in subject.rows("indexes", ("Key", "Value")) if value is not None}
 
 
+def _is_redacted(subject: CheckInput, table: str) -> bool:
+    return table in ("root_keys", "root_key_meta") and subject.is_redacted
+
+
 def _highest(subject: CheckInput, table: str) -> int:
     """Return the highest ModifyIndex of a table, or 0 if no record has one."""
     if "ModifyIndex" not in fields(BY_TABLE[table].struct):
@@ -170,6 +175,8 @@ def index_table(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     if not last:
         return
     for row, table in {**STAMPED, **AHEAD}.items():
+        if _is_redacted(subject, table):
+            continue
         highest = _highest(subject, table)
         if highest > max(last.get(row, 0), last.get(_OTHER_INDEX_ROW.get(table, row), 0)):
             yield (
@@ -182,6 +189,8 @@ def index_table(subject: CheckInput) -> Iterator[PlaceAndMessage]:
 def deletion(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     last = _last_indexes(subject)
     for row, table in STAMPED.items():
+        if _is_redacted(subject, table):
+            continue
         highest = _highest(subject, table)
         if last.get(row, 0) > highest and table not in subject.decoded.rejected:
             yield f"table {table}", f"At least one record was deleted from {table} (at index {last[row]})"
