@@ -47,6 +47,7 @@ from snapkit.restore.planning.preflight_inputs import AUTOPILOT, autopilot_setti
 from snapkit.restore.planning.replication import is_replicated
 from snapkit.restore.planning.token_checks import way_to_access
 from snapkit.restore.state.absent_clients import stranded_jobs
+from snapkit.restore.state.collected import Collected
 from snapkit.snapshot import Snapshot
 
 BLOCKED = "check.blocked"
@@ -261,6 +262,7 @@ def _objects(
 ) -> Iterator[Finding]:
     """Report user-managed objects that differ. It is only drift if they were written after the restore."""
     backup_index = expected.meta.index or 0  # each later write has a higher index
+    collected = Collected(live, expected)
     write_indexes = cache(partial(last_writes, live))
     expires = expected.table("acl_tokens", ["ExpirationTime"])["ExpirationTime"]
     # Since Nomad 1.9, a server moves the root keys of an older backup to another table.
@@ -276,6 +278,8 @@ def _objects(
         elif change == "removed":
             if table == "acl_tokens" and expires[key[0]] <= now:
                 yield CHECKS["check.drift"].finding(place, "The token has expired.")
+            elif collected.includes(table, key):
+                yield CHECKS["check.drift"].finding(place, "It had ended in the backup, and was deleted since.")
             else:
                 yield CHECKS["check.missing"].finding(place, "The cluster does not have it.")
         elif change == "added":
@@ -303,10 +307,12 @@ def _counts(drift: Changes, live: Snapshot, expected: Snapshot) -> Iterator[Find
     objects = drift.objects[~drift.objects["Table"].isin((*MANAGED, *_CONVERTED))]
     for (table, change), count in Counter(zip(objects["Table"], objects["Change"], strict=True)).items():
         yield CHECKS["check.drift"].finding(f"table {table}", f"{count:,} records {change}.")
+    collected = Collected(live, expected)
     counts = live.tables["Count"]
     for table, count in expected.tables["Count"].items():
         live_count = int(counts.get(table, 0))
-        if table not in (*MANAGED, *_CONVERTED, *_SHRINKING) and live_count < count:
+        is_compared = table not in (*MANAGED, *_CONVERTED, *_SHRINKING) and not collected.may_have_shrunk(str(table))
+        if is_compared and live_count < count:
             message = f"The table has {live_count:,} records, and {count:,} in the backup."
             yield CHECKS["check.counts"].finding(f"table {table}", message)
 

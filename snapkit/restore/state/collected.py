@@ -1,0 +1,50 @@
+"""Tells the work of Nomad's garbage collector from records that a restore has lost.
+
+The collector runs every 5 minutes, and most that had ended in a backup is past its threshold by the time of a restore.
+Nomad 1.11 stores no ModifyTime in a successful deployment, so that one is collected as soon as its allocations end.
+Source: nomad/core_sched.go.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from snapkit._internal.schema.types import index_row
+from snapkit.analysis.records.packed import json_of
+from snapkit.client.upload_result import last_writes
+from snapkit.snapshot import Snapshot
+
+_OF_SCHEDULER = ("allocs", "deployments", "evals")
+_DELETED_WITH_JOB = ("job_summaries", "job_versions", "job_submissions", "periodic_launches", "scaling_events")
+
+
+class Collected:
+    """What the collector may have deleted between a restored state and the live one."""
+
+    def __init__(self, live: Snapshot, restored: Snapshot) -> None:
+        self._live = live
+        self._restored = restored
+        self._indexes = last_writes(live, "indexes", "Value")
+
+    def may_have_shrunk(self, table: str) -> bool:
+        """Whether the collector deletes from a table, and the table was written since the restore."""
+        if table in _DELETED_WITH_JOB:
+            return self._was_written("jobs")
+        return table in _OF_SCHEDULER and self._was_written(table)
+
+    def includes(self, table: str, key: tuple[Any, ...]) -> bool:
+        """Whether an object is gone that had ended in the restored state."""
+        packed = self._restored.records(table).get(key)
+        if packed is None or key in self._live.records(table) or not self._was_written(table):
+            return False
+        record = json_of(table, bytes(packed)) or {}
+        if table == "scaling_policies":
+            target = record.get("Target") or {}
+            return self.includes("jobs", (target.get("Namespace"), target.get("Job")))
+        if table == "jobs":
+            can_end = bool(record.get("Stop")) or record.get("Type") in ("batch", "sysbatch")
+            return can_end and record.get("Status") == "dead"
+        return table == "nodes" and record.get("Status") == "down"
+
+    def _was_written(self, table: str) -> bool:
+        return self._indexes.get((index_row(table),), 0) > (self._restored.meta.index or 0)

@@ -1,0 +1,35 @@
+"""What Nomad's garbage collector deletes after a restore is no loss."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+import snapkit
+from snapkit.diff.compare import compare
+from snapkit.restore.state import after_restore
+from tests.support import samples
+
+BACKUP = {
+    "jobs": [
+        {"Namespace": "default", "ID": "finished", "Type": "batch", "Status": "dead"},
+        {"Namespace": "default", "ID": "web", "Type": "service", "Status": "running"},
+    ],
+    "deployments": [{"ID": "d", "Status": "successful"}],
+}
+
+
+@pytest.mark.parametrize(
+    ("last_write", "places"),
+    [
+        (10**9, {"table jobs, default/web"}),
+        (1, {"table jobs, default/web", "table jobs, default/finished", "table deployments"}),
+    ],
+    ids=["deleted since", "never restored"],
+)
+def test_only_what_had_ended_may_be_gone_and_only_after_a_write(last_write, places):
+    indexes = [{"Key": row, "Value": last_write} for row in ("jobs", "deployment")]
+    with snapkit.open(samples.archive(BACKUP)) as backup, snapkit.open(samples.archive({"indexes": indexes})) as live:
+        drift = compare(backup, live)
+        findings = list(after_restore._objects(drift, live, backup, datetime(2026, 1, 1, tzinfo=UTC)))
+        findings += after_restore._counts(drift, live, backup)
+    assert {finding.place for finding in findings if finding.severity != "note"} == places
