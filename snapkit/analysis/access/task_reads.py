@@ -182,8 +182,11 @@ def may_read(job: Job, read: Read, policies: Iterable[Buffer | None]) -> bool:
         if (rules := rules_for(packed, job, read.group, read.task)) is not None:
             with suppress(SnapshotError):
                 parsed.append(parse_rules(rules))
+    is_own = read.namespace == job.Namespace and read.path in own_paths(job, read.group, read.task)
+    if not parsed:
+        return is_own
     acl = Acl(parsed)
     has_exact_rule = variable(*read.key) in acl.grants["variable"].by_name
-    if not has_exact_rule and read.namespace == job.Namespace and read.path in own_paths(job, read.group, read.task):
+    if is_own and not has_exact_rule:
         return True
     return acl.allow_variable(*read.key, "read")

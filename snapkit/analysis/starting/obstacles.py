@@ -6,21 +6,26 @@ both change by themselves, and neither are conditional reads in templates.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
 from functools import cached_property
 from itertools import chain
 from typing import NamedTuple
 
-from snapkit._internal.schema.codec import Buffer
+import msgspec
+
+from snapkit._internal.schema.codec import Buffer, pack
 from snapkit._internal.schema.credentials import mask_credentials
-from snapkit.analysis.access.task_reads import certain_reads, has_token, may_read, workload_policies
+from snapkit.analysis.access.task_reads import Policy, Read, certain_reads, has_token, may_read, workload_policies
 from snapkit.analysis.health.constraints import Constraint, resolve
 from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.feasibility import Check, Feasibility, Need
-from snapkit.analysis.health.records import Job, JobGroup, Node, decoded
+from snapkit.analysis.health.records import NIL, Job, JobGroup, Node, decoded
 from snapkit.analysis.health.resources import CORES, PORT, UNITS, capacity, is_reserved
 from snapkit.analysis.health.specs import Task
+from snapkit.analysis.starting.node_classes import NodeClasses
+
+_NOMAD_SECRET = pack("Provider") + pack("nomad")  # in a packed secret block
 
 
 class ObstacleKind(StrEnum):
@@ -45,9 +50,11 @@ class StartCheck:
     def __init__(self, evidence: Evidence, nodes: Iterable[Node] | None = None) -> None:
         self._evidence = evidence
         self._nodes = list(evidence.nodes.values() if nodes is None else nodes)
+        self._classes = NodeClasses(self._nodes)
         # Many task groups need the same.
-        self._fitting: dict[Hashable, list[Node]] = {}
-        self._placements: dict[Hashable, Obstacle | None] = {}
+        self._fitting: dict[bytes, list[Node]] = {}
+        self._placements: dict[tuple[bytes, int], Obstacle | None] = {}
+        self._shown: dict[Obstacle, Obstacle] = {}
 
     def version_to_start(self, job: Job, group: JobGroup) -> tuple[Job, JobGroup]:
         """Return the version with which Nomad replaces an allocation: until canaries are promoted, the old one."""
@@ -66,31 +73,38 @@ class StartCheck:
 
     def fitting_nodes(self, job: Job, group: JobGroup) -> list[Node]:
         """Return the nodes that could take one allocation of a task group if they were empty."""
-        demand = _Demand(self._evidence, job, group)
-        if demand.key not in self._fitting:
-            self._fitting[demand.key] = list(filter(demand.fits, self._nodes))
-        return self._fitting[demand.key]
+        key = _demand_key(job, group)
+        if key not in self._fitting:
+            self._fitting[key] = list(filter(_Demand(self._evidence, job, group).fits, self._nodes))
+        return self._fitting[key]
 
     def obstacles(self, job: Job, group: JobGroup, count: int, likely: Iterable[Node] = ()) -> list[Obstacle]:
         """Return what keeps `count` allocations from running at once. To save time, `likely` nodes are tried first."""
-        demand = _Demand(self._evidence, job, group)
         wanted = 1 if job.is_system else count
-        key = demand.key, wanted
+        key = _demand_key(job, group), wanted
         if key not in self._placements:
-            self._placements[key] = self._placement(demand, wanted, likely)
+            self._placements[key] = self._placement(_Demand(self._evidence, job, group), wanted, likely)
         found = dict.fromkeys([self._placements[key], *self._variables(job, group)])
-        return [Obstacle(each.kind, self._masked(each.reason), self._masked(each.need)) for each in found if each]
+        return [self._masked(each) for each in found if each is not None]
 
-    def _masked(self, text: str) -> str:
-        return mask_credentials(text, self._evidence.snapshot.mask, free_text=True)
+    def _masked(self, obstacle: Obstacle) -> Obstacle:
+        if obstacle not in self._shown:
+            mask = self._evidence.snapshot.mask
+            reason, need = (mask_credentials(text, mask, free_text=True) for text in (obstacle.reason, obstacle.need))
+            self._shown[obstacle] = Obstacle(obstacle.kind, reason, need)
+        return self._shown[obstacle]
 
     # -- nodes
+
+    def _sample(self, demand: _Demand) -> Iterator[Node]:
+        """Yield the nodes that are worth a check. It is lazy, because most jobs fit on the nodes that they run on."""
+        yield from self._classes.sample(demand.feasibility.job, demand.feasibility.constraints)
 
     def _placement(self, demand: _Demand, wanted: int, likely: Iterable[Node]) -> Obstacle | None:
         # For each distinct_hosts and distinct_property, its values on the nodes that fit.
         values: dict[Constraint, set[str | None]] = {each: set() for each in demand.distinct}
         room: dict[Constraint, int] = {}
-        for node in filter(demand.fits, chain(likely, self._nodes)):
+        for node in filter(demand.fits, chain(likely, self._sample(demand))):
             for constraint, seen in values.items():
                 seen.add(node.ID if constraint.operand == "distinct_hosts" else resolve(constraint.left, node))
                 room[constraint] = len(seen) * constraint.distinct_limit
@@ -105,14 +119,16 @@ class StartCheck:
 
     def _no_node(self, demand: _Demand) -> Obstacle:
         """Name a need that no node meets, or else what the nodes lack that pass the most checks."""
-        needs = sorted({next(demand.unmet(node)) for node in self._nodes})
+        nodes = list(self._sample(demand))
+        needs = sorted({next(demand.unmet(node)) for node in nodes})
         if not needs:
             return Obstacle(ObstacleKind.NO_NODE, "there is no node", "a node")
         last_check = needs[-1].check
         kind = ObstacleKind.TOO_LARGE if last_check == Check.RESOURCE else ObstacleKind.NO_NODE
         needs_of_closest = [need for need in needs if need.check == last_check]
-        for need in needs_of_closest:
-            if len(needs) == 1 or all(need in demand.unmet(node) for node in self._nodes):
+        # A node stands for its class only in the constraints.
+        for need in needs_of_closest if last_check == Check.CONSTRAINT else ():
+            if all(need in demand.unmet(node) for node in nodes):
                 return Obstacle(kind, f"no node has {need.text}", need.text)
         text = " and ".join(need.text for need in needs_of_closest)
         subject = "no node" if needs_of_closest == needs else "no matching node"
@@ -122,10 +138,28 @@ class StartCheck:
     # -- variables
 
     @cached_property
-    def _policies(self) -> dict[tuple[str, ...], Buffer | None] | None:
-        return workload_policies(self._evidence.snapshot)
+    def _policies(self) -> dict[tuple[str, str], list[Buffer | None]] | None:
+        """The policies by the namespace and job that they are attached to. None if ACLs are disabled."""
+        policies = workload_policies(self._evidence.snapshot)
+        if policies is None:
+            return None
+        by_job: dict[tuple[str, str], list[Buffer | None]] = {}
+        for record in policies.values():
+            attached = decoded(record or NIL, Policy).JobACL
+            by_job.setdefault((attached.Namespace, attached.JobID), []).append(record)
+        return by_job
+
+    def _may_read(self, job: Job, read: Read) -> bool:
+        if self._policies is None:
+            return True
+        of_namespace = self._policies.get((job.Namespace, ""), [])
+        of_job = self._policies.get((job.Namespace, job.ParentID or job.ID), [])
+        return may_read(job, read, of_namespace + of_job)
 
     def _variables(self, job: Job, group: JobGroup) -> Iterator[Obstacle]:
+        packed = bytes(group.Tasks)
+        if b"nomadVar" not in packed and _NOMAD_SECRET not in packed:
+            return
         tasks = group.tasks
         for task in tasks:
             if task.hook in ("poststart", "poststop"):  # the main tasks start without it
@@ -136,7 +170,7 @@ class StartCheck:
                 if is_missing and read.kind == "required" and not _has_possible_writer(task, tasks):
                     reason = f"its variable {name} does not exist"
                     yield Obstacle(ObstacleKind.NO_VARIABLE, reason, f"the variable {name}")
-                elif self._policies is not None and not may_read(job, read, self._policies.values()):
+                elif not self._may_read(job, read):
                     reason = f"it may not read the variable {name}"
                     yield Obstacle(ObstacleKind.NO_PERMISSION, reason, f"permission to read {name}")
 
@@ -151,30 +185,38 @@ def _has_possible_writer(reader: Task, tasks: Sequence[Task]) -> bool:
     return False
 
 
+class _TaskDemand(msgspec.Struct, gc=False):
+    """The fields of a task that `_Demand` depends on."""
+
+    Driver: str = ""
+    Constraints: msgspec.Raw = NIL
+    Resources: msgspec.Raw = NIL
+    Lifecycle: msgspec.Raw = NIL
+    Secrets: msgspec.Raw = NIL
+
+
+def _demand_key(job: Job, group: JobGroup) -> bytes:
+    """Return a key that is quicker to compute than a `_Demand`. Groups with the same key fit on the same nodes."""
+    of_job = job.Namespace, job.NodePool, job.Datacenters, job.Constraints
+    of_group = group.Constraints, group.Volumes, group.Networks, group.EphemeralDisk
+    return msgspec.msgpack.encode((of_job, of_group, decoded(group.Tasks, list[_TaskDemand])))
+
+
 class _Demand:
     """What one allocation of a task group needs of an empty node."""
 
     def __init__(self, evidence: Evidence, job: Job, group: JobGroup) -> None:
-        self._feasibility = Feasibility(evidence, job, group)
+        self.feasibility = Feasibility(evidence, job, group)
         self._sizes = {name: amount for name, amount in evidence.resources.ask(group).items() if name in UNITS}
         self._ports = [port for network in group.networks for port in network.ReservedPorts or ()]
-        self.distinct = [each for each in self._feasibility.constraints if each.distinct_limit]
-
-    @cached_property
-    def key(self) -> Hashable:
-        """Task groups with the same key fit on the same nodes."""
-        job, group = self._feasibility.job, self._feasibility.group
-        scope = job.Namespace, job.NodePool, tuple(job.Datacenters or ())
-        of_tasks = repr([(task.resources.Devices, task.Secrets) for task in group.tasks])
-        equipment = bytes(group.Volumes), bytes(group.Networks), of_tasks
-        return scope, tuple(self._feasibility.constraints), equipment, tuple(self._sizes.items())
+        self.distinct = [each for each in self.feasibility.constraints if each.distinct_limit]
 
     def fits(self, node: Node) -> bool:
         return next(self.unmet(node), None) is None
 
     def unmet(self, node: Node) -> Iterator[Need]:
         # A CSI plugin is a job itself. It starts on a new node, and comes and goes on the others.
-        yield from self._feasibility.unmet(node, with_csi_plugins=False)
+        yield from self.feasibility.unmet(node, with_csi_plugins=False)
         for constraint in self.distinct:
             if constraint.operand == "distinct_property" and resolve(constraint.left, node) is None:
                 yield Need(Check.DISTINCT, constraint.operand, constraint.attribute)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.text import counted
+from snapkit._internal.memory import gc_paused
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.health.constraints import is_in_datacenter, is_in_pool
 from snapkit.analysis.health.desired_allocations import live_slot
@@ -70,6 +71,7 @@ def risk_headline(count: int) -> str:
     return f"{counted(count, 'job')} {'works' if count == 1 else 'work'} now, but would not start again"
 
 
+@gc_paused()
 def jobs_at_risk(cluster: ClusterHealth, jobs: Sequence[Job] | None = None) -> list[JobAtRisk]:
     """Return the jobs that work and have an obstacle, by name. `jobs` selects some, with the runs of parent jobs."""
     if not _is_faithful(cluster.snapshot):

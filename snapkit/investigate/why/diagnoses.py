@@ -85,10 +85,9 @@ def _absent_servers(outage: Outage) -> Iterator[Diagnosis]:
     if not fault.lacked_servers:
         return
     step = None
-    if not outage.spec.is_batch and not _is_held_back(outage):
-        text = "Reschedule it:"
-        if outage.spec.is_system:
-            text = f"Nomad does not reschedule the failed allocation of a system job by itself. {text}"
+    # A service follows its reschedule block. If that allows no attempt, -force-reschedule starts nothing either.
+    if outage.spec.Type == "system" and not _is_held_back(outage):
+        text = "Nomad does not reschedule the failed allocation of a system job by itself. Reschedule it:"
         step = NextStep(text, outage.command("eval", flags=["-force-reschedule", "-detach"]))
     yield Diagnosis(f"the servers were unreachable when its template failed {_at(fault.time)}", Rank.FITS, step)
 

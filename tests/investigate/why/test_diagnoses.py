@@ -75,8 +75,8 @@ def test_servers_that_were_away(days):
     assert not service.needs_attention
 
 
-def test_the_report_has_the_diagnosis(days):
-    first_screen = snapkit.handout(days).to_html().partition("<pre")[0]
+def test_the_report_has_the_diagnosis():
+    first_screen = snapkit.handout(FARM / "day1.snap", FARM / "day2.snap").to_html().partition("<pre")[0]
     assert "hazel was restarted" in first_screen
 
 
@@ -161,6 +161,17 @@ def test_a_drain_with_a_message_is_not_undone(message, verb):
     answer = cluster.why()
     assert answer.command.startswith(f"nomad node {verb}")
     assert message in answer.to_text()
+
+
+@pytest.mark.parametrize(("kind", "command"), [("system", "nomad job eval"), ("service", "nomad alloc status")])
+def test_only_a_system_job_is_rescheduled_by_force(kind, command):
+    cluster = Cluster()
+    cluster.versions[-1]["Type"] = kind
+    message = "Template failed: nomad.var.block(a@default.global): 500 (No cluster leader)"
+    cluster.run([{"Type": "Killing", "DisplayMessage": message, "Details": {"fails_task": "true"}}])
+    answer = cluster.why()
+    assert "servers were unreachable" in answer.diagnosis
+    assert answer.command.startswith(command)
 
 
 def test_a_system_job_is_not_missing_on_a_node_that_is_gone():
