@@ -159,7 +159,7 @@ def scaling_policy_job(subject: CheckInput) -> Iterator[PlaceAndMessage]:
 def _unusable_keys(subject: CheckInput, key_ids: Iterable[str]) -> Iterator[tuple[str, str, str]]:
     """Yield the root keys that can't be decrypted, each with the reason, and the advice if a KMS wraps it."""
     if subject.is_redacted:
-        return {}
+        return
     try:
         keyring = subject.keyring
     except (KeyringError, RecordError) as error:

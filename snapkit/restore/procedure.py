@@ -20,6 +20,7 @@ from snapkit.restore.clients import client_probe
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.dead_addresses import address_findings
 from snapkit.restore.clients.eligibility import restore_eligibility
+from snapkit.restore.clients.ineligible_clients import eligibility_step
 from snapkit.restore.clients.job_findings import JOB_CHECKS, consul_findings, crowded_jobs, job_findings
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.operator_steps import operator_steps, restart_step
@@ -61,6 +62,8 @@ def carry_out(replacement: Replacement, confirm: str | None = None) -> Outcome:
     dialog = replacement.dialog
     named = run.options.named_jobs
     require_known_jobs(replacement.sent, named)
+    if run.plan.has_new_servers:
+        dialog.offers_restart = False
 
     if replace_state(replacement, confirm) == "nothing":
         return run.outcome()
@@ -70,8 +73,6 @@ def carry_out(replacement: Replacement, confirm: str | None = None) -> Outcome:
     # A person gets what the plan's printed command does: the system jobs return with the restart of each agent.
     is_repair_implied = dialog.was_prompted and awaits_data and has_unknown_clients(run.plan)
     restart = run.options.restart_lost or is_repair_implied
-    if restart:
-        dialog.offers_restart = False
     with after_upload(replacement):
         if restart:
             wait_for_restarts(replacement)
@@ -311,6 +312,10 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
     if not _has_expected_state(checked):
         return checked
     workloads = _last_check(replacement, checked)
+    eligibility = eligibility_step(replacement.run.find_client(), workloads, replacement.sent)
+    if eligibility and not is_first_outcome(replacement):
+        # The advised restart may have drained them. Once they are eligible, a probe shows whether they need one.
+        checked = checked.with_findings((), instead_of=[client_status.RESTART_CLIENTS])
     newer = {}
     if client_status.need_restart(checked):
         workloads = workloads.with_unknown_versions()
@@ -325,9 +330,11 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
         findings += address_findings(repair.kept_addresses)
         findings += crowded_jobs(workloads, repair)
         findings += data_warnings(replacement, repair)
+    if eligibility:  # No other step works before that.
+        workloads = replace(workloads, steps=(eligibility,))
     findings += job_findings(
         workloads,
-        is_final=not _has_finding(checked, client_status.RESTART_CLIENTS),
+        is_final=bool(eligibility) or not _has_finding(checked, client_status.RESTART_CLIENTS),
         may_have_newer=client_status.need_restart(checked),
         repair=repair,
         waiting_for_data=checked.waiting_for_data,
