@@ -148,9 +148,9 @@ def newest_of(files: Sequence[str], identity: Identity | None, on_note: OnNote, 
 def time_taken(file: str, identity: Identity | None) -> int:
     """Return when a snapshot was taken, in Unix milliseconds."""
     try:
-        with open_decrypted(file, identity) as stream:
+        with read_errors(describe(file)), open_decrypted(file, identity) as stream:
             return created_milliseconds(str(read_meta(stream).get("ID", "")))
     except SourceError:  # It names the cause, such as a missing permission.
         raise
-    except (OSError, SnapshotError) as error:
+    except SnapshotError as error:
         raise SnapshotError("The time of this snapshot can't be read.", file, "Specify one file.") from error
