@@ -154,6 +154,7 @@ def test_08_ends_at_the_cause(shell, job, place):
 
 def test_08_shows_a_cause_and_its_trigger_in_the_sample(shell):
     run(shell, "08-why-is-it-down", {"backups": str(DATA / "outage")})
+    assert list(shell.user_ns["down"].loc["default"].index) == ["checkout", "search", "storefront"]
     answer = shell.user_ns["answer"]
     assert answer.job == "default/checkout"
     assert {"cause", "trigger"} <= {change.role for change in answer.changes}
