@@ -4,13 +4,13 @@ import html
 import io
 import json
 import shlex
-import subprocess
 from contextlib import redirect_stdout
 
 import pytest
 
 from snapkit._internal.display.shell import shell_line
 from snapkit.cli.output import print_prose, write_document
+from tests.support.shells import each_shell, paste
 
 NAMES = ["订单-服务", "café's a\\b", "'é'", "é\n1", "é$(id)"]
 
@@ -24,11 +24,12 @@ def printed(function, *arguments, encoding="ascii"):
 
 @pytest.mark.parametrize("encoding", ["ascii", "latin-1"])
 @pytest.mark.parametrize("name", NAMES)
-def test_a_printed_command_names_the_same_job(name, encoding):
+@each_shell
+def test_a_printed_command_names_the_same_job(name, encoding, shell):
     command = shell_line(["printf", "%s|", "a b", name, name])
     line = printed(print_prose, f"It can't start: {command}", encoding=encoding)
-    pasted = subprocess.run(["bash"], input=line.partition(b": ")[2], capture_output=True, check=True)
-    assert pasted.stdout.decode() == f"a b|{name}|{name}|"
+    pasted = paste(line.partition(b": ")[2].decode(), shell, check=True)
+    assert pasted.stdout == f"a b|{name}|{name}|"
 
 
 def test_utf8_stays_readable():

@@ -1,7 +1,6 @@
 """The plan predicts what a restore does on the nodes, and the loss of sticky data has to be accepted."""
 
 import os
-import subprocess
 from pathlib import Path
 from unittest import mock
 
@@ -19,6 +18,7 @@ from snapkit.runbooks.verdict import StepFailedError
 from tests.conftest import ROOT
 from tests.restore.restoring import CONFIRM, THURSDAY, client_of
 from tests.support import samples
+from tests.support.shells import paste
 
 pytestmark = pytest.mark.essential
 
@@ -95,7 +95,7 @@ def test_the_printed_commands_hand_over_the_whole_disk(tmp_path):
     live = state([alloc("old", DB, runs=False), alloc("new", DB)])
     (finding,) = of_check(effects(live, BACKUP), DATA_LOST).values()
     directories = {"DATA_DIR": str(tmp_path / "data dir"), "SAVE_DIR": str(tmp_path)}
-    subprocess.run(["sh", "-c", finding.advice.split("`")[1]], env=os.environ | directories, check=True)
+    paste(finding.advice.split("`")[1], env=os.environ | directories, check=True)
     heir = tmp_path / "data dir/alloc/old"
     assert {str(file.relative_to(heir)): file.read_text() for file in heir.rglob("*") if file.is_file()} == files
     assert (tmp_path / "new.tar").stat().st_mode & 0o077 == 0

@@ -45,6 +45,7 @@ from tests.conftest import DATA, ORACLES, path_of
 from tests.support import damage
 from tests.support.agents import binary, bootstrap, release, servers
 from tests.support.damage import FRIDAY as FRIDAY_ARCHIVE
+from tests.support.shells import paste
 
 ORACLE = ORACLES / "recovered.json"
 THURSDAY = path_of("v2.0.5/thursday")
@@ -702,7 +703,7 @@ def test_a_real_server_and_its_command_still_give_the_recorded_results(tmp_path:
             if one.command.startswith("#"):
                 continue
             command = one.command.replace("nomad ", f"{nomad} ", 1).replace("job run", "job run -detach")
-            ran = subprocess.run(command, shell=True, env=environment, capture_output=True, timeout=60, check=False)
+            ran = paste(command, env=environment)
             assert ran.returncode == 0, (one.command, ran.stdout, ran.stderr)
             found["commands"][one.command.replace(str(tmp_path), "")] = ran.returncode
         again = recover(client, FRIDAY, [one for one in every_object() if one[0] != "acl_tokens"], dry_run=True)

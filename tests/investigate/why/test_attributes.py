@@ -1,13 +1,13 @@
 """The facts of an explanation as values, beside its texts and tuples."""
 
 import pickle
-import subprocess
 
 import pytest
 
 import snapkit
 from snapkit._internal.display.shell import shell_line
 from tests.conftest import path_of
+from tests.support.shells import each_shell, paste
 
 
 @pytest.fixture(scope="module")
@@ -52,8 +52,9 @@ def test_the_tuples_keep_their_shape(checkout):
     assert pickle.loads(pickle.dumps(checkout.moments[-1])).is_down
 
 
-def test_a_shell_reads_the_names_in_a_command():
+@each_shell
+def test_a_shell_reads_the_names_in_a_command(shell):
     names = ["a\nb", "it's\t\\n", "$(true) `true`", "é\u202e", "-x"]
     line = shell_line(["printf", "--", "%s|", *names])
     assert line.isprintable()
-    assert subprocess.check_output(["bash", "-c", line]).decode() == "|".join(names) + "|"
+    assert paste(line, shell, check=True).stdout == "|".join(names) + "|"
