@@ -14,6 +14,7 @@ from typing import Any
 import nbformat
 
 from tests.conftest import ROOT
+from tests.support.shells import paste
 
 RUNBOOKS = ROOT / "notebooks" / "runbooks"
 RELEASED = ROOT / "tests" / "released" / "runbooks-4b05164d"  # the code cells of the copies that teams have
@@ -70,8 +71,6 @@ def shell(commands: str, folder: Path, nomad: str, *, check: bool = True, **vari
     """Paste commands into a shell that has only these variables, and return their output."""
     environment = {name: str(value) for name, value in variables.items()}
     environment["PATH"] = f"{Path(nomad).parent}:{os.environ['PATH']}"
-    command = ["bash", "-ec" if check else "-c", commands]
-    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-    done = subprocess.run(command, cwd=folder, env=environment, text=True, timeout=300, check=False, **pipes)
-    assert done.returncode == 0 or not check, done.stdout
-    return done.stdout
+    # `nomad operator api` would send a pipe as its request's body, but neither a terminal nor /dev/null.
+    done = paste(f"{{\n{commands}\n}} < /dev/null", cwd=folder, env=environment, check=check, timeout=300)
+    return done.stdout + done.stderr

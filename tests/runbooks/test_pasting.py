@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
 
 from snapkit._internal.procedures import PROCEDURES
 from tests.runbooks.running import RUNBOOKS, plain_commands, shell
+from tests.support.shells import each_shell, paste
 
 BLOCKS = {}
 for path in sorted(RUNBOOKS.glob("*.ipynb")):
@@ -19,27 +18,33 @@ for path in sorted(RUNBOOKS.glob("*.ipynb")):
         BLOCKS |= {f"{path.stem}: {title} {number}": block for number, block in enumerate(blocks, 1)}
 for name, procedure in PROCEDURES.items():
     BLOCKS |= {f"{name} {number}": each.command for number, each in enumerate(procedure.instructions()) if each.command}
-#: Without a PATH, the shell calls this in place of each program.
-FAILING = 'command_not_found_handle() { echo "$1" >> "$CALLS"; return 1; }\n'
+#: Without a PATH, bash calls the first function in place of each program, and zsh the second.
+FAILING = """
+command_not_found_handle() { echo "$1" >> "$CALLS"; return 1; }
+command_not_found_handler() { command_not_found_handle "$@"; }
+"""
 HARMLESS = ("date", "diff", "grep")  # in pipes and in file names
 
 
-def paste_with_failing_programs(block: str, folder: Path, variables: dict[str, str]) -> tuple[int, list[str]]:
+def paste_with_failing_programs(
+    block: str, shell: str, folder: Path, variables: dict[str, str]
+) -> tuple[int, list[str]]:
     """Return the exit status of a block in which each program fails, and the programs that it has called."""
     calls = folder / "calls"
     calls.touch()
     environment = variables | {"PATH": str(folder / "none"), "CALLS": str(calls)}
-    command = [shutil.which("bash"), "-c", FAILING + block]
-    done = subprocess.run(command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, check=False, timeout=60)
+    done = paste(FAILING + block, shell, cwd=folder, env=environment)
+    assert not re.search("(parse|syntax) error|event not found|no matches found|bad substitution", done.stderr)
     return done.returncode, calls.read_text().splitlines()
 
 
 @pytest.mark.parametrize("name", BLOCKS)
-def test_a_block_stops_at_its_first_error(name: str, tmp_path: Path) -> None:
+@each_shell
+def test_a_block_stops_at_its_first_error(name: str, shell: str, tmp_path: Path) -> None:
     block = BLOCKS[name]
     (tmp_path / "value" / "server").mkdir(parents=True)
     variables = dict.fromkeys(re.findall(r"\$\{([A-Z_]+):\?\}", block), "value")
-    status, calls = paste_with_failing_programs(block, tmp_path, variables)
+    status, calls = paste_with_failing_programs(block, shell, tmp_path, variables)
     commands = [call for call in calls if call not in HARMLESS]
     assert status != 0
     assert len(commands) <= 1 or ("trap" in block and commands == ["nomad", "rm"])
