@@ -231,7 +231,7 @@ def test_the_jobs_whose_dead_allocations_claim_csi_volumes_are_named():
 def test_new_servers_name_each_job_with_a_csi_volume():
     claims = of_check(recorded("total-loss", are_new_servers=True), "preflight.csi-claim")
     assert "on node-2 will claim the CSI volume orders." in claims["orders-db"].message
-    assert "detach the disk at the provider" in claims["orders-db"].advice
+    assert "#a-job-stays-down" in claims["orders-db"].advice
 
 
 def test_an_allocation_on_a_disconnected_client_may_keep_running():

@@ -42,6 +42,12 @@ class PlannedCluster(TypedDict, total=False):
     absent_clients: list[str]  #: The names of those that are ready in the backup, and not connected
 
 
+def is_server(name: str, live: PlannedCluster) -> bool:
+    """Whether a client has the name of a live server, as it does if one agent is both."""
+    member = f"{name}.{live.get('region')} "
+    return any(server.startswith(member) for server in live.get("servers", ()))
+
+
 class PlanContent(Protocol):
     """What the screens read of a `Plan`."""
 

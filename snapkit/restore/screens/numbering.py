@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from snapkit._internal.display.text import counted
 from snapkit.restore.messages import SAVE_THE_DATA
-from snapkit.restore.planning.plan_content import PlanContent
+from snapkit.restore.planning.plan_content import PlanContent, is_server
 from snapkit.restore.screens.lines import Line
 
 MAX_LISTED = 5  # clients in a step
@@ -35,3 +35,9 @@ def steps_on_new_servers(plan: PlanContent) -> Iterator[Line]:
     yield numbered(RESTART_AGENTS, f"Restart the agents of {clients}.")
     yield numbered(PUT_BACK, "Put the saved data back.")
     yield numbered(RESTART_JOBS, "Restart the remaining jobs.")
+    has_system_job = any(job.type == "system" and job.may_be_replaced for job in plan.jobs)
+    if has_system_job and any(is_server(name, plan.live) for name in names):
+        text = (
+            f"On a server whose client is disabled, a released system job is down until step {RESTART_JOBS} or later."
+        )
+        yield Line(text, "warning")

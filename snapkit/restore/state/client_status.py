@@ -9,6 +9,7 @@ from snapkit.findings import CLIENT_ASLEEP, CLIENT_IGNORES, Finding
 from snapkit.restore.clients import client_probe
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.messages import CHECKS, CLIENT_DOES_NOT_CONNECT
+from snapkit.restore.planning.plan_content import is_server
 from snapkit.restore.state.after_restore import Checked, ready_nodes
 from snapkit.restore.state.replacement import Replacement
 
@@ -48,13 +49,7 @@ def silent_on_servers(replacement: Replacement, checked: Checked) -> list[str]:
     """Return the silent clients that have the name of a new server. Such a client is disabled until the restore."""
     if not replacement.has_new_servers:
         return []
-    live = replacement.run.plan.live
-    names = []
-    for name in silent_clients(checked):
-        member = f"{name}.{live.get('region')} "
-        if any(server.startswith(member) for server in live.get("servers", ())):
-            names.append(name)
-    return names
+    return [name for name in silent_clients(checked) if is_server(name, replacement.run.plan.live)]
 
 
 def probe_findings(probes: Iterable[Probed]) -> Iterator[Finding]:
