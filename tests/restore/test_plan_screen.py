@@ -142,7 +142,7 @@ def test_a_database_that_goes_down_has_a_row_although_its_job_is_unchanged():
     assert table["orders-db"][5] == "CSI volume orders: stale claim"
     assert table["uploads"][5] == "host volume uploads (a), definition"
     assert {name for name, row in table.items() if "STARTS AGAIN" in row[4]} == {"legacy-db", "scratch", "mail"}
-    assert all(messages.FREE_CSI_VOLUME[:30] in display for display in displays(plan))
+    assert all(messages.STAYS_DOWN in display for display in displays(plan))
 
 
 def test_a_job_on_a_disconnected_client_may_run_twice():
