@@ -282,9 +282,18 @@ def _attempts(task: TaskRun, blank: Attempt) -> Iterator[Attempt]:
         yield past._replace(ended=min(waits, default=events[-1].Time), fault=fault.kind)
 
 
+def _was_only_stopped(alloc: Alloc) -> bool:
+    """Whether its tasks ran until it was stopped. During a deployment, the stop alone can mark it unhealthy."""
+    steps = {event.Type for task in alloc.tasks.values() for event in task.Events or ()}
+    is_stopped = alloc.ClientStatus == "complete" and alloc.was_interrupted
+    return is_stopped and "Started" in steps and steps.isdisjoint(("Alloc Unhealthy", "Restarting"))
+
+
 def _failure_without_exit(alloc: Alloc, health: JobHealth, blank: Attempt) -> Iterator[Attempt]:
     """Yield the failure of an allocation that its deployment marked unhealthy, or that its node could not set up."""
     if not alloc.was_unhealthy and alloc.ClientStatus != "failed":
+        return
+    if _was_only_stopped(alloc):
         return
     name, time = next(iter(alloc.tasks), ""), alloc.ModifyTime
     for task in alloc.tasks.values():

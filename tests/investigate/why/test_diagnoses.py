@@ -174,6 +174,15 @@ def test_only_a_system_job_is_rescheduled_by_force(kind, command):
     assert answer.command.startswith(command)
 
 
+@pytest.mark.parametrize(("step", "verb"), [("Task Setup", "revert"), ("Alloc Unhealthy", "history")])
+def test_a_stop_during_a_deployment_is_no_failure(step, verb):
+    cluster = Cluster()
+    cluster.run([{"Type": name} for name in ("Started", step, "Killing", "Terminated")])
+    cluster.stop()
+    cluster.allocs[0] |= {"ClientStatus": "complete", "DeploymentStatus": {"Healthy": False}}
+    assert cluster.why().command.startswith(f"nomad job {verb}")
+
+
 def test_a_system_job_is_not_missing_on_a_node_that_is_gone():
     cluster = Cluster()
     cluster.versions[-1]["Type"] = "system"
