@@ -114,6 +114,7 @@ class LostToken(LockOutSteps):
         client = self.management_client(own_secrets) or self._borrow(tried)
         if client is None and self.practice:
             self.client = self.client_with(self.served.token)
+            self.cluster_id = "practice"
             self._borrowed = "of the practice cluster"
             return self.not_tried("The backup has no management token.", *self._reset_steps())
         if client is None:

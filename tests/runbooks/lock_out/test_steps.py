@@ -150,3 +150,8 @@ def test_batch_work_is_never_stopped(kind, count):
 def test_a_stopped_system_allocation_is_replaced():
     commands = OldAllocations("shop", "logs", "system", ["a"], []).commands((1, 4, 9), can_start=True)
     assert commands == ["nomad alloc stop -namespace=shop a", "nomad job eval -detach -namespace=shop logs"]
+
+
+def test_a_backup_without_management_tokens_serves_for_practice(monkeypatch):
+    monkeypatch.setattr("snapkit.runbooks.lost_token.management_tokens", lambda *_: [])
+    assert run_cells("lost-token").finish().text.startswith("The practice run is complete.")
