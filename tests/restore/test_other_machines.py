@@ -65,6 +65,7 @@ def test_nothing_is_predicted_with_all_clients_or_without_any():
 def machine(folder, name, datacenter, **client_settings):
     """Start an agent that is server and client. Its server waits 5 seconds for a client, instead of 5 minutes."""
     server = {"enabled": True, "bootstrap_expect": 1, "failover_heartbeat_ttl": "5s", "heartbeat_grace": "30s"}
+    server["min_heartbeat_ttl"] = "1s"  # A client notices a restore with its next heartbeat.
     settings = {"server": server, "client": {"enabled": True, **client_settings}, "acl": {"enabled": False}}
     with agent(folder, name, datacenter=datacenter, **settings) as running:
         client = Client(running.address)
