@@ -21,6 +21,7 @@ from snapkit.restore.restore import apply, plan
 from snapkit.runbooks.verdict import Code, StepFailedError, Verdict
 from tests._internal.raftlog.disks import DAMAGES
 from tests.cli import output_of
+from tests.cli import run as run_command
 from tests.conftest import DATA, path_of
 from tests.support.agents import RealServer, binary, bootstrap, joined, servers, until, wait_for_key, wait_for_leader
 from tests.support.machines import (
@@ -85,7 +86,7 @@ def paste_code(verdict: Verdict, server: RealServer, folder: Path) -> None:
 
 
 @needs_root
-def test_a_disk_that_fell_behind_brings_back_machines_that_are_clients_too(tmp_path: Path) -> None:
+def test_a_disk_that_fell_behind_brings_back_machines_that_are_clients_too(tmp_path: Path, monkeypatch) -> None:
     backup = tmp_path / "backup.snap"
     with servers(tmp_path, 3, acls=False, client={"enabled": True}) as running:
         leader = until(Client(running[0].address).leader)
@@ -112,7 +113,10 @@ def test_a_disk_that_fell_behind_brings_back_machines_that_are_clients_too(tmp_p
         with pytest.raises(StepFailedError, match="lacks writes"):
             run.check()
         client = Client(stale.address)
-        assert "recover" not in output_of("restore", backup, "--plan", "--address", stale.address)
+        monkeypatch.setenv("NOMAD_ADDR", stale.address)
+        screen = run_command("restore", backup, "--plan").out
+        assert "older disks" in screen
+        assert "snapkit recover" not in screen
         client.restore(backup)
         until(client.jobs)
         run.check()
