@@ -23,7 +23,17 @@ from tests._internal.raftlog.disks import DAMAGES
 from tests.cli import output_of
 from tests.cli import run as run_command
 from tests.conftest import DATA, path_of
-from tests.support.agents import RealServer, binary, bootstrap, joined, servers, until, wait_for_key, wait_for_leader
+from tests.support.agents import (
+    RealServer,
+    binary,
+    bootstrap,
+    installed,
+    joined,
+    servers,
+    until,
+    wait_for_key,
+    wait_for_leader,
+)
 from tests.support.machines import (
     configure,
     has_its_first_process,
@@ -88,7 +98,8 @@ def paste_code(verdict: Verdict, server: RealServer, folder: Path) -> None:
 @needs_root
 def test_a_disk_that_fell_behind_brings_back_machines_that_are_clients_too(tmp_path: Path, monkeypatch) -> None:
     backup = tmp_path / "backup.snap"
-    with servers(tmp_path, 3, acls=False, client={"enabled": True}) as running:
+    # Since 1.11, such a client registers before there is a root key, and tries again only after 15 to 30 seconds.
+    with servers(tmp_path, 3, acls=False, nomad=installed("1.9.7"), client={"enabled": True}) as running:
         leader = until(Client(running[0].address).leader)
         stale, lost, damaged = sorted(running, key=lambda each: leader.endswith(f":{each.ports['rpc']}"))
         client = Client(damaged.address)
@@ -178,7 +189,7 @@ def test_one_machine_with_keys_in_vault_keeps_its_task_through_an_empty_server(t
 
         # The operator forgets the `keyring` block.
         assert re.search("enabled = false.*Start Nomad.*enable the client", str(START_EMPTY_SERVER.instructions()))
-        configure(machine, client={"enabled": False}, keyring=[])
+        configure(machine, client={"enabled": False}, keyring=None)
         paste_commands(START_EMPTY_SERVER.instructions(), machine, tmp_path)
         machine.start()
         wait_for_leader(machine.address)

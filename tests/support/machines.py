@@ -28,8 +28,9 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="a client needs root")
 
 
 def configure(agent: Agent, **settings: Any) -> None:
-    """Change the configuration for the next start."""
-    agent.config.write_text(json.dumps(merged(json.loads(agent.config.read_text()), settings)))
+    """Change the configuration for the next start. None removes a block."""
+    config = merged(json.loads(agent.config.read_text()), settings)
+    agent.config.write_text(json.dumps({name: value for name, value in config.items() if value is not None}))
 
 
 def paste_commands(instructions: Iterable[Instruction], agent: Agent, cwd: Path, **variables: Path) -> None:
