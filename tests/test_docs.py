@@ -76,7 +76,7 @@ def test_the_page_of_tables_matches_the_schema() -> None:
 
 
 def test_the_format_page_lists_records_in_stream_order() -> None:
-    [order] = re.findall(r"^(5, 2, 0, .*)\.$", read_page("format"), re.M)
+    [order] = re.findall(r"^(5, 2, 0, .*)\.$", read_page("reference/format"), re.M)
     assert tuple(int(number) for number in re.findall(r"\d+", order)) == STREAM_ORDER
 
 
@@ -91,7 +91,7 @@ def sources() -> str:
 
 
 def test_every_explained_error_exists_in_the_package() -> None:
-    explained = re.findall(r"^\| `([^`]+)` \|", read_section("commands", "Errors"), re.M)
+    explained = re.findall(r"^\| `([^`]+)` \|", read_section("reference/commands", "Errors"), re.M)
     assert len(explained) > 5
     text = sources()
     assert [message for message in explained if message not in text] == []
@@ -102,7 +102,7 @@ def test_every_environment_variable_is_explained() -> None:
     used = set(re.findall(r"\bSNAPKIT_[A-Z_]+", text)) | {"NOMAD_BIN"}
     client = (ROOT / "snapkit/client/client.py").read_text(encoding="utf-8")
     used |= {f"NOMAD_{name}" for name in re.findall(r"\bget\(\"([A-Z_]+)\"\)", client)}
-    assert set(re.findall(r"(?:SNAPKIT|NOMAD)_[A-Z_]+", read_page("commands"))) == used
+    assert set(re.findall(r"(?:SNAPKIT|NOMAD)_[A-Z_]+", read_page("reference/commands"))) == used
 
 
 def test_the_design_page_names_every_package_and_only_existing_files() -> None:
@@ -184,17 +184,17 @@ def test_links_between_pages_work(built: Path) -> None:
 def test_the_commands_page_describes_every_subcommand(built: Path) -> None:
     cli.load()
     group: Any = typer.main.get_command(app)
-    text = (built / "commands.html").read_text(encoding="utf-8")
+    text = (built / "reference/commands.html").read_text(encoding="utf-8")
     for name, command in group.commands.items():
-        assert f"snapkit-{name}" in read(built / "commands.html").ids
+        assert f"snapkit-{name}" in read(built / "reference/commands.html").ids
         assert f"Usage: snapkit {name}" in text
         for inner in getattr(command, "commands", {}):
-            assert f"snapkit-{name}-{inner}" in read(built / "commands.html").ids
+            assert f"snapkit-{name}-{inner}" in read(built / "reference/commands.html").ids
     assert len(group.commands) > 15
 
 
 def test_every_subcommand_has_a_row_with_a_link_to_its_guide() -> None:
-    rows = re.findall(r"^\| ((?:`\w+`(?:, )?)+) \|.*\]\(\S+\.md\) \|$", read_page("commands"), re.M)
+    rows = re.findall(r"^\| ((?:`\w+`(?:, )?)+) \|.*\]\(\S+\.md\) \|$", read_page("reference/commands"), re.M)
     assert set(re.findall(r"\w+", " ".join(rows))) == {name for names in cli.SUBCOMMANDS.values() for name in names}
 
 

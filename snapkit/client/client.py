@@ -1,6 +1,7 @@
 """Saves and restores snapshots of a live cluster, and reads its API.
 
-Source: Nomad's command/agent/operator_endpoint.go and api/ for the requests. docs/format.md describes the responses.
+Source: Nomad's command/agent/operator_endpoint.go and api/ for the requests.
+docs/reference/format.md describes the responses.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""/v1/operator/snapshot behaves as docs/format.md says, on the embedded server and, with a binary, on a real one."""
+"""/v1/operator/snapshot behaves as docs/reference/format.md says, on the embedded server and on a real one."""
 
 from __future__ import annotations
 

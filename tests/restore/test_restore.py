@@ -1417,7 +1417,7 @@ def test_a_real_server_restores_an_archive_from_a_raft_directory(tmp_path: Path)
 
 @pytest.mark.nomad
 def test_a_500_answer_after_a_replaced_state_is_recognised(tmp_path: Path) -> None:
-    """Jobs need a missing namespace. docs/format.md lists what a server checks."""
+    """Jobs need a missing namespace. docs/reference/format.md lists what a server checks."""
     odd = build_archive(damage.without("namespaces", Name="batch"))
     with servers(tmp_path, 1) as (server,):
         first = Client(server.address, token=bootstrapped(server.address))

@@ -31,7 +31,7 @@ Open = Callable[..., snapkit.Snapshot]
 
 MASKED = re.compile("masked:[0-9a-f]{12}")
 
-#: The secrets up to Nomad 2.0.5, by docs/format.md and Nomad's structs, as `Struct.Field`. They must stay secret.
+#: The secrets up to Nomad 2.0.5, by docs/reference/format.md and Nomad's structs, as `Struct.Field`.
 KNOWN = [
     "ACLToken.SecretID",
     "Node.SecretID",

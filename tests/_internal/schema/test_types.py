@@ -96,9 +96,9 @@ def missing(kind: RecordType) -> Iterator[str]:
         yield f"docs/tables.md: snapkit shows up to {len(TYPES)} tables"
     if parse(kind.since)[:2] not in KNOWN:
         yield f"snapshot/release.py: add Nomad {kind.since} to KNOWN"
-    [order] = re.findall(r"^5, 2, 0, .+$", page("format.md"), re.MULTILINE)
+    [order] = re.findall(r"^5, 2, 0, .+$", page("reference/format.md"), re.MULTILINE)
     if kind.position and str(kind.byte) not in re.findall(r"\d+", order):
-        yield f"docs/format.md: add {kind.byte} to the order of the types"
+        yield f"docs/reference/format.md: add {kind.byte} to the order of the types"
     kept: dict[str, list[str]] = {}
     for place in sorted(kept_fields(kind, "share")):
         struct, _, field = place.rpartition(".")
