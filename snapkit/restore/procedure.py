@@ -316,6 +316,7 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
     if eligibility and not is_first_outcome(replacement):
         # The advised restart may have drained them. Once they are eligible, a probe shows whether they need one.
         checked = checked.with_findings((), instead_of=[client_status.RESTART_CLIENTS])
+        workloads = replace(workloads, maybe_newer=frozenset())
     newer = {}
     if client_status.need_restart(checked):
         workloads = workloads.with_unknown_versions()
@@ -339,6 +340,7 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
         repair=repair,
         waiting_for_data=checked.waiting_for_data,
         newer=newer,
+        lacks_clients=bool(eligibility) and not client_status.need_restart(checked),
     )
     findings += consul_findings(workloads, replacement.sent, replacement.index_before)
     # The jobs may have been placed since the check of the state.

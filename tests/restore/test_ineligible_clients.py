@@ -2,6 +2,8 @@
 
 import pytest
 
+from tests.restore.test_outcome_screen import shown
+
 pytestmark = pytest.mark.essential
 
 
@@ -44,3 +46,5 @@ def test_the_restart_that_has_drained_the_clients_is_not_advised_again(recovery)
     enable, check = drained(recovery)
     assert enable.command == "nomad node eligibility -enable n0 && nomad node drain -disable n1"
     assert check.kind == "repair"
+    lines, _ = shown(recovery, [enable, check])
+    assert "web down needs the steps below" in lines

@@ -47,6 +47,7 @@ def job_findings(
     repair: Repair | None = None,
     waiting_for_data: Collection[JobKey] = (),
     newer: Mapping[JobKey, NewerTask] | None = None,
+    lacks_clients: bool = False,
 ) -> Iterator[Finding]:
     """Report the jobs that are not running.
 
@@ -57,6 +58,7 @@ def job_findings(
         repair: What was done about them, if anything.
         waiting_for_data: The jobs whose saved sticky data has to be put back before they are restarted.
         newer: The lost jobs of which a newer task may still run.
+        lacks_clients: Whether the jobs that are down wait for the step that makes the clients eligible.
     """
     by_job = defaultdict(list)
     for allocation in workloads.allocations:
@@ -70,6 +72,8 @@ def job_findings(
         in_steps.update(dead.job for dead in repair.left)
     if workloads.steps:
         in_steps.update(stopped.job for stopped in workloads.leftovers)
+    if lacks_clients:
+        in_steps.update(down)
     data_first = _data_first(waiting_for_data)
     for job, state in workloads.jobs.items():
         affected = [allocation for allocation in by_job[job] if allocation.state == state]
