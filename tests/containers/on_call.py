@@ -49,8 +49,8 @@ class OnCall:
     def plan(self, backup):
         return self._paste(f"snapkit restore {shlex.quote(backup)} --plan -o plan.json")
 
-    def save_data(self, screen):
-        """Do what a plan or a prompt says about sticky data."""
+    def save_data(self, screen, *, stops_jobs=True):
+        """Do what a plan or a prompt says about sticky data. The writes can also stop while the jobs run."""
         if "Stop the writes" in screen.text:
             self._incident.stop_writes()
         commands = screen.text
@@ -58,7 +58,8 @@ class OnCall:
             self._file = file[0]
             commands += (self._terminal.folder / self._file).read_text()
         for command in re.findall(r"^ *(nomad job stop .*|bash \S+ save)$", commands, re.M):
-            self._run(command)
+            if stops_jobs or command.startswith("bash"):
+                self._run(command)
         for machine, lines in BLOCK.findall(commands):
             for line in lines.splitlines():
                 self._run(f"{DIRECTORIES}; {line}" if machine == "your machine" else _over_ssh(machine, line))

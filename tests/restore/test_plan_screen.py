@@ -22,7 +22,7 @@ from snapkit.restore.planning.impact import MANAGED, Effect, effects
 from snapkit.restore.planning.node_effects import job_effects
 from snapkit.restore.planning.node_findings import JOB_CHECKS, node_findings
 from snapkit.restore.planning.plan import Plan
-from snapkit.restore.screens.plan_screen import plan_screen
+from snapkit.restore.screens.plan_screen import plan_screen, rollback_screen
 from snapkit.restore.sticky.disk_commands import HEADER, write_beside
 from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.verdict import Verdict
@@ -243,6 +243,13 @@ def test_a_narrow_terminal_wraps_cells_and_sentences_but_no_command(busy):
     assert sorted(" ".join(narrow).split()) == sorted(" ".join(screen.lines()).split())
     assert set(screen.commands) <= set(narrow)
     assert max(len(line) for line in narrow if line not in screen.commands) <= 72
+
+
+def test_a_rollback_names_the_jobs_that_were_stopped_for_the_restore():
+    plan = released(job("db", sticky=True))
+    for after, count in ("stopped", 1), ("running", 0):
+        jobs = [msgspec.structs.replace(each, after=after) for each in plan.jobs]
+        assert sum("STOPPED" in line.text for line in rollback_screen(plan, "", None, (), jobs).warnings) == count
 
 
 def test_names_stay_text():

@@ -119,13 +119,25 @@ def rollback_screen(
         table=table,
         rest=_rest(jobs, table, objects.others, can_unfold=False),
         relocations=list(relocation_lines(jobs, ())),
-        warnings=[*deployment_lines(jobs), *objects.warnings],
+        warnings=[*_stopped_for_restore(plan, jobs), *deployment_lines(jobs), *objects.warnings],
         steps=list(_steps(jobs, "Do steps 1 and 2 in another terminal.", "Roll back.")),
         commands=_commands(jobs),
         alternative=(),
         decision=f"Rollback: {_consequences(jobs, effects)}",
         data_loss=_data_loss(jobs),
     )
+
+
+def _stopped_for_restore(plan: PlanContent, jobs: Sequence[JobEffect]) -> Iterator[Line]:
+    """Warn about the jobs that the plan had the operator stop. The safety snapshot was saved after that."""
+    writers = {job.key for job in plan.jobs if job.disks and job.running}
+    names = job_names(jobs)
+    if stopped := [names[job.key] for job in jobs if job.key in writers and job.ends and job.after == "stopped"]:
+        text = (
+            f"Stopped for the restore, so the rollback leaves them STOPPED, and can't put their data back: "
+            f"{listed(stopped, MAX_IN_PROMPT)}. To keep their disks, deploy the newer versions instead of rolling back."
+        )
+        yield Line(text, "warning")
 
 
 def has_unknown_clients(plan: PlanContent) -> bool:
