@@ -24,6 +24,7 @@ from snapkit.analysis.health.records import NIL, Job, JobGroup, Node, decoded
 from snapkit.analysis.health.resources import CORES, PORT, UNITS, capacity, is_reserved
 from snapkit.analysis.health.specs import Task
 from snapkit.analysis.starting.node_classes import NodeClasses
+from snapkit.analysis.starting.per_alloc import has_own_host_volumes, single_allocation
 
 _NOMAD_SECRET = pack("Provider") + pack("nomad")  # in a packed secret block
 
@@ -78,9 +79,13 @@ class StartCheck:
             self._fitting[key] = list(filter(_Demand(self._evidence, job, group).fits, self._nodes))
         return self._fitting[key]
 
-    def obstacles(self, job: Job, group: JobGroup, count: int, likely: Iterable[Node] = ()) -> list[Obstacle]:
+    def obstacles(self, job: Job, group: JobGroup, count: int, likely: Sequence[Node] = ()) -> list[Obstacle]:
         """Return what keeps `count` allocations from running at once. To save time, `likely` nodes are tried first."""
         wanted = 1 if job.is_system else count
+        if has_own_host_volumes(group):
+            singles = (single_allocation(group, f"[{index}]") for index in range(wanted))
+            of_each = (self.obstacles(job, single, 1, likely) for single in singles)
+            return next(filter(None, of_each), [])
         key = _demand_key(job, group), wanted
         if key not in self._placements:
             self._placements[key] = self._placement(_Demand(self._evidence, job, group), wanted, likely)

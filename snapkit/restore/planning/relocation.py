@@ -5,13 +5,15 @@ A snapshot can't tell a client that is gone from one that is late, so every resu
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 import msgspec
 
+from snapkit.analysis.health.constraints import constraints_of
 from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.records import Alloc, Job, JobGroup, Node, decoded
 from snapkit.analysis.starting.obstacles import StartCheck
+from snapkit.analysis.starting.per_alloc import has_own_host_volumes, single_allocation
 from snapkit.restore.planning.job_effect import Relocation, RelocationKind
 
 MAX_NODES = 5  # names that a plan stores for each task group
@@ -87,9 +89,20 @@ class Relocator:
             elif is_stranded and not group_policy.replaces:
                 yield Relocation("not replaced", group.Name)
             elif is_stranded:
-                yield self._placed(job, group, "runs again" if job.is_batch else "placed")
+                yield from self._replacements(job, group, [alloc for alloc in allocs if alloc.is_live])
             elif _waits_for_node(job, policy, group, allocs):
                 yield from self._on_added_nodes(job, group)
+
+    def _replacements(self, job: Job, group: JobGroup, live: Sequence[Alloc]) -> Iterator[Relocation]:
+        kind: RelocationKind = "runs again" if job.is_batch else "placed"
+        if has_own_host_volumes(group):
+            names = sorted(alloc.Name for alloc in live if alloc.NodeID in self._absent)
+            singles = [single_allocation(group, name[name.rfind("[") :]) for name in names]
+            yield from dict.fromkeys(self._placed(job, single, kind) for single in singles)
+        elif _has_distinct_hosts(job, group) and not job.is_batch:  # batch work frees its node when it ends
+            yield self._placed(job, group, kind, taken={alloc.NodeID for alloc in live})
+        else:
+            yield self._placed(job, group, kind)
 
     def _on_each_node(self, job: Job, group: JobGroup, is_stranded: bool) -> Iterator[Relocation]:
         if job.is_batch:  # No change of a node evaluates a sysbatch job: createNodeEvals() in nomad/node_endpoint.go.
@@ -102,9 +115,9 @@ class Relocator:
         if nodes := [node for node in self._check.fitting_nodes(job, group) if node.ID in self._added]:
             yield self._relocation(job, group, "at once", nodes)
 
-    def _placed(self, job: Job, group: JobGroup, kind: RelocationKind) -> Relocation:
+    def _placed(self, job: Job, group: JobGroup, kind: RelocationKind, taken: Collection[str] = ()) -> Relocation:
         job, group = self._check.version_to_start(job, group)
-        nodes = self._check.fitting_nodes(job, group)
+        nodes = [node for node in self._check.fitting_nodes(job, group) if node.ID not in taken]
         return self._relocation(job, group, kind if nodes else "no client", nodes)
 
     def _relocation(self, job: Job, group: JobGroup, kind: RelocationKind, nodes: Sequence[Node]) -> Relocation:
@@ -112,6 +125,10 @@ class Relocator:
         needs = tuple(obstacle.need for obstacle in self._check.obstacles(job, group, group.Count))
         leaves_data = kind in ("placed", "runs again") and _has_local_data(group)
         return Relocation(kind, group.Name, tuple(names[:MAX_NODES]), len(names), needs, leaves_data)
+
+
+def _has_distinct_hosts(job: Job, group: JobGroup) -> bool:
+    return any(each.operand == "distinct_hosts" and each.distinct_limit for each in constraints_of(job, group))
 
 
 def _is_template(job: Job) -> bool:
