@@ -145,6 +145,27 @@ def test_it_asks_for_a_token_if_the_backup_lacks_the_current_one(cluster: Served
     assert bootstrap not in steps.to_html()
 
 
+def test_a_token_can_be_pasted_after_the_restore(cluster: ServedCluster, tmp_path: Path) -> None:
+    client = snapkit.Client(cluster.address, token=cluster.token)
+    login = client.put("/v1/acl/token", {"Name": "login", "Type": "management"}).value
+    client = client.with_token(login["SecretID"])
+    steps = RestoreWizard(client, THURSDAY, tmp_path / "journal", timeout=1)
+    steps.plan_button.click()
+    assert steps.plan is not None
+    steps.token_later.value = True
+    assert steps.stage == "planned"
+    steps.confirm.value = steps.plan.confirmation
+    steps.restore_button.click()
+    assert "token" in controls(steps)
+    assert "paste a management token" in steps.outcome_view.value
+    again = RestoreWizard(client, THURSDAY, tmp_path / "journal", timeout=1)  # as after a restart of the kernel
+    assert "token" in controls(again)
+    again.token.value = json.loads((ORACLES / "v2.0.5" / "bootstrap.json").read_text())["SecretID"]
+    again.go_on_button.click()
+    assert status(again) == "restored"
+    assert "token" not in controls(again)
+
+
 def test_it_continues_from_the_journal_and_can_roll_back(cluster: ServedCluster, tmp_path: Path) -> None:
     first = wizard(cluster, tmp_path)
     first.plan_button.click()

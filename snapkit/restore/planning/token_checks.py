@@ -84,13 +84,14 @@ def _without_token(inputs: PreflightInputs, backup: Snapshot) -> str:
 
 def way_to_access(restored: Snapshot, now: datetime) -> str:
     """Return how to get a management token of a restored state, as a part of a sentence."""
+    use = remedy("use_token")
     if login := _login_command(restored):
-        return f"log in again with `{login}`, set NOMAD_TOKEN to the new secret"
+        return f"log in again with `{login}`, {use} the new secret"
     if not _management_tokens(restored, now).empty:
-        return "set NOMAD_TOKEN to a management token from the restored state"
+        return f"{use} a management token from the restored state"
     if ("acl_token_bootstrap",) in restored.records("indexes"):
         return "get a management token with the runbook lost-token"
-    return "run `nomad acl bootstrap`, set NOMAD_TOKEN to the new secret"
+    return f"run `nomad acl bootstrap`, {use} the new secret"
 
 
 def _management_tokens(snapshot: Snapshot, now: datetime) -> pd.DataFrame:
