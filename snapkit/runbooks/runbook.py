@@ -540,7 +540,7 @@ class Runbook(StepRunner):
         return next(path for path in paths if not os.path.lexists(path))
 
     def finish(self) -> Verdict:
-        """Say whether the incident is over and what is still to do, and show the timeline of all attempts.
+        """Say what was checked and what is still to do, and show the timeline of all attempts.
 
         Raises:
             StepFailedError: The last attempt of a step failed, or no step has run.

@@ -4,7 +4,7 @@ from snapkit._internal.procedures.keys import BRING_KEYS
 from snapkit._internal.procedures.procedure import UNKNOWN_SERVER_DIRECTORY, Condition, Procedure, Step
 from snapkit._internal.procedures.restart_agent import AVOID_DRAIN, RESTART_AGENT
 
-_ALSO_CLIENT = Condition("also_client", "the server is also a client")
+_ALSO_CLIENT = Condition("also_client", "the server is also a client that has tasks or their data")
 _BEHIND = Condition("behind", "a backup is newer than the last entry of these servers")
 _DISABLE_CLIENT = (
     "set `enabled = false` in its `client` block. Otherwise it stops the tasks that the server does not know, and "
@@ -16,6 +16,7 @@ _SAVE_NEWER_DATA = Step(
     "don't know.",
     condition=Condition("newer_jobs", "a job was placed after the state that you recover"),
 )
+_STOP = Step("Stop Nomad on the server, if it is running.")
 _EMPTY_DIRECTORY = (
     "mv -T <server> <server>.damaged",
     "mkdir -m 700 <server>",
@@ -27,9 +28,11 @@ START_EMPTY_SERVER = Procedure(
     "Use this to restore a backup when no server has a usable disk.",
     (
         Step("Restart no client before the restore. It would stop its tasks, and delete their data."),
+        AVOID_DRAIN,
+        _STOP,
         Step(_DISABLE_CLIENT, condition=_ALSO_CLIENT),
         Step(
-            "move only that aside, while Nomad is stopped:",
+            "move only that aside:",
             _EMPTY_DIRECTORY,
             Condition("has_directory", "the data directory still has `server`"),
         ),
@@ -46,9 +49,11 @@ START_EMPTY_SERVER = Procedure(
 
 REJOIN = Procedure(
     "Rejoin a cluster",
-    "Use this for one stopped server at a time, and only while `nomad operator raft list-peers` shows a leader among "
-    "the others. Never start a removed server on its old state.",
+    "Use this for one server at a time, and only while `nomad operator raft list-peers` shows a leader among "
+    "the others. Never start a removed server on its old state. A new machine has no directory to move.",
     (
+        AVOID_DRAIN,
+        _STOP,
         Step(
             "remove that setting. Otherwise the server forms a new, empty cluster.",
             condition=Condition("bootstraps", "its configuration has `bootstrap_expect = 1`"),
