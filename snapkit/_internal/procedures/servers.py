@@ -55,10 +55,6 @@ REJOIN = Procedure(
         AVOID_DRAIN,
         _STOP,
         Step(
-            "remove that setting. Otherwise the server forms a new, empty cluster.",
-            condition=Condition("bootstraps", "its configuration has `bootstrap_expect = 1`"),
-        ),
-        Step(
             "Move only the directory `server` aside. The last line keeps the gossip keys and the other servers' "
             "addresses:",
             (*_EMPTY_DIRECTORY, "find <server>.damaged/ -maxdepth 1 -name 'serf*' -exec cp -a -t <server> {} +"),
