@@ -85,7 +85,7 @@ def lock(handle: int, timeout: float = 0, *, shared: bool = False) -> bool:
             time.sleep(0.05)
 
 
-def require_file_mode(mode: int) -> None:
+def require_file_mode(mode: object) -> None:
     """Check that permissions let the owner read, and have no other bits than those for reading and writing."""
     if not isinstance(mode, int) or mode & ~0o666 or not mode & stat.S_IRUSR:
         advice = "Use read and write permissions, such as --mode 640 (in Python: mode=0o640)."
