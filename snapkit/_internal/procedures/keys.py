@@ -11,7 +11,8 @@ BRING_KEYS = Procedure(
     (
         Step(
             "add the old servers' `keyring` block to the configuration, and give the server access to that KMS key. "
-            "Do this before any restart: a server that can't unwrap a key of its state exits at startup.",
+            "Do this before any restart: a server that can't unwrap a key of its state exits at startup. "
+            'So a server that has run without such a block also needs `keyring "aead" { active = false }`.',
             condition=Condition("kms", "a KMS wraps the keys"),
         ),
         Step(

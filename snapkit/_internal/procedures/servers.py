@@ -36,10 +36,10 @@ START_EMPTY_SERVER = Procedure(
             _EMPTY_DIRECTORY,
             Condition("has_directory", "the data directory still has `server`"),
         ),
-        Step("Start Nomad on the server."),
+        Step("Start Nomad on the server, with the old servers' `keyring` block if they had one."),
         Step(
             f"follow {BRING_KEYS.page}.",
-            condition=Condition("needs_keys", "the backup is from before Nomad 1.9, or a KMS wraps its keys"),
+            condition=Condition("needs_keys", "the backup lacks root keys, as before Nomad 1.9"),
         ),
         Step("Restore the backup with the runbook restore-cluster, or with `snapkit restore`."),
         Step(_ENABLE_CLIENT, condition=_ALSO_CLIENT),
