@@ -29,7 +29,13 @@ from snapkit.restore.messages import nomad_command
 from snapkit.restore.planning.preflight_inputs import oldest_release, region_servers, release
 from snapkit.runbooks.inputs import ask_secret
 from snapkit.runbooks.lock_out.steps import CHECK_LOCK_OUT, LIST, LOCK_OUT, REVOKE, SAVE_BACKUP, LockOutSteps
-from snapkit.runbooks.lock_out.work_files import EVIDENCE_FILE, TOKEN_FILE, evidence_files, token_file_lock
+from snapkit.runbooks.lock_out.work_files import (
+    EVIDENCE_FILE,
+    TOKEN_FILE,
+    evidence_files,
+    refuse_other_cluster,
+    token_file_lock,
+)
 from snapkit.runbooks.next_runbook import NO_LEADER
 from snapkit.runbooks.runbook import step
 from snapkit.runbooks.summary import Goal
@@ -258,6 +264,7 @@ class LostToken(LockOutSteps):
         if not self._borrowed and not self._uses_leaked():
             text = "You have a management token, so none was created."
             return self.ok(text, export_command, todo=todo) if self._token_file.exists() else self.ok(text)
+        refuse_other_cluster(self.work, self.cluster_id)
         self.require_confirmation(f'This creates the management token "{name}".')
         # The file is opened first, so that no token is created that can't be saved.
         with token_file_lock(self.work), atomic(self._token_file, overwrite=True) as file:

@@ -34,6 +34,7 @@ from snapkit.runbooks.lock_out.work_files import (
     LockOutRecord,
     evidence_files,
     read_record,
+    refuse_other_cluster,
 )
 from snapkit.runbooks.practice import sample
 from snapkit.runbooks.runbook import INCIDENTS, Runbook, step
@@ -119,6 +120,7 @@ class LockOutSteps(Runbook):
         regions = known_regions(self.client)
         if len(regions) > 1:
             return self._refuse_federation(regions)
+        refuse_other_cluster(self.work, self.cluster_id)
 
         tokens = live_tokens(self.client)
         record = read_record(self.work, self.cluster_id)

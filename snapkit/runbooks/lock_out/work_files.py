@@ -45,6 +45,13 @@ def read_record(work: Path, cluster_id: str) -> LockOutRecord | None:
     return record if record.cluster_id == cluster_id else None
 
 
+def refuse_other_cluster(work: Path, cluster_id: str) -> None:
+    """Raise an error if the token file may have another cluster's only token. A tunnel can give both one address."""
+    if read_record(work, cluster_id) is None and (work / RECORD_FILE).exists():
+        message = "The work directory has the lock-out of another cluster, and may have its only token."
+        raise SnapshotError(message, str(work), "Set `work` to another directory, and run all cells again.")
+
+
 def write_record(work: Path, record: LockOutRecord) -> None:
     with atomic(work / RECORD_FILE, overwrite=True) as file:
         file.write(json.dumps({"schema": LOCK_OUT.schema, **asdict(record)}).encode())

@@ -68,6 +68,23 @@ def test_nothing_is_written_without_the_phrase_the_lock_or_the_evidence(cluster,
     assert cluster.changes == 0
 
 
+@pytest.mark.parametrize("has_token", [True, False], ids=["lock-out", "own token"])
+def test_another_cluster_never_replaces_the_only_token(run, has_token):
+    run.lock_out()
+    only_secret = saved_secret("work")
+    backup = path_of("v1.8.4/tuesday")
+    with snapkit.serve(backup) as other:
+        second = snapkit.LostToken(address=other.address, backup=backup, work="work")
+        second.known_tokens = lambda: [other.token] if has_token else []
+        second.regain_access(), second.list_secrets("management"), second.revoke_token()
+        assert second.cluster_id != run.cluster_id
+        write_token = second.lock_out if has_token else second.create_token
+        with pytest.raises(StepFailedError, match="lock-out of another cluster"):
+            write_token()
+        assert other.changes == 0
+    assert saved_secret("work") == only_secret
+
+
 def test_a_region_that_is_down_counts(cluster, run, monkeypatch):
     members = [*run.client.members(), {"Status": "failed", "Tags": {"region": "west"}}]
     monkeypatch.setattr(Client, "members", lambda _: members)
