@@ -34,7 +34,7 @@ from snapkit.restore.messages import CHECKS, CLIENT_DOES_NOT_CONNECT, STOPS_NEWE
 from snapkit.restore.options import TIMEOUT, RestoreOptions
 from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.impact import Effect
-from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, Plan
+from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError, Plan
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.state import client_status, raised_index
 from snapkit.restore.state.after_restore import Checked, ready_nodes
@@ -480,6 +480,9 @@ class RestoreSteps(Runbook):
             self._require_confirmation_again(f"{change} {effects} {to_keep} {warning}".strip())
         else:
             self._require_confirmation_again(f"This {deletion}.")
+        if replacement.dialog.was_prompted and not replacement.is_already_applied():
+            message = "Since the prompt, the state was replaced or has become unreadable, so this change was not made."
+            raise ConfirmationError(message, "", f'Run the cells again from the step "{REPLACE}".')
 
     @step("Compare the servers", after=REPLACE)
     def compare_servers(self, servers: str | Sequence[str] = ()) -> Verdict:

@@ -86,6 +86,29 @@ def test_a_busy_cluster_is_downloaded_six_times_and_each_server_once(
             later_step()
 
 
+def test_an_open_prompt_repairs_nothing_after_another_restore(
+    cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def answer_late(_prompt: str) -> str:
+        client_of(cluster).restore(FRIDAY)
+        return CONFIRM
+
+    deleted: list[object] = []
+    monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda _: CONFIRM)
+    run = planned(cluster, confirm="")
+    run.restore()
+    monkeypatch.setattr("snapkit.restore.clients.repair.dead_addresses", lambda *_: ["address"])
+    monkeypatch.setattr("snapkit.restore.clients.repair.Repairer._delete", deleted.extend)
+    run.restart_jobs()
+    assert "address" in deleted
+    deleted.clear()
+
+    monkeypatch.setattr("snapkit.runbooks.runbook.ask", answer_late)
+    with pytest.raises(StepFailedError, match="Since the prompt"):
+        run.restart_jobs()
+    assert deleted == []
+
+
 def test_a_restore_continues_after_its_files_have_moved(cluster: ServedCluster, tmp_path: Path) -> None:
     Path("here").mkdir()
     shutil.copy(THURSDAY, "here")
