@@ -63,6 +63,14 @@ def test_a_node_that_cannot_be_read_is_an_error_and_the_others_are_saved(run, tm
     assert (tmp_path / NOW / "data/alloc/new").is_symlink()
 
 
+@pytest.mark.parametrize("missing", ["last night", f"{NOW}/data/client/state.db"], ids=["backup", "node"])
+def test_a_save_that_failed_does_not_look_like_one_without_disks(run, tmp_path, missing):
+    (tmp_path / missing).unlink()
+    saved = run("save")
+    assert (saved.returncode, saved.stdout) == (1, "")
+    assert "NOT FOUND" in run("put-back").stderr
+
+
 @each_shell
 def test_the_captions_between_the_commands_do_nothing(shell, tmp_path):
     lines = [HEADER, *node_blocks([NodeCommand(THEN, "echo done")])]
