@@ -26,7 +26,7 @@ WATCHERS = "preflight.watchers"
 
 def not_shown(findings: Iterable[Finding], jobs: Sequence[JobEffect], effects: Iterable[Effect]) -> list[Finding]:
     """Return the warnings and the losses of data that neither the table nor `object_lines()` show."""
-    shown = {WATCHERS, NEW_SERVERS, *(MANAGED.get(effect.table) for effect in effects)}
+    shown = {WATCHERS, NEW_SERVERS, *(MANAGED.get(effect.table) for effect in effects if effect.has_finding)}
     if jobs:  # Plans of earlier versions have only the findings.
         shown.update(JOB_CHECKS)
     remaining = []
