@@ -60,7 +60,7 @@ class RestoreOptions(PreflightOptions, total=False):
     progress: Progress | None  #: Called with the bytes that were sent, and the total
     servers: Collection[str]  #: The HTTP addresses of servers to compare after the restore: `http://10.0.0.5:4646`
     #: If clients ignore new servers, whether to restore the backup once more with a higher Raft index, so that they
-    #: need no restart. Nomad does not support this: see docs/on-call.md
+    #: need no restart. Nomad does not support this: see docs/reference/restore.md
     raise_index: bool
     dialog: Dialog  # only for the command line, which shows the stages, and offers to restart jobs
 
