@@ -6,10 +6,12 @@ tokens, which a lock-out deletes, and no variables.
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
 from functools import cached_property
+from hashlib import sha256
 from typing import Any, NamedTuple
 
 import pandas as pd
@@ -34,6 +36,8 @@ from snapkit.snapshot.ids import job_of_run
 
 #: A heartbeat changes the ModifyIndex of a node, and a new allocation can change that of a job.
 _INDEX_FIELDS = {"nodes": "CreateIndex", "jobs": "JobModifyIndex"}
+#: Which machine a node is, and which jobs it attracts.
+_NODE_SETTINGS = ("SecretID", "HTTPAddr", "Datacenter", "NodePool", "NodeClass", "Meta")
 _BINDING = ("AuthMethod", "Selector", "BindType", "BindName")
 _DESCRIPTIVE = ("Description", "Meta", "Quota")  # of a namespace
 
@@ -47,6 +51,7 @@ class NetDifference(NamedTuple):
     is_new: bool
     reason: str  # without secrets
     raft_index: int  # of its last change; for a node, of its registration
+    digest: str = ""  # of a node's settings, whose changes have no index of their own
 
     @property
     def kind(self) -> str:
@@ -60,7 +65,8 @@ class NetDifference(NamedTuple):
     @property
     def id(self) -> str:
         """The name under which a person accepts this version of the object."""
-        return f"{self.path}@{self.raft_index}"
+        version = f"{self.raft_index}-{self.digest}" if self.digest else self.raft_index
+        return f"{self.path}@{version}"
 
 
 def baseline_differences(*snapshots: Snapshots) -> pd.DataFrame:
@@ -97,6 +103,12 @@ def net_differences(baseline: Snapshot, current: Snapshot) -> list[NetDifference
     return list(_Comparison(baseline, current).differences())
 
 
+def _node_digest(record: bytes | None) -> str:
+    node = json_of("nodes", record)
+    settings = json.dumps([node.get(name) for name in _NODE_SETTINGS], sort_keys=True, default=str)
+    return sha256(settings.encode()).hexdigest()[:12]
+
+
 class _Comparison:
     """The method for a table returns the reason to list an object, or "" if there is none."""
 
@@ -128,7 +140,8 @@ class _Comparison:
         if table in ("nodes", "acl_roles"):
             name = str(json_of(table, record).get("Name") or name)
         index = index_of(record, _INDEX_FIELDS.get(table, "ModifyIndex"))
-        return NetDifference(table, key, self._shown(name), is_new, self._shown(reason), index)
+        digest = _node_digest(record) if table == "nodes" else ""
+        return NetDifference(table, key, self._shown(name), is_new, self._shown(reason), index, digest)
 
     def _shown(self, text: str) -> str:
         return plain_line(mask_credentials(text, self._mask))

@@ -8,10 +8,12 @@ import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal, TypeAlias
 
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.manual import manual_page
 from snapkit._internal.parameters import as_list, as_text
@@ -48,6 +50,7 @@ REVOKE = "Revoke the leaked token"
 LOCK_OUT = "Lock out"
 CHECK_LOCK_OUT = "Check the lock-out"
 SAVE_BACKUP = "Save a new backup, because a restore of an older one brings deleted tokens back."
+SAME_INCIDENT = timedelta(hours=12)
 MAX_NAMES = 5
 PROMPT_WIDTH = 100  # JupyterLab wraps a verdict, but not a prompt.
 FOLLOWER_LAG = 3.0  # seconds for which a follower may still accept a deleted token
@@ -58,6 +61,8 @@ _UNSEEN = (
     "secret, an old root key, or access to your identity provider, backups, Consul or Vault. It compares no "
     "variables, payloads of dispatched jobs, or contents of images and artifacts."
 )
+
+_Answer: TypeAlias = Literal["lock out", "same leak", "skip", "unattended"]
 
 
 class LockOutSteps(Runbook):
@@ -126,9 +131,9 @@ class LockOutSteps(Runbook):
         record = read_record(self.work, self.cluster_id)
         earlier = self._earlier_lock_outs(tokens, record)
         change = _change(tokens, ways_in(self.client))
-        is_confirmed = self._ask_phrase(change, earlier)
-        if not is_confirmed:
-            return self._skipped(earlier, was_asked=is_confirmed is not None)
+        answer = self._ask_phrase(change, earlier)
+        if answer != "lock out":
+            return self._skipped(earlier, answer)
         if record is None or record.finished:
             record = LockOutRecord(self.cluster_id)
         return self._perform(record, tokens)
@@ -150,8 +155,8 @@ class LockOutSteps(Runbook):
                 sentences.append(f'Another lock-out\'s token, "{token["Name"]}", is from {created_at(token)} UTC.')
         return sentences[-MAX_NAMES:]
 
-    def _ask_phrase(self, change: str, earlier: Sequence[str]) -> bool | None:
-        """Return whether the operator has typed the phrase. None if nobody can be asked."""
+    def _ask_phrase(self, change: str, earlier: Sequence[str]) -> _Answer:
+        """Ask whether to lock out, or whether this directory's finished lock-out is newer than the leak."""
         cluster = self.cluster_id[:CONFIRMATION_LENGTH]
         phrase = f"{'start again' if earlier else 'lock out'} {cluster}".strip()
         lines = list(earlier)
@@ -164,26 +169,36 @@ class LockOutSteps(Runbook):
             "Close the API to others first: somebody who polls it can read your new token.",
         ]
         wrapped = "\n".join(_wrapped(self._reword(line)) for line in lines)
-        prompt = f"{wrapped}\nTo go on, type {phrase}. To skip, press Enter: "
+        finished = self._finished_lock_out()
+        # Enter is enough for the repeated checks of one incident. An older lock-out may be from another.
+        is_recent = finished is not None and finished.finished > format_time(datetime.now(UTC) - SAME_INCIDENT)
+        otherwise = "To skip, press Enter"
+        if finished:
+            otherwise = f"If the leak is older than that lock-out, {'press Enter' if is_recent else 'type same leak'}"
+        prompt = f"{wrapped}\nTo go on, type {phrase}. {otherwise}: "
         if self.practice:
             self._confirmations += ["A real run waits at this prompt before it writes:", Code(prompt)]
             self._begin_writing()
-            return self._finished_lock_out() is None
+            return "same leak" if finished else "lock out"
         entered = ask(prompt)
+        if entered is None:
+            return "unattended"
         if not entered:
-            return None if entered is None else False
+            return "same leak" if is_recent else "skip"
+        if finished and entered.lower() == "same leak":
+            return "same leak"
         if entered.lower().split() != phrase.split():
             clear_cell()  # The input may be a secret that was meant for another prompt.
             raise ConfirmationError(" ".join([f"The input is not `{phrase}`, so nothing was deleted.", *earlier]))
         self._record_confirmation(f"by typing `{phrase}`", question)
-        return True
+        return "lock out"
 
-    def _skipped(self, earlier: Sequence[str], *, was_asked: bool) -> Verdict:
-        if was_asked and self._finished_lock_out():
-            outcome = " ".join(earlier)
+    def _skipped(self, earlier: Sequence[str], answer: _Answer) -> Verdict:
+        if answer == "same leak":
+            outcome = " ".join([*earlier, "You said that the leak is older."])
             return self.ok(f"Nothing was deleted. {outcome}", outcome=outcome)
         todo = f'Run the step "{LOCK_OUT}" in JupyterLab, and answer its prompt.'
-        if was_asked and earlier:
+        if answer == "skip" and earlier and not self._finished_lock_out():
             todo = "If that lock-out is newer than the leak, check it from its work directory. Otherwise, start again."
         return self.ok("Nothing was deleted, because nobody typed the phrase.", *earlier, warn=True, todo=todo)
 
@@ -213,7 +228,7 @@ class LockOutSteps(Runbook):
         """
         if not self._needs_lock_out:
             return self.ok("There is no lock-out to check.")
-        record = self._finished_lock_out()
+        record = self._finished_lock_out() if self.verdicts[LOCK_OUT].status == "ok" else None
         backup = self._baseline(as_text(baseline), record)
         mask_key = "sample" if self.practice and not self.backup else None
         with ExitStack() as stack:
@@ -225,7 +240,7 @@ class LockOutSteps(Runbook):
             details = list(check_details.difference_details(differences, accepted_ids))
             todo = _difference_tasks(backup, unsettled)
             if record is None:
-                text = f"No lock-out has finished in this work directory since the leak. {_NO_NEW_SECRETS}"
+                text = f"No lock-out is known to have finished since the leak. {_NO_NEW_SECRETS}"
                 return self.ok(text, *details, _UNSEEN, warn=True, outcome=_NO_NEW_SECRETS, todo=todo)
             tokens, existed = self._read_evidence(record, [live] if clean is None else [live, clean])
             old = leftovers.old_allocations(self.client, record.index)

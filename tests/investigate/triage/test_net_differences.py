@@ -109,3 +109,13 @@ def test_secrets_are_masked():
 def test_two_clusters_are_rejected():
     with pytest.raises(SnapshotError, match="different clusters"):
         between(days("thief")[0], days("worm")[-1])
+
+
+@pytest.mark.parametrize(
+    ("change", "is_same"), [({"Status": "down"}, True), ({"SecretID": "b"}, False), ({"HTTPAddr": "b:4646"}, False)]
+)
+def test_a_node_is_accepted_with_its_secret_and_its_address(change, is_same):
+    fields = {"ID": "added", "Name": "added", "SecretID": "a", "HTTPAddr": "a:4646", "Status": "ready"}
+    baseline, *later = snapshots([], put("nodes", **fields), put("nodes", **fields | change))
+    [accepted], [changed] = (between(baseline, each) for each in later)
+    assert (accepted.id == changed.id) == is_same

@@ -1,5 +1,6 @@
 """When the lock-out starts, and what its check accepts. A served snapshot stands for the cluster."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -9,7 +10,7 @@ from snapkit import Client
 from snapkit.runbooks.lock_out import procedure
 from snapkit.runbooks.lock_out.leftovers import OldAllocations
 from snapkit.runbooks.lock_out.ways_in import is_way_in
-from snapkit.runbooks.lock_out.work_files import token_file_lock
+from snapkit.runbooks.lock_out.work_files import read_record, token_file_lock, write_record
 from snapkit.runbooks.verdict import StepFailedError
 from tests.conftest import path_of
 from tests.restore.restoring import CONFIRM, THURSDAY
@@ -111,6 +112,19 @@ def test_an_earlier_lock_out_does_not_cover_a_newer_token(cluster, run):
     run.lock_out()
     new_secret(run.client, "later")
     assert before_lock_out(cluster.address, "", "work", "later").lock_out().status == "warning"
+
+
+def test_an_old_lock_out_counts_only_if_a_person_says_that_the_leak_is_the_same(run, monkeypatch):
+    def counts(answer):
+        answer_with(monkeypatch, lambda _: answer)
+        has_passed = run.lock_out().status == "ok"
+        assert ("rejects all old tokens" in run.check_lock_out(THURSDAY).text) == has_passed
+        return has_passed
+
+    run.lock_out()
+    assert [counts(None), counts("")] == [False, True]
+    write_record(run.work, replace(read_record(run.work, run.cluster_id), finished="2001-01-01 00:00:00"))
+    assert [counts(None), counts(""), counts("same leak")] == [False, False, True]
 
 
 def test_the_check_passes_only_when_nothing_is_left(run, monkeypatch):
