@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import re
+import select
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -9,11 +12,12 @@ from pathlib import Path
 import typer
 
 from snapkit._internal.progress import paused
-from snapkit.cli.output import echo
+from snapkit.cli.output import echo, prompt
 from snapkit.restore.dialog import Dialog, RestartOffer, Stage
 from snapkit.restore.messages import nomad_command
 from snapkit.restore.screens.outcome_layout import short_names
 
+MAX_LINE = 4096  # bytes
 #: The title of each stage, and its detail if it was left out.
 STAGES: dict[Stage, tuple[str, str]] = {
     "saved": ("Saved the state", "NO, so this can't be undone"),
@@ -92,6 +96,22 @@ def ask(question: str, *, default: bool) -> bool:
     with paused():
         _discard_input()
         return typer.confirm(question, default=default, prompt_suffix=" ", err=True)
+
+
+def ask_for_id(question: str) -> str:
+    """Ask for a cluster's ID. Early keys are discarded, except a line with an ID: scripts with `ssh -t` send one."""
+    if sys.platform == "win32" or not sys.stderr.isatty():
+        return prompt(question)
+    while select.select([sys.stdin], [], [], 0)[0]:
+        line = os.read(sys.stdin.fileno(), MAX_LINE)  # A terminal returns one line at a time.
+        if not line:  # Nobody would answer after the end of the input.
+            raise typer.Abort
+        typed = line.decode(errors="replace").strip()
+        if re.fullmatch("[0-9a-f-]{8,}", typed, re.IGNORECASE):
+            echo(f"{question}: {typed}", err=True)
+            return typed
+    _discard_input()
+    return prompt(question)
 
 
 def _discard_input() -> None:

@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import TextIO
 
 from snapkit._internal.display.shell import shell_line
-from snapkit.cli.output import echo, prompt, width
+from snapkit.cli.output import echo, width
+from snapkit.cli.restore_dialog import ask_for_id
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import ConfirmationError, Plan, closing_lines, prompt_of
 from snapkit.restore.screens.plan_screen import has_unknown_clients, plan_screen
@@ -68,7 +69,7 @@ def prompt_for_restore(
         echo(*screen.lines(file=file, all_commands=True, width=_width_of(sys.stderr)), err=True)
     if any(error.check == DATA_LOST for error in planned.errors()):
         accepted = [*accepted, DATA_LOST]  # only because the lines above have named the loss
-    return prompt(f"Type {planned.confirmation} to restore"), list(accepted)
+    return ask_for_id(f"Type {planned.confirmation} to restore"), list(accepted)
 
 
 def prompt_for_rollback(error: ConfirmationError) -> str:
@@ -80,7 +81,7 @@ def prompt_for_rollback(error: ConfirmationError) -> str:
         echo(error.message, err=True)
     else:
         echo(*shown.screen.lines(file=shown.commands_file, all_commands=True, width=_width_of(sys.stderr)), err=True)
-    return prompt(f"Type {shown.confirmation} to roll back")
+    return ask_for_id(f"Type {shown.confirmation} to roll back")
 
 
 def _width_of(stream: TextIO) -> int:

@@ -289,7 +289,7 @@ def test_at_a_terminal_the_next_command_stands_alone_and_leads_to_the_prompt(bus
 
 @pytest.mark.parametrize("is_saved", [True, False])
 def test_a_prompt_accepts_only_a_loss_that_it_has_named(busy, is_saved, tmp_path, capsys, monkeypatch):
-    monkeypatch.setattr(restore_plan, "prompt", lambda question: question.split()[1])
+    monkeypatch.setattr(restore_plan, "ask_for_id", lambda question: question.split()[1])
     for plan, accepted in (busy, ["preflight.data-lost"]), (released(job("api")), []):
         answer = restore_plan.prompt_for_restore(plan, ["night.snap"], "", [], tmp_path / "j", is_saved=is_saved)
         assert answer == (plan.confirmation, accepted)
@@ -332,7 +332,7 @@ def test_references_to_the_manual_resolve_from_any_directory(tmp_path):
 def test_the_commands_of_an_outcome_do_not_replace_those_of_the_prompt(tmp_path, monkeypatch):
     plan = released(*(job(f"db-{number}", migrate=True) for number in range(20)))
     journal = tmp_path / "restore.jsonl"
-    monkeypatch.setattr(restore_plan, "prompt", lambda question: "")
+    monkeypatch.setattr(restore_plan, "ask_for_id", lambda question: "")
     restore_plan.prompt_for_restore(plan, ["night.snap"], "http://nomad", [], journal, is_saved=False)
     (of_prompt,) = tmp_path.iterdir()
     assert write_beside(journal, ["unpack"]) != of_prompt

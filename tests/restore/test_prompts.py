@@ -6,7 +6,7 @@ from unittest import mock
 import pytest
 import typer
 
-from snapkit.cli.restore_dialog import TerminalDialog, ask
+from snapkit.cli.restore_dialog import TerminalDialog, ask, ask_for_id
 from snapkit.restore import procedure
 from snapkit.restore.dialog import RestartOffer
 from snapkit.restore.options import Options
@@ -55,6 +55,22 @@ def test_keys_that_were_typed_early_answer_nothing(monkeypatch):
         monkeypatch.setattr("sys.stdin", terminal)
         os.write(ours, b"\ny\n")
         assert ask("Restart it?", default=True) is False
+
+
+@pytest.mark.parametrize(("early", "answer"), [(b"\ny\nxx", "0123abcd"), (b"\nf806eeae\n", "f806eeae")])
+def test_only_an_id_can_be_typed_before_its_prompt(monkeypatch, early, answer):
+    ours, theirs = os.openpty()
+
+    def type_id(*_, **__):
+        os.write(ours, b"0123abcd\n")
+        return input()
+
+    monkeypatch.setattr(typer, "prompt", type_id)
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True, raising=False)
+    with os.fdopen(ours), os.fdopen(theirs) as terminal:
+        monkeypatch.setattr("sys.stdin", terminal)
+        os.write(ours, early)
+        assert ask_for_id("Type the ID") == answer
 
 
 def test_ctrl_c_declines_the_later_questions_too(monkeypatch):
