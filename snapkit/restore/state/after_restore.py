@@ -280,6 +280,9 @@ def _objects(
                 yield CHECKS["check.drift"].finding(place, "The token has expired.")
             elif collected.includes(table, key):
                 yield CHECKS["check.drift"].finding(place, "It had ended in the backup, and was deleted since.")
+            elif table == "nodes" and write_indexes("indexes", "Value").get(("nodes",), 0) > backup_index:
+                # The outcome advises a purge for a client that is gone.
+                yield CHECKS["check.drift"].finding(place, "It is gone, and nodes were written since, as by a purge.")
             else:
                 yield CHECKS["check.missing"].finding(place, "The cluster does not have it.")
         elif change == "added":
