@@ -4,6 +4,7 @@ Its clients behave like those of Nomad 1.11: they have no statistics, and never 
 replaces a stopped allocation at once, on the first eligible node of the job's pool, or later if there is none.
 """
 
+import asyncio
 import random
 import time
 from collections import Counter, defaultdict
@@ -17,10 +18,16 @@ from snapkit.restore.clients.singleton_wait import COLLECTING, COLLECTOR
 from tests.support import samples
 
 ADDRESS = "192.0.2.1"
+REAL_CLOCK = time.monotonic
 
 
 def simulate_clock(monkeypatch):
-    """Let `time.sleep()` return at once, and advance `time.monotonic()`."""
+    """Let `time.sleep()` return at once, and advance `time.monotonic()`.
+
+    Event loops keep the real clock. The server of an earlier test may still run, and after a jump back to 0, it would
+    sleep for as long as the machine has been up.
+    """
+    monkeypatch.setattr(asyncio.BaseEventLoop, "time", staticmethod(REAL_CLOCK))
     now = [0.0]
     monkeypatch.setattr(time, "monotonic", lambda: now[0])
     monkeypatch.setattr(time, "sleep", lambda seconds: now.__setitem__(0, now[0] + max(seconds, 0.001)))
