@@ -47,6 +47,13 @@ def test_the_plan_and_the_outcome_have_the_reasons_for_a_replacement_machine():
     assert "host volume" in reasons["job default/postgres"]
 
 
+def test_nothing_is_announced_for_a_client_that_was_purged():
+    with snapkit.open(AFTER) as live, snapkit.open(OLD) as backup, snapkit.open(NEW) as before:
+        while_listed = list(stranded_jobs(live, backup, before, set(backup.nodes.index)))
+        after_purge = list(stranded_jobs(live, backup, before, {"no longer listed"}))
+    assert len(while_listed) > len(after_purge) == 3
+
+
 def test_the_jobs_of_production_will_start_on_staging():
     plan = planned(RECORDED / "staging.snap", PRODUCTION)
     assert "will be placed on clover" in plan.to_text()

@@ -19,7 +19,9 @@ MAX_LISTED = 5  # clients in a finding
 
 def stranded_jobs(live: Snapshot, restored: Snapshot, before: Snapshot, silent: Collection[str]) -> Iterator[Finding]:
     """`silent` has the IDs of the nodes that Nomad lists as ready, and that do not respond."""
-    nodes = Evidence(before).nodes | Evidence(live).nodes  # A new client may not have registered again yet.
+    listed_nodes = Evidence(live).nodes
+    is_pending = any(node in listed_nodes for node in silent)  # The operator may have purged them since.
+    nodes = Evidence(before).nodes | listed_nodes  # A new client may not have registered again yet.
     connected = [node for node in nodes.values() if node.ID not in silent and not node.is_unreachable]
     relocator = Relocator(Evidence(restored), connected)
     by_job = relocator.by_job()
@@ -31,7 +33,7 @@ def stranded_jobs(live: Snapshot, restored: Snapshot, before: Snapshot, silent: 
     for job, relocations in by_job.items():
         if current.get(job) != saved.get(job):  # The operator may have adapted it.
             continue
-        results = dict.fromkeys(_result(each, is_pending=bool(silent)) for each in relocations)
+        results = dict.fromkeys(_result(each, is_pending=is_pending) for each in relocations)
         for result in filter(None, results):
             yield CHECKS["check.job-stranded"].finding(job_place(job), f"Without {absent}, {result}.")
 
