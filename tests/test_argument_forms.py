@@ -35,6 +35,8 @@ def call(name, snapshot, folder, **options):
             arguments.append(folder / f"{len(list(folder.iterdir()))}.sqlite")
         elif parameter.kind is not parameter.VAR_KEYWORD:
             arguments.append(REQUIRED.get(parameter.name, snapshot))
+    if name == "baseline_differences":  # It needs two.
+        arguments.append(series_named("task-writes-1.11.3").snapshots[0])
     return getattr(snapkit, name)(*arguments, **options)
 
 

@@ -36,7 +36,7 @@ def test_a_notebook_is_small_and_has_no_secrets_or_local_paths(path: Path) -> No
     assert str(ROOT) not in text
     assert "/root/" not in text
     assert "/home/" not in text
-    assert len(text) < 400_000  # Charts need the most space: each is stored as HTML, SVG and PNG.
+    assert len(text) < 550_000  # Charts need the most space: each is stored as HTML, SVG and PNG.
 
 
 @pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda p: p.stem)

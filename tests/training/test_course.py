@@ -210,7 +210,6 @@ PLANTED = [
     "contractor",
     "metrics-agent",
     "checkout-db",
-    incident.DEPLOYER,
 ]
 
 

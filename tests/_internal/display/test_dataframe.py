@@ -56,6 +56,8 @@ FRAMES = [
     "snapkit.sizes(b, 'field')",
     "snapkit.sizes(b, 'job')",
     "snapkit.sizes(b, 'object')",
+    "snapkit.start_obstacles(b)",
+    "snapkit.baseline_differences(a, b)",
     "snapkit.timeline(a, b)",
     "snapkit.triage(a, b).to_frame()",
     "snapkit.verify(path_of('v2.0.5/thursday')).to_frame()",
