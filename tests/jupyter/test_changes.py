@@ -278,7 +278,7 @@ def test_the_files_of_a_deleted_job_come_from_the_last_snapshot_that_has_it(
     told = click(browser, "Recover")
     folder = tmp_path / "work" / "recovered"
     assert f"from  {tmp_path}/thursday.snap  to the directory" in told
-    assert f"nomad job run -json {folder}/payments_payments.job.json\n" in told
+    assert f"nomad job run -json {folder}/payments_payments.job.json " in told
     assert "may contain secrets" in told
     expected = write_files(tmp_path / "thursday.snap", [("jobs", "payments", "payments")], tmp_path / "expected")
     for file in expected:
