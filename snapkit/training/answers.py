@@ -15,6 +15,8 @@ from pathlib import PurePath
 from types import MappingProxyType
 from typing import Any, NamedTuple, TypeAlias
 
+from snapkit.snapshot.ids import UUID
+
 #: All accepted spellings of one name, such as `shop/web` and `web`.
 Name: TypeAlias = frozenset[str]
 #: The expected answer: a list of names, a number, a time, or the kind of each file.
@@ -31,7 +33,6 @@ KIND_ALIASES = {
     "checksum mismatch": "wrong sums",
     "corrupt record": "spoilt record",
 }
-UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 SHORT_ID = 8  # the length of an ID in Nomad's output
 #: The word before an object's name in snapkit's output.
 NOUNS = {"jobs": "job", "nodes": "node", "variables": "variable", "acl_tokens": "token", "acl_policies": "policy"}
