@@ -291,7 +291,9 @@ class LostQuorum(Runbook):
         if self._comparison.backup is not None:
             values["backup"] = f"`{self._comparison.backup.name}`"
         # The survivors can differ, so a step that applies to one of them keeps its condition.
-        facts = {"behind": self._comparison.is_newer}
+        facts = {"behind": self._comparison.is_newer, "removes": bool(self._lost)}
+        if not self._lost:
+            facts["removes_client"] = False
         if not any(survivor.may_drain for survivor in self.survivors):
             facts["drains"] = False
         if self._comparison.is_newer is False or not any(survivor.may_be_client for survivor in self.survivors):

@@ -20,10 +20,11 @@ from snapkit._internal.files import read_errors
 from snapkit._internal.parameters import as_list, as_path, as_text
 from snapkit._internal.procedures import BRING_KEYS, INSTALL_DIRECTORY, REJOIN, RESTART_AGENT, START_EMPTY_SERVER
 from snapkit._internal.procedures.procedure import UNKNOWN_SERVER_DIRECTORY
+from snapkit._internal.procedures.servers import OLD_STICKY_DATA
 from snapkit._internal.raftlog.boltdb import BoltFile
 from snapkit.archive.data_directory import DataDirectory, find_data_directory
 from snapkit.checks import verify
-from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.cluster_errors import ClusterError, TLSError
 from snapkit.client.isolated_server import find_nomad, read_version
 from snapkit.client.polling import poll
 from snapkit.client.upload_result import grew_from
@@ -59,6 +60,14 @@ CAUSES = {
 #: The checks whose errors a rebuild would not repair.
 NO_RESCUE = ("directory.release", "directory.keystore")
 HEALTH_TIMEOUT = 10.0  # seconds; the leader polls its followers every 2 seconds
+_USE_SURVIVOR = (
+    "If more than half of the servers can run, start them, and run this cell again after their election. "
+    "Otherwise, use the runbook lost-quorum with that address, and then run this cell again to let this server rejoin."
+)
+_CHECK_STICKY_JOBS = (
+    "If this server is also a client, check its jobs with sticky disks: Nomad may have replaced them with empty ones "
+    f"while it was off. {OLD_STICKY_DATA}"
+)
 
 
 def _has_no_fault(status: ServerStatus) -> bool:
@@ -206,13 +215,18 @@ class ServerWillNotStart(Runbook):
             others: Copies of the data directories of the other servers.
         """
         peers = [peer.address for peer in self.status.peers if peer.id != self.status.node_id]
-        if len(self.status.peers) == 1:
+        live_peers = [] if self._is_usable else self._live_peers()
+        # A damaged log can lack the entries that added the other servers.
+        if len(self.status.peers) == 1 and len(live_peers) <= 1:
             return self.ok("This is the only server in its Raft configuration.")
         if self._is_usable:
             advice = "If this server runs, but half of the servers or more are lost, use the runbook lost-quorum."
             return self.ok(f"The other servers are {', '.join(peers) or 'unknown'}.", advice)
         if not self.practice and self.address and (leader := self._leader()):
             return self._rejoin(leader)
+        if live_peers:
+            text = f"A server responds at {self.address}, but has no leader. A rescue would overwrite its state."
+            self.fail(text, _USE_SURVIVOR)
         rows = []
         for other in [] if self.practice else as_list(others):
             status = verify(as_path(other)).server
@@ -224,10 +238,23 @@ class ServerWillNotStart(Runbook):
             if other_position > own_position or (other_position == own_position and _has_no_fault(status)):
                 advice = "Start it and use the runbook lost-quorum." if _has_no_fault(status) else "Rescue that one."
                 self.fail(f"{other} is at least as up to date, with entry {status.index:,}.", advice)
-        text = f"No leader was found. The other servers are {', '.join(peers) or 'unknown'}."
+        reason = f"no server with a Raft log responds at {self.address}" if self.address else "`address` is not set"
+        text = f"No leader was found, because {reason}. The other servers are {', '.join(peers) or 'unknown'}."
         advice = "If one of them is running, set `address` to it. If one has an intact disk, add a copy to `others`."
         table = Table("Other directories", ("Directory", "Verdict", "Term", "Entry"), rows)
         return self.ok(text, table, advice, warn=not peers or len(rows) < len(peers))
+
+    def _live_peers(self) -> list[str]:
+        """Return the Raft peers of the server at `address`. There are none if it is new, or does not respond."""
+        if self.practice or not self.address:
+            return []
+        try:
+            # This needs neither a leader nor a token.
+            return list(self.client_with("").get("/v1/status/peers", stale=True).value or [])
+        except TLSError:  # a server is listening there
+            raise
+        except ClusterError:
+            return []
 
     def _rejoin(self, leader: str) -> Verdict:
         """Return the verdict if the cluster has a leader, from which this server can get the state."""
@@ -300,12 +327,16 @@ class ServerWillNotStart(Runbook):
                 state, new_directory, replace(own, address=own.new_address or own.address), self._directory
             )
         values = {"server": self._server_directory, "new": shlex.quote(str(new_directory))}
+        values["others"] = ", ".join(removed)
         may_lack_entries = self.status.loss or removed or self._comparison.is_newer
-        details = numbered(INSTALL_DIRECTORY.instructions(values, newer_jobs=None if may_lack_entries else False))
-        if removed:
-            details.append("Keep the other servers off. The next step says how to add them.")
-        self._instructions = details
-        return self.ok(f"Wrote `{new_directory}`. Now install it:", *details)
+        instructions = INSTALL_DIRECTORY.instructions(
+            values,
+            newer_jobs=None if may_lack_entries else False,
+            removes=bool(removed),
+            removes_client=None if removed else False,
+        )
+        self._instructions = numbered(instructions)
+        return self.ok(f"Wrote `{new_directory}`. Now install it:", *self._instructions)
 
     def _own_peer(self) -> RaftPeer:
         """Return this server's member of the Raft configuration."""
@@ -345,7 +376,11 @@ class ServerWillNotStart(Runbook):
         else:
             text += " This server was not checked, because its ID is unknown."
             open_tasks.append("Check that `nomad operator raft list-peers` lists this server as a voter.")
-        follow_up = "Save a backup now, and keep the damaged directory." if self._rescued.exists() else ""
+        follow_up = ""
+        if self._rescued.exists():
+            follow_up = "Save a backup now, and keep the damaged directory."
+        elif len(self.status.peers) > 1:  # The others may have had a leader, which marks a silent node as down.
+            follow_up = _CHECK_STICKY_JOBS
         return self.ok(text, warn=open_tasks, outcome=text, todo=[*open_tasks, follow_up])
 
     def _tasks_after_rescue(self) -> list[str]:

@@ -9,9 +9,11 @@ import pytest
 
 import snapkit
 from snapkit import Client
+from snapkit.emulator.cluster import Faults
 from snapkit.runbooks.verdict import StepFailedError
 from tests._internal.raftlog.disks import DAMAGES, damaged_disk, states, unpacked
 from tests.cli import run as run_command
+from tests.conftest import path_of
 from tests.runbooks.running import papermill, run_cells
 from tests.support.agents import agent, installed, until
 from tests.support.ports import closed_address
@@ -66,6 +68,20 @@ def test_the_run_stops_where_a_rescue_is_the_wrong_remedy(tmp_path: Path) -> Non
         run_cells(NAME, data_dir=three / "data2", others=str(three / "data0"))
     with pytest.raises(StepFailedError, match="not the data directory of a server"):
         run_cells(NAME, data_dir=tmp_path)
+
+
+def test_a_server_that_responds_without_a_leader_prevents_the_rescue(tmp_path: Path) -> None:
+    disk = unpacked("three-moved", tmp_path / "three") / "data2"
+    DAMAGES["freelist"](disk)
+    with snapkit.serve(path_of("v2.0.5/friday")) as survivor:
+        survivor.faults = Faults(no_leader=True)
+        run = snapkit.ServerWillNotStart(data_dir=disk, address=survivor.address)
+        run.check_directory()
+        with pytest.raises(StepFailedError, match="lost-quorum"):
+            run.check_others()
+        with pytest.raises(StepFailedError, match="Check the other servers"):
+            run.rescue()
+    assert run.check_others().status == "warning"
 
 
 def test_an_intact_directory_with_a_kms_is_not_rescued(tmp_path: Path) -> None:

@@ -1,13 +1,10 @@
-"""The procedure that stops and starts an agent."""
+"""The procedure that restarts an agent."""
 
 from snapkit._internal.procedures.procedure import Condition, Procedure, Step
 
-#: The other procedures show this before they stop a server, which may be a client too.
-AVOID_DRAIN = Step(
-    "a normal stop or restart ends all its tasks, and leaves the node ineligible. Kill only its main process first: "
-    "`systemctl kill --kill-who=main -s KILL nomad && systemctl stop nomad`.",
-    condition=Condition("drains", "an agent has `drain_on_shutdown`"),
-)
+DRAINS = Condition("drains", "an agent has `drain_on_shutdown`")
+#: This fails while systemd waits to restart a crashed agent. So the next command follows after `;`, not after `&&`.
+KILL_AGENT = "systemctl kill --kill-who=main -s KILL nomad"
 
 RESTART_AGENT = Procedure(
     "Restart an agent",
@@ -16,8 +13,15 @@ RESTART_AGENT = Procedure(
     "`drain_on_shutdown` in the configuration on the node: neither a snapshot nor a server shows it. If a node has "
     "drained itself, `nomad node eligibility -enable ID` lets it take work again.",
     (
-        AVOID_DRAIN,
-        Step("Restart the Nomad agent of <nodes>."),
+        Step(
+            "a normal restart ends all its tasks, and leaves the node ineligible. For that agent, replace the "
+            f"restart command below with `{KILL_AGENT}; systemctl restart nomad`.",
+            condition=DRAINS,
+        ),
+        Step(
+            "Restart the Nomad agent of <nodes>. Use `systemctl restart nomad`: Nomad may replace the tasks of an "
+            "agent that is off for 10 seconds."
+        ),
         Step(
             "take one at a time, and wait until the node serves again.",
             condition=Condition("several", "there are several"),

@@ -2,23 +2,37 @@
 
 from snapkit._internal.procedures.keys import BRING_KEYS
 from snapkit._internal.procedures.procedure import UNKNOWN_SERVER_DIRECTORY, Condition, Procedure, Step
-from snapkit._internal.procedures.restart_agent import AVOID_DRAIN, RESTART_AGENT
+from snapkit._internal.procedures.restart_agent import DRAINS, KILL_AGENT, RESTART_AGENT
 
 _ALSO_CLIENT = Condition("also_client", "the server is also a client that has tasks or their data")
 _BEHIND = Condition("behind", "a backup is newer than the last entry of these servers")
+_REPLACED = "Nomad replaces its allocations: a task can then run twice, and sticky disks start empty."
 _DISABLE_CLIENT = (
     "set `enabled = false` in its `client` block. Otherwise it stops the tasks that the server does not know, and "
-    "deletes their data."
+    f"deletes their data. It may stay disabled until 5 minutes after the restore's upload. Later, {_REPLACED}"
 )
-_ENABLE_CLIENT = f"enable the client again right after the restore, and follow {RESTART_AGENT.page}."
+_ENABLE_CLIENT = f"enable the client again within 5 minutes of the upload, and follow {RESTART_AGENT.page}."
+_NO_DEADLINE = "There is no time limit while the cluster has no leader."
 _SAVE_NEWER_DATA = Step(
     "copy its sticky data out of the client's directory `alloc`. A client deletes the allocations that the servers "
     "don't know.",
     condition=Condition("newer_jobs", "a job was placed after the state that you recover"),
 )
-_STOP = Step("Stop Nomad on the server, if it is running.")
+_AVOID_DRAIN = Step(
+    "a normal stop ends all its tasks, and leaves the node ineligible. For that agent, replace the stop command "
+    f"below with `{KILL_AGENT}; systemctl stop nomad`.",
+    condition=DRAINS,
+)
+_STOP = "Stop Nomad on the server with `systemctl stop nomad`, even if it has crashed: systemd may start it again."
+_REMOVED_CLIENTS = Step(
+    "its tasks may still run. From the next step on, you have 5 minutes to let it rejoin, which is the last step. "
+    f"Later, {_REPLACED}",
+    condition=Condition("removes_client", "a server that you remove is also a client"),
+)
+# A directory of an earlier incident becomes server.damaged.~1~.
+_MOVE_ASIDE = "mv -T --backup=numbered <server> <server>.damaged"
 _EMPTY_DIRECTORY = (
-    "mv -T <server> <server>.damaged",
+    _MOVE_ASIDE,
     "mkdir -m 700 <server>",
     "chown --reference=<server>.damaged <server>",
 )
@@ -28,8 +42,8 @@ START_EMPTY_SERVER = Procedure(
     "Use this to restore a backup when no server has a usable disk.",
     (
         Step("Restart no client before the restore. It would stop its tasks, and delete their data."),
-        AVOID_DRAIN,
-        _STOP,
+        _AVOID_DRAIN,
+        Step(f"{_STOP} There is no time limit before the restore."),
         Step(_DISABLE_CLIENT, condition=_ALSO_CLIENT),
         Step(
             "move only that aside:",
@@ -47,13 +61,28 @@ START_EMPTY_SERVER = Procedure(
     {"server": UNKNOWN_SERVER_DIRECTORY},
 )
 
+OLD_STICKY_DATA = (
+    "The old data is only in the client's directories `alloc/ID/alloc/data` and `alloc/ID/TASK/local`, until a "
+    "garbage collection deletes them."
+)
+
 REJOIN = Procedure(
     "Rejoin a cluster",
     "Use this for one server at a time, and only while `nomad operator raft list-peers` shows a leader among "
     "the others. Never start a removed server on its old state. A new machine has no directory to move.",
     (
-        AVOID_DRAIN,
-        _STOP,
+        Step(
+            "set it to the number of servers that the cluster should have. Otherwise, the empty server elects itself, "
+            "and then joins with a state of its own.",
+            condition=Condition("expects_one", "`bootstrap_expect` is 1 in the server's configuration"),
+        ),
+        Step(
+            "it may be off for only 10 seconds, or until 5 minutes after an election that it has missed. "
+            f"Later, {_REPLACED} {OLD_STICKY_DATA} Unless you can meet that limit, copy the data before you go on.",
+            condition=_ALSO_CLIENT,
+        ),
+        _AVOID_DRAIN,
+        Step(_STOP),
         Step(
             "Move only the directory `server` aside. The last line keeps the gossip keys and the other servers' "
             "addresses:",
@@ -65,6 +94,11 @@ REJOIN = Procedure(
 )
 
 _BEHIND_CLIENT = Condition("behind_client", "a backup is newer, and a server is also a client")
+_REMOVES = Condition("removes", "you remove servers")
+_REJOIN_REMOVED = Step(
+    f"follow {REJOIN.page} on each removed server whose machine still works.",
+    condition=_REMOVES,
+)
 
 INSTALL_PEERS = Procedure(
     "Install peers.json",
@@ -73,8 +107,8 @@ INSTALL_PEERS = Procedure(
     "than a server's disk.",
     (
         _SAVE_NEWER_DATA,
-        AVOID_DRAIN,
-        Step("Stop Nomad on <servers>. Keep all other servers off."),
+        _AVOID_DRAIN,
+        Step(f"Stop Nomad on <servers> with `systemctl stop nomad`. Keep all other servers off. {_NO_DEADLINE}"),
         Step(_DISABLE_CLIENT, condition=_BEHIND_CLIENT),
         Step(
             "Copy the file to each, and run this there. The first line keeps the Raft log, which Nomad empties:",
@@ -84,13 +118,18 @@ INSTALL_PEERS = Procedure(
                 "chown --reference=<server>/raft <server>/raft/peers.json",
             ),
         ),
-        Step("Start Nomad on them. This commits every entry in the log, even of a write that was reported as failed."),
+        _REMOVED_CLIENTS,
+        Step(
+            "Start Nomad on <servers>. This commits every entry in the log, even of a write "
+            "that was reported as failed."
+        ),
         Step(
             "restore <backup> at once, with the runbook restore-cluster. Until then, any write or restart can make "
             "the clients stop the newer tasks, and delete their data.",
             condition=_BEHIND,
         ),
         Step(_ENABLE_CLIENT, condition=_BEHIND_CLIENT),
+        _REJOIN_REMOVED,
     ),
     {
         "server": UNKNOWN_SERVER_DIRECTORY,
@@ -105,15 +144,25 @@ INSTALL_DIRECTORY = Procedure(
     "Install a rescued directory",
     "",
     (
-        _SAVE_NEWER_DATA,
         Step(
-            "While Nomad is stopped, run this on the server (with its paths, if you specified a copy):",
+            "check the other servers (<others>), because the rescued state would overwrite their Raft logs. If one "
+            "runs with its state, don't go on: set `address` to it, and run all cells again. Otherwise, stop Nomad "
+            "on each as described below, and keep it off until the last step.",
+            condition=_REMOVES,
+        ),
+        _SAVE_NEWER_DATA,
+        _AVOID_DRAIN,
+        Step(f"{_STOP} {_NO_DEADLINE}"),
+        Step(
+            "Run this on the server (with its paths, if you specified a copy):",
             (
-                "mv -T <server> <server>.damaged",
+                _MOVE_ASIDE,
                 "cp -aT <new> <server>",
                 "chown -R --reference=<server>.damaged <server>",
             ),
         ),
+        _REMOVED_CLIENTS,
         Step("Start Nomad on the server."),
+        _REJOIN_REMOVED,
     ),
 )
