@@ -275,10 +275,13 @@ def test_the_generated_pages_are_current() -> None:
 @pytest.mark.slow
 def test_the_crontabs_of_the_backup_guide_run_with_the_environment_of_cron(place: Path) -> None:
     text = "".join(text for language, text in blocks(read_page("backup")) if language == "cron")
-    text = text.replace("/opt/snapkit", str(place)).replace("/var/lib/nomad", str(DATA / "who-did-it" / "server"))
+    text = text.replace("/opt/snapkit", str(place)).replace("/opt/nomad/data", str(DATA / "who-did-it" / "server"))
     text = re.sub("/(srv|etc|var)/", rf"{place}/\1/", text)
-    for folder in ("etc/snapkit", "etc/nomad.d", "var/log", "var/lib/node_exporter/textfile"):
+    for folder in ("etc/nomad.d", "var/log"):  # The page has to create all others.
         (place / folder).mkdir(parents=True)
+    for _, setup in blocks(read_page("backup")):
+        if setup.startswith("mkdir") and "age-keygen" not in setup:
+            subprocess.run(["/bin/sh", "-ec", re.sub("/(etc|var)/", rf"{place}/\1/", setup)], check=True)
     variables, commands = crontab(text)
     commands.sort(key=lambda command: "$CHECK" in command)  # the checks run last
     cron = {"PATH": "/usr/bin:/bin", "SHELL": "/bin/sh", "HOME": str(place), "LOGNAME": "root"} | variables
