@@ -1,9 +1,13 @@
-"""Each released module imports by the path that it had then. `modules-*.txt` list those that have moved."""
+"""Each released module imports by the path that it had then.
+
+`modules-bfa7edd3.txt` has all public modules of that release. The earlier lists have those that moved before it.
+"""
 
 import pickle
 import subprocess
 import sys
 from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -15,9 +19,13 @@ LISTS = sorted(Path(__file__).parent.glob("modules-*.txt"))
 OLD_PATHS = [path for file in LISTS for path in file.read_text(encoding="utf-8").split()]
 
 
+def test_each_released_module_is_found():
+    assert [path for path in OLD_PATHS if find_spec(path) is None] == []
+
+
 @pytest.mark.essential
 def test_an_old_path_has_the_same_objects():
-    for path in OLD_PATHS:
+    for path in filter(current_path, OLD_PATHS):
         old = import_module(path)
         current = import_module(current_path(path))
         for name, value in vars(current).items():

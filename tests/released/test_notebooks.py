@@ -53,6 +53,14 @@ RESULTS = {
     "c201ed13/05-forensics": {"len(focus.places) > 0": True, "len(rotate) > 0": True},
     "c201ed13/07-who-did-it": {"len(suspect.places) > 0": True, "len(rotate) > 0": True},
     "c201ed13/08-why-is-it-down": {"len(answer.changes) > 0": True},
+    "bfa7edd3/01-open-and-verify": {"len(jobs) > 0": True},
+    "bfa7edd3/02-explore-state": {"len(at_risk) > 0": True},
+    "bfa7edd3/03-compare-snapshots": {"len(states) > 0": True, "len(fields) > 0": True},
+    "bfa7edd3/04-restore": {"outcome.status": "restored"},
+    "bfa7edd3/05-forensics": {"len(focus.places) > 0": True, "len(objects) > 0": True},
+    "bfa7edd3/06-fleet": {"len(catalog.backups)": 3},
+    "bfa7edd3/07-who-did-it": {"len(by_token) > 0": True},
+    "bfa7edd3/08-why-is-it-down": {"len(down) > 0": True, "len(answer.changes) > 0": True},
 }
 PARAMETERS = {"06-fleet": {"backups": "../data/v2.0.5/[tw]*.snap"}}  # its sample takes long to write
 
@@ -96,12 +104,14 @@ def test_every_imported_name_exists(name):
     assert missing == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", RESULTS)
 def test_a_notebook_runs(name):
     values = execute(name) | {"os": os}
     assert {line: eval(line, values) for line in RESULTS[name]} == RESULTS[name]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", RUNBOOKS)
 def test_a_runbook_practices_with_its_defaults(name):
     run = execute(name)["run"]
@@ -109,6 +119,7 @@ def test_a_runbook_practices_with_its_defaults(name):
     assert run.finish().status != "failed"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", EXERCISES)
 def test_an_exercise_runs_without_answers(name):
     values = execute(name)

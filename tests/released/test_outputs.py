@@ -63,6 +63,7 @@ def today():
     return outputs
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", sorted(RELEASED))
 def test_the_output_contains_that_of_a_release(release, today):
     assert len(RELEASED[release]) > 40
