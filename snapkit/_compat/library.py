@@ -84,7 +84,7 @@ def with_old_attributes(owner: C) -> C:
 def with_old_arguments(function: F, name: str = "") -> F:
     """Let a function accept its deprecated keyword arguments. `name` is its name in `NAMES`, if that differs."""
     name = name or function.__qualname__.removesuffix(".__init__")
-    # The old argument -> its key in `NAMES`, such as "patience" -> "apply(patience)".
+    # The old argument -> its key in `NAMES`, such as "patience" -> "apply_restore(patience)".
     known = {old[len(name) + 1 : -1]: old for old in NAMES if old.startswith(f"{name}(")}
 
     @wraps(function)

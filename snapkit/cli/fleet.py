@@ -110,7 +110,7 @@ def check(
 
     Exit status: 0 on success; 1 if there are findings that need attention; 2 if an operation failed.
     """
-    from snapkit.investigate.fleet.check import check as run_check
+    from snapkit.investigate.fleet.check import check_backups
     from snapkit.investigate.fleet.gaps import parse_interval
     from snapkit.investigate.fleet.retention import parse_rule
 
@@ -124,7 +124,7 @@ def check(
     with catalog_of(backups, store, workers, name, identity, target) as catalog:
         if forget is not None:
             catalog.forget(forget)
-        result = run_check(
+        result = check_backups(
             catalog,
             keep=rule,
             prune=prune,

@@ -64,10 +64,10 @@ CHART_BARS = 20  # the largest groups, which --output draws without --limit
 def overview(file: File, identity: Identity = None, json_: Json = False) -> None:
     """Show cluster status: jobs, nodes, recent failures, privileged tokens. Shorthand: `snapkit FILE`."""
     from snapkit.analysis.health.job_states import NOT_FINE
-    from snapkit.investigate.overview.overview import overview
+    from snapkit.investigate.overview.overview import cluster_overview
 
     with opened(file, identity) as snapshot:
-        result = overview(snapshot)
+        result = cluster_overview(snapshot)
     if json_:
         print_json(result.to_json())
         return

@@ -91,10 +91,10 @@ def redact(
     if out is None:
         raise SnapshotError("Missing argument OUT.", advice="Example: snapkit redact friday.snap shared.snap")
     require_free(overwrite, out, inputs=[file])
-    from snapkit.investigate.redact.redactor import redact as redacted
+    from snapkit.investigate.redact.redactor import redact_snapshot
 
     with opened(file, identity) as snapshot:
-        done = redacted(
+        done = redact_snapshot(
             snapshot,
             out,
             profile=profile,

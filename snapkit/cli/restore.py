@@ -115,14 +115,14 @@ def restore(
     from snapkit.cli.restore_plan import prompt_for_restore
     from snapkit.client.client import Client
     from snapkit.restore.planning.node_effects import DATA_LOST
-    from snapkit.restore.restore import Plan, apply, plan
+    from snapkit.restore.restore import Plan, apply_restore, plan_restore
     from snapkit.restore.state.interrupted import was_prompted
 
     client = Client.from_env()
     require_free(overwrite, output, inputs=[file, resume_, rollback])
     dialog = TerminalDialog(may_offer=not (json_ or restart_lost or restart_job or file == "-"))
-    preflight: dict[str, Any] = {"keystore": keystore, "identity": identity}  # the options of plan()
-    options: dict[str, Any] = {  # the options of apply() and resume()
+    preflight: dict[str, Any] = {"keystore": keystore, "identity": identity}  # the options of plan_restore()
+    options: dict[str, Any] = {  # the options of apply_restore() and resume_restore()
         **preflight,
         "who": who,
         "allow_changes": allow_changes,
@@ -167,7 +167,7 @@ def restore(
         if apply_ is not None:
             planned = Plan.load(apply_)
         else:
-            planned = plan(client, source_at_start(), folder=(safety or new_journal).parent, **preflight)
+            planned = plan_restore(client, source_at_start(), folder=(safety or new_journal).parent, **preflight)
         if plan_:
             _show_plan(planned, [file, *keys], output, overwrite, json_, all_)
             return
@@ -180,7 +180,7 @@ def restore(
             )
             dialog.prompted()
         with _advise_after_interrupt(new_journal, keys), _exit_on_preflight_error(), phase("Restoring"):
-            outcome = apply(
+            outcome = apply_restore(
                 client,
                 planned,
                 source_at_start(),
@@ -326,11 +326,11 @@ def _exit_on_preflight_error() -> Iterator[None]:
 def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) -> Outcome:
     """Resume a restore, or roll it back. Prompt for confirmation if required."""
     from snapkit.cli.restore_plan import prompt_for_rollback
-    from snapkit.restore.restore import ConfirmationError, resume
+    from snapkit.restore.restore import ConfirmationError, resume_restore
 
     try:
         with _exit_on_preflight_error(), phase("Resuming the restore"):
-            return resume(client, journal, confirm=confirm, **options)
+            return resume_restore(client, journal, confirm=confirm, **options)
     except ConfirmationError as error:
         if confirm is not None or not sys.stdin.isatty():
             raise

@@ -30,7 +30,7 @@ from snapkit.errors import NotInSnapshotError, SnapshotError, suggest
 from snapkit.investigate.case import Mark, examined, mark_object
 from snapkit.investigate.charts.capacity import capacity_chart
 from snapkit.investigate.charts.chart import Chart
-from snapkit.investigate.overview.overview import Overview, overview
+from snapkit.investigate.overview.overview import Overview, cluster_overview
 from snapkit.jupyter import widgets
 from snapkit.jupyter.browser import Browser, by_index, neighbours, open_neighbour, recovered_files
 from snapkit.jupyter.changes import browser_of_changes
@@ -267,7 +267,7 @@ class SnapshotBrowser(Browser):
 
     def _read_overview(self) -> Overview:
         if self._overview is None:
-            self._overview = overview(self._snapshot, workload=self._workload)
+            self._overview = cluster_overview(self._snapshot, workload=self._workload)
             with suppress(SnapshotError):  # the overview's tables report the damaged record
                 if "nodes" in self._counts:
                     self._capacity = capacity_chart(self._snapshot, most=CHART_NODES)

@@ -32,7 +32,7 @@ class ObjectOptions(TypedDict, total=False):
 
 
 class PreflightOptions(TypedDict, total=False):
-    """Options of `preflight()`, `plan()` and all functions that restore."""
+    """Options of `preflight()`, `plan_restore()` and all functions that restore."""
 
     #: The age identity that decrypts the backup: the path of an identity file, or its text. Default: SNAPKIT_IDENTITY
     identity: Identity | None
@@ -46,7 +46,7 @@ class PreflightOptions(TypedDict, total=False):
 
 
 class RestoreOptions(PreflightOptions, total=False):
-    """Options of `apply()`, `resume()` and `rollback()`."""
+    """Options of `apply_restore()`, `resume_restore()` and `rollback_restore()`."""
 
     who: str | None  #: The name in the journal, as `user@host`. Default: the user that runs the process
     timeout: float  #: Seconds to wait for the cluster to stabilize after the restore. Default: 30

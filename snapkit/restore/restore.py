@@ -19,7 +19,7 @@ from snapkit.restore.messages import CHECKS
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.impact import Effect
-from snapkit.restore.planning.plan import ConfirmationError, Plan, PlanChangedError, RestoreError, plan
+from snapkit.restore.planning.plan import ConfirmationError, Plan, PlanChangedError, RestoreError, plan_restore
 from snapkit.restore.planning.preflight import preflight
 from snapkit.restore.procedure import carry_out
 from snapkit.restore.state.opening import begin, reopen, replacement_of
@@ -39,17 +39,20 @@ __all__ = [
     "RestoreOptions",
     "SafetySaveError",
     "apply",
+    "apply_restore",
     "journal_html",
     "plan",
+    "plan_restore",
     "preflight",
     "resume",
+    "resume_restore",
     "rollback",
+    "rollback_restore",
 ]
 
 
-# Exported as `snapkit.apply_restore`.
 @check_arguments(RestoreOptions)
-def apply(
+def apply_restore(
     client: Client,
     plan: Plan,
     src: Source,
@@ -65,7 +68,7 @@ def apply(
 
     Args:
         client: The live cluster.
-        plan: The plan from `plan()`.
+        plan: The plan from `plan_restore()`.
         src: The backup that the plan was created for.
         journal: A new file, or the journal of a restore that changed nothing. If nothing is sent, a new one is deleted.
         confirm: The plan's `confirmation`, as the user typed it.
@@ -82,7 +85,7 @@ def apply(
         SafetySaveError: The current state can't be saved.
         TargetExistsError: The journal or the file for the safety save already exists.
         ClusterError: Nomad rejected the backup. Its state has not changed.
-        RestoreError: The cluster's state is unknown, and `resume()` continues. Or `raise_index` is refused.
+        RestoreError: The cluster's state is unknown, and `resume_restore()` continues. Or `raise_index` is refused.
     """
     with begin(
         client,
@@ -98,9 +101,8 @@ def apply(
         return carry_out(replacement)
 
 
-# Exported as `snapkit.resume_restore`.
 @check_arguments(RestoreOptions)
-def resume(
+def resume_restore(
     client: Client,
     journal: str | os.PathLike[str],
     *,
@@ -125,12 +127,12 @@ def resume(
         options: See `RestoreOptions`.
 
     Returns:
-        The same as `apply()`.
+        The same as `apply_restore()`.
 
     Raises:
         ChainError: The journal was altered, or another process uses it.
         ConfirmationError: The confirmation is missing or wrong.
-        SnapshotError: See `apply()`.
+        SnapshotError: See `apply_restore()`.
     """
     with reopen(client, journal, options, rollback=rollback) as run:
         run.accepts = accept
@@ -143,10 +145,16 @@ def resume(
             return carry_out(replacement, confirm)
 
 
-# Exported as `snapkit.rollback_restore`.
 @check_arguments(RestoreOptions)
-def rollback(
+def rollback_restore(
     client: Client, journal: str | os.PathLike[str], *, confirm: str | None = None, **options: Unpack[RestoreOptions]
 ) -> Outcome:
-    """Roll back a restore. The same as `resume(…, rollback=True)`."""
-    return resume(client, journal, rollback=True, confirm=confirm, **options)
+    """Roll back a restore. The same as `resume_restore(…, rollback=True)`."""
+    return resume_restore(client, journal, rollback=True, confirm=confirm, **options)
+
+
+# Their names in earlier releases.
+plan = plan_restore
+apply = apply_restore
+resume = resume_restore
+rollback = rollback_restore

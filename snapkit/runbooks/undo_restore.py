@@ -12,7 +12,7 @@ from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.parameters import check_arguments
 from snapkit.restore.journal import CHANGED_NOTHING, moved_with, read, state_of
-from snapkit.restore.restore import apply, plan
+from snapkit.restore.restore import apply_restore, plan_restore
 from snapkit.restore.state.rollback import preview, refuse_empty_state, write_commands
 from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.practice import delete, objects_to_delete
@@ -72,10 +72,10 @@ class UndoRestore(RestoreSteps):
         with self.open_backup(self.served_backup) as backup:
             delete(self.served, objects_to_delete(backup, self.keystore))
         source = self.served_backup.source
-        planned = plan(self.client, source, **self.options())
+        planned = plan_restore(self.client, source, **self.options())
         accept = [error.check for error in planned.errors()]
         journal = self.work / "restore.jsonl"
-        apply(
+        apply_restore(
             self.client, planned, source, journal=journal, confirm=planned.confirmation, accept=accept, **self.options()
         )
 

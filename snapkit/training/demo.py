@@ -122,15 +122,15 @@ class RestoreLesson:
     def run(self) -> None:
         """Call `begin()`. On the demo cluster, then restore the backup, undo that, and recover the objects."""
         from snapkit.restore.recover import recover
-        from snapkit.restore.restore import apply, plan, rollback
+        from snapkit.restore.restore import apply_restore, plan_restore, rollback_restore
 
         self.begin()
         if not self.is_running:
             return
-        planned = plan(self.client, self.backup, folder=self.journal.parent)
+        planned = plan_restore(self.client, self.backup, folder=self.journal.parent)
         options: Any = {"confirm": planned.confirmation, "restart_lost": True, "timeout": 0}
-        restored = apply(self.client, planned, self.backup, journal=self.journal, **options)
-        undone = rollback(self.client, self.journal, **options)
+        restored = apply_restore(self.client, planned, self.backup, journal=self.journal, **options)
+        undone = rollback_restore(self.client, self.journal, **options)
         sys.stdout.write(f"No address is set, so this used a demo cluster: {restored.status}, then {undone.status}.\n")
         _show(recover(self.client, self.backup, self.objects, identity=self.identity))
 
@@ -206,13 +206,15 @@ class RestoreLesson:
 
     def _restore_unattended(self, restore: RestoreCluster) -> None:
         """Restore as planned. Unlike the runbook's step, this keeps the notebook's journal name and exit status."""
-        from snapkit.restore.restore import apply
+        from snapkit.restore.restore import apply_restore
 
         plan = restore.planned
         restore.require_confirmation("This replaces its whole state.")
         options: Any = restore.options(self._timeout) | {"restart_lost": True}
         source = restore.chosen.source
-        outcome = apply(restore.client, plan, source, journal=self.journal, confirm=plan.confirmation, **options)
+        outcome = apply_restore(
+            restore.client, plan, source, journal=self.journal, confirm=plan.confirmation, **options
+        )
         _show(outcome)
         if not outcome.ok:
             raise SnapshotError(outcome.message, "", f"The journal is {self.journal}.")

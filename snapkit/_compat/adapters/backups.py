@@ -16,7 +16,7 @@ from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.time_units import MILLISECOND
 from snapkit.investigate.fleet.backup import Backup, created_at
 from snapkit.investigate.fleet.catalog import Catalog
-from snapkit.investigate.fleet.check import check
+from snapkit.investigate.fleet.check import check_backups
 from snapkit.investigate.fleet.gaps import MAX_TIMES, parse_interval
 from snapkit.investigate.fleet.retention import Keep, parse_rule, reasons
 from snapkit.investigate.fleet.retention_decisions import Decision, decide
@@ -227,7 +227,7 @@ def retention(catalog: Catalog, keep: str | Keep, now: datetime | None = None) -
 
 def prune(catalog: Catalog, keep: str | Keep, now: datetime | None = None) -> pd.DataFrame:
     """Prune backups by a retention rule, as `fleet check --prune` does. Add the columns Removed and Error."""
-    result = check(catalog, keep=_rule(keep), prune=True, now=now)
+    result = check_backups(catalog, keep=_rule(keep), prune=True, now=now)
     backups = ordered(catalog.mine)  # this still includes the removed ones
     decided = _decided(backups, result.decisions)
     removed = pd.array([backup.path in result.pruned for backup in backups], dtype="boolean")

@@ -28,10 +28,9 @@ from snapkit.investigate.fleet.unread import read_errors
 from snapkit.snapshot.series_arguments import SnapshotFiles
 
 
-# Exported as `snapkit.check_backups`.
 @with_progress("Checking backups")
 @normalize_arguments
-def check(
+def check_backups(
     catalog: Catalog | SnapshotFiles,
     *,
     keep: Keep | None = None,
@@ -173,3 +172,6 @@ def _count_read(catalog: Catalog, clusters: Sequence[Cluster]) -> int:
     for cluster in clusters:
         count += sum(backup.path in read for backup in cluster.backups)
     return count
+
+
+check = check_backups  # its name in earlier releases

@@ -212,9 +212,10 @@ class Overview:
         yield from self.facts
 
 
-# Exported as `snapkit.cluster_overview`.
 @opens_snapshots
-def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: ClusterHealth | None = None) -> Overview:
+def cluster_overview(
+    snapshot: Snapshot, *, now: datetime | None = None, workload: ClusterHealth | None = None
+) -> Overview:
     """Return the cluster overview: jobs by health, nodes, recent failures, and the holders of management access."""
     meta = snapshot.meta
     facts = [
@@ -462,3 +463,6 @@ def _age(created: datetime, now: datetime) -> str:
     """Return the age of a snapshot such as `3 days ago`."""
     age = now.astimezone(UTC) - created
     return f"{duration_text(age)} ago" if age >= timedelta(0) else "IN THE FUTURE: check the clocks"
+
+
+overview = cluster_overview  # its name in earlier releases

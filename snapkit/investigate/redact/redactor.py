@@ -108,10 +108,9 @@ class Redaction:
         return self.replaced
 
 
-# Exported as `snapkit.redact_snapshot`.
 @with_progress("Redacting")
 @normalize_arguments
-def redact(
+def redact_snapshot(
     src: Source | Snapshot,
     target: str | os.PathLike[str],
     *,
@@ -165,7 +164,7 @@ def redact(
 
 
 def _token(token: bool | str) -> AddedToken | None:
-    """Return the token to add, from the argument of `redact()`. Its AccessorID depends only on its secret."""
+    """Return the token to add, from the argument of `redact_snapshot()`. Its AccessorID depends only on its secret."""
     if token is False:
         return None
     secret = str(token)
@@ -349,3 +348,6 @@ def _group_records(raw: Iterable[tuple[int, memoryview]]) -> Iterator[Batch]:
 def _follows_tokens(byte: int) -> bool:
     """Whether records of this type come after the ACL tokens in the stream."""
     return byte not in STREAM_ORDER or STREAM_ORDER.index(byte) > STREAM_ORDER.index(_TOKEN)
+
+
+redact = redact_snapshot  # its name in earlier releases

@@ -29,7 +29,7 @@ from snapkit.diff.compare import compare
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.findings import Report
 from snapkit.investigate.overview.charts import overview_charts
-from snapkit.investigate.overview.overview import MAX_CELL_LENGTH, overview, privileged_holders
+from snapkit.investigate.overview.overview import MAX_CELL_LENGTH, cluster_overview, privileged_holders
 from snapkit.investigate.report.timeline_svg import timeline_svg, utc
 from snapkit.investigate.triage import triage
 from snapkit.investigate.triage.result import Triage
@@ -214,7 +214,7 @@ class SectionWriter:
         workload = self.workload
         if workload is None or workload.snapshot is not self._opened[-1]:
             workload = ClusterHealth(self._opened[-1])
-        status = overview(self._opened[-1], now=self.now, workload=workload)
+        status = cluster_overview(self._opened[-1], now=self.now, workload=workload)
         yield status.alerts_html()
         yield from (chart.to_html() for chart in overview_charts(workload))
         workload.forget_records()  # The later sections need the memory.

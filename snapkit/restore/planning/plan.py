@@ -294,9 +294,8 @@ def _not_a_plan(place: str) -> RestoreError:
     return RestoreError("The file is not a restore plan", place, advice)
 
 
-# Exported as `snapkit.plan_restore`.
-@check_arguments(RestoreOptions)  # so that `plan()` and `apply()` can be given the same options
-def plan(client: Client, src: Source, **options: Unpack[PreflightOptions]) -> Plan:
+@check_arguments(RestoreOptions)  # so that `plan_restore()` and `apply_restore()` can be given the same options
+def plan_restore(client: Client, src: Source, **options: Unpack[PreflightOptions]) -> Plan:
     """Return what a restore will do, with the report of the preflight checks. Nothing is changed.
 
     Args:
@@ -362,3 +361,6 @@ def _counts(live: Snapshot, backup: Snapshot) -> tuple[tuple[str, int, int], ...
     )
     names = [name for name in {**live_counts, **backup_counts} if name not in MANAGED]
     return tuple((name, live_counts.get(name, 0), backup_counts.get(name, 0)) for name in sorted(names))
+
+
+plan = plan_restore  # its name in earlier releases

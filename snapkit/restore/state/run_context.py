@@ -24,7 +24,7 @@ from snapkit.restore.state.after_restore import Checked
 
 @dataclass(frozen=True, slots=True)
 class BegunRestore:
-    """The details that `apply()` records in a journal's `begin` entry."""
+    """The details that `apply_restore()` records in a journal's `begin` entry."""
 
     archive: str  # the SHA-256 of the backup
     source: str  # the path or URL of the backup; empty for bytes and streams
