@@ -169,7 +169,7 @@ def _warn_about_copy(snapshot: Snapshot) -> None:
     from snapkit.restore.objects.sources import CopyWarning, copy_warning
 
     if warning := copy_warning(snapshot):
-        echo(f"snapkit: warning: {warning}", err=True)
+        _warn(warning)
         warnings.simplefilter("ignore", CopyWarning)
 
 
@@ -251,8 +251,7 @@ def _recover_live(
     reveal: bool,
 ) -> None:
     from snapkit.client.client import Client
-    from snapkit.restore.recover import RecoverError
-    from snapkit.restore.recover import recover as recover_objects
+    from snapkit.restore.recover import RecoverError, prepare_recovery, write_recovery
 
     client = Client.from_env()
     if not dry_run and confirm is None and (json_ or not sys.stdin.isatty()):
@@ -261,9 +260,12 @@ def _recover_live(
         )
     if confirm is not None:
         _require_confirmation(client, confirm)
+    shown_warning = ""
     if dry_run or confirm is None:
-        planned = recover_objects(client, snapshot, requested, dry_run=True, **options)
+        planned = prepare_recovery(client, snapshot, requested, dry_run=True, **options)
         _show(planned, json_, reveal)
+        _warn(planned.warning)
+        shown_warning = planned.warning
         if dry_run:
             if set(planned.steps["Action"]) & {"keep", "blocked"}:
                 sys.exit(1)
@@ -271,12 +273,21 @@ def _recover_live(
         planned.require_writable()
         region = f" to region {client.region}" if client.region else ""
         _require_confirmation(client, prompt(f"Type the cluster's address or ID to write this{region}"))
+    recovery = prepare_recovery(client, snapshot, requested, dry_run=False, **options)
+    if recovery.warning != shown_warning:
+        _warn(recovery.warning)
     try:
-        _show(recover_objects(client, snapshot, requested, **options), json_, reveal)
+        write_recovery(client, snapshot, recovery)
     except RecoverError as error:
         if error.recovery is not None and _has_written(error.recovery):
             _show(error.recovery, json_, reveal)  # the only chance to see the secrets of new tokens
         raise
+    _show(recovery, json_, reveal)
+
+
+def _warn(warning: str) -> None:
+    if warning:
+        echo(f"snapkit: warning: {warning}", err=True)
 
 
 def _has_written(recovery: Recovery) -> bool:

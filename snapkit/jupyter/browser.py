@@ -322,6 +322,6 @@ def recovered_files(snapshot: Snapshot, table: str, key: tuple[Any, ...]) -> Any
     return prose(
         f"<p>Wrote <b>{name}</b> from <b>{escaped(snapshot.meta.source)}</b> to the directory "
         f"<code>{escaped(str(folder))}</code>. Its files may contain secrets.</p>"
-        "<p>Nothing was sent to a cluster. To recover the object, run this in a terminal:</p>"
-        f'<pre tabindex="0" style="white-space:pre-wrap">{commands}</pre>{remarks}'
+        f"{remarks}<p>Nothing was sent to a cluster. To recover the object, run this in a terminal:</p>"
+        f'<pre tabindex="0" style="white-space:pre-wrap">{commands}</pre>'
     )

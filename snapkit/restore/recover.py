@@ -13,7 +13,6 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import cache, partial
 from typing import Unpack
-from urllib.parse import quote
 
 from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.parameters import check_arguments
@@ -31,13 +30,14 @@ from snapkit.client.cluster_errors import (
 )
 from snapkit.diff.compare import compare
 from snapkit.errors import RecordError, SnapshotError
-from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_to_send, parse_source
+from snapkit.restore.objects.api_objects import ApiObject, api_objects, parse_source
 from snapkit.restore.objects.comparison import differences, hidden_secrets
 from snapkit.restore.objects.job_notes import note_lost_tags, note_variables, note_versions, note_volumes
-from snapkit.restore.objects.live_objects import find_live, is_live, write
+from snapkit.restore.objects.live_objects import find_live, is_live, plan_job, write
 from snapkit.restore.objects.recovery_result import RecoverError, Recovery, SharedNote, Step, joined
 from snapkit.restore.objects.selection import Omitted, TableAndKey, matching, omitted_by, reasons_to_omit
 from snapkit.restore.objects.sources import note_copy
+from snapkit.restore.objects.sticky_jobs import note_sticky_disks
 from snapkit.restore.objects.target import Target
 from snapkit.restore.options import ObjectOptions
 from snapkit.restore.planning.impact import LAST_WRITE
@@ -64,7 +64,8 @@ def recover(
         client = snapkit.Client.from_env()
         snapkit.recover(client, "backup.snap", ["jobs/shop/web"], dry_run=True)
 
-    Omit `dry_run` to write. An object that still exists, and differs, needs `overwrite`.
+    Omit `dry_run` to write. An object that still exists, and differs, needs `overwrite`. Before you replace
+    jobs, read `Recovery.warning` of a dry run: it names those whose sticky disks can lose their data.
 
     It compares all objects with the live ones first, and writes nothing if one of them needs `overwrite`. Dependencies
     are written first. After each write, the object is read again: it is an error if it is absent, or has lost a
@@ -79,6 +80,7 @@ def recover(
         src: The snapshot, or a server's data directory. If its newest state lacks an object, older ones are searched.
         objects: Tables and keys, such as `("jobs", "shop", "web")` or `"jobs/shop/web"`. A role can also be given by
             name. A scaling policy is recovered with its job. A token is replaced by a new one: see `Recovery.tokens()`.
+            `"jobs/web"` is enough if only one namespace has such a job.
             A pattern, such as `"jobs/billing/*"` or `"*/billing/*"`, recovers the matching objects that are missing,
             and skips live ones unless `overwrite` is set: see `matching()`.
         dry_run: Write nothing. The server plans the jobs.
@@ -95,25 +97,45 @@ def recover(
     with ExitStack() as stack:
         snapshot = enter_snapshot(stack, src, identity=identity)
         objects = [objects] if isinstance(objects, str) else list(objects)
-        with phase("Reading the objects"):
-            converted = api_objects(snapshot, [each for each in objects if not isinstance(each, Omitted)], **options)
-            omitted = omitted_by(snapshot, objects)
-        steps = _compare_all(client, converted, snapshot, overwrite, options)
-        _block_incomplete(client, steps)
-        note_lost_tags(snapshot, steps)
-        note_variables(client, steps)
-        note_volumes(client, steps)
-        note_copy(snapshot, steps, dry_run=dry_run)
-        steps += map(_omitted_step, omitted)
-        recovery = Recovery(steps, client.address, snapshot.meta.source, snapshot.mask, dry_run)
-        if dry_run:
-            note_versions(steps)
-            _plan_jobs(client, steps)
-            return recovery
-        recovery.require_writable()
-        _write_all(client, [step for step in steps if step.action in ("create", "update")], snapshot, recovery)
-        recovery.require_complete()
+        recovery = prepare_recovery(client, snapshot, objects, dry_run=dry_run, overwrite=overwrite, **options)
+        if not dry_run:
+            write_recovery(client, snapshot, recovery)
         return recovery
+
+
+def prepare_recovery(
+    client: Client,
+    snapshot: Snapshot,
+    objects: Sequence[TableAndKey | Omitted],
+    *,
+    dry_run: bool,
+    overwrite: bool,
+    **options: Unpack[ObjectOptions],
+) -> Recovery:
+    """Do the part of `recover()` that writes nothing, so that a front end can show the warning first."""
+    with phase("Reading the objects"):
+        converted = api_objects(snapshot, [each for each in objects if not isinstance(each, Omitted)], **options)
+        omitted = omitted_by(snapshot, objects)
+    steps = _compare_all(client, converted, snapshot, overwrite, options)
+    _block_incomplete(client, steps)
+    note_lost_tags(snapshot, steps)
+    note_variables(client, steps)
+    note_volumes(client, steps)
+    note_sticky_disks(client, steps)
+    note_copy(snapshot, steps, dry_run=dry_run)
+    steps += map(_omitted_step, omitted)
+    if dry_run:
+        note_versions(steps)
+        _plan_jobs(client, steps)
+    return Recovery(steps, client.address, snapshot.meta.source, snapshot.mask, dry_run)
+
+
+def write_recovery(client: Client, snapshot: Snapshot, recovery: Recovery) -> None:
+    """Write the objects of a prepared recovery, and record the results in it."""
+    recovery.require_writable()
+    writes = [step for step in recovery._steps if step.action in ("create", "update")]
+    _write_all(client, writes, snapshot, recovery)
+    recovery.require_complete()
 
 
 def changed_objects(client: Client, snapshot: Snapshot, tables: Sequence[str]) -> list[TableAndKey]:
@@ -257,10 +279,8 @@ def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) 
 
     The server also rejects a job whose dependency this recovery would create first. That is not an error.
     """
-    obj = step.obj
-    path = f"/v1/job/{quote(obj.target[1], safe='')}/plan"
     try:
-        plan = client.put(path, {"Job": job_to_send(obj), "Diff": True}, namespace=obj.target[0]).value
+        plan = plan_job(client, step.obj)
     except ServerError as error:
         if not waits_for or isinstance(error, PermissionDeniedError):
             raise

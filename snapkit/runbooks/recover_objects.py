@@ -164,6 +164,8 @@ class RecoverObjects(Runbook):
         steps = self.recovery.steps
         footnotes = " ".join(self.recovery._footnotes())
         details: list[Detail] = [_steps_table(self.recovery), footnotes, _fields_table(self.recovery)]
+        if self.recovery.warning:
+            details.insert(0, self.recovery.warning)
         if (steps["Action"] == "keep").any():
             self._pause(self.recovery.summary, "To replace the live objects, set `overwrite = True`.", *details)
         if (steps["Action"] == "blocked").any():
@@ -172,7 +174,7 @@ class RecoverObjects(Runbook):
             )
         if (steps["Action"] == "skip").any():
             return self.ok(self.recovery.summary, _OVERWRITE, *details, warn=True)
-        return self.ok(self.recovery.summary, *details)
+        return self.ok(self.recovery.summary, *details, warn=self.recovery.warning)
 
     def _ask_for_objects(self) -> NoReturn:
         """Stop with the line to paste, if the backup shows what was deleted."""
@@ -208,7 +210,8 @@ class RecoverObjects(Runbook):
         if not set(writes) <= set(planned):
             self.fail("The cluster has changed since the plan. Nothing was written.", "Run the previous cell again.")
         names = listed(list(map(key_text, writes)), 10)
-        self.require_confirmation(f"This writes {counted(len(writes), 'object')}: {names}.")
+        change = f"This writes {counted(len(writes), 'object')}: {names}. {dry_run.warning}"
+        self.require_confirmation(change.strip())
         try:
             result = self._recover(writes, dry_run=False)
         except RecoverError as error:
@@ -221,6 +224,8 @@ class RecoverObjects(Runbook):
             new_tokens = Table(new_tokens.title, ("Name",), [row[:1] for row in rows])
         if rows:
             todo.append(f"Give the new secrets of {counted(len(rows), 'token')} to their owners.")
+        if result.warning:
+            todo.append("Check that the jobs with sticky disks still have their data.")
         outcome = f"Recovered from the backup of {format_time(self.chosen.time)} UTC: {names}."
         return self.ok(f"{result.summary}.", self._record_writes(result), new_tokens, outcome=outcome, todo=todo)
 

@@ -152,13 +152,14 @@ def test_the_new_secret_of_a_token_is_shown_on_request(friday: ServedCluster, tm
 def test_a_failure_reports_earlier_writes_and_new_secrets(
     friday: ServedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def breaking(*args: Any, **options: Any) -> Any:
+    def breaking(client: Client, snapshot: Any, recovery: Any) -> None:
+        done(client, snapshot, recovery)
         error = RecoverError("broke", "the next step", "look")
-        error.recovery = done(*args, **options)
+        error.recovery = recovery
         raise error
 
-    done = library.recover
-    monkeypatch.setattr(library, "recover", breaking)
+    done = library.write_recovery
+    monkeypatch.setattr(library, "write_recovery", breaking)
     with snapkit.open(path_of("v2.0.5/monday")) as snap:
         gone = [str(a) for a, row in snap.acl_tokens.iterrows() if row["Name"] == "ops dashboard"]
     ran = run("recover", "--reveal", "--confirm", friday.address, path_of("v2.0.5/monday"), "acl_tokens", *gone)

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from contextlib import suppress
 
-PROMPT_ENDS = (b"to restore: ", b"to roll back: ", b"[Y/n] ", b"[y/N] ")
+PROMPT_ENDS = (b"to restore: ", b"to write this: ", b"to roll back: ", b"[Y/n] ", b"[y/N] ")
 END_OF_INPUT = "\x04"
 #: An answer that ends the process, as a lost connection does.
 HANG_UP = object()

@@ -592,7 +592,7 @@ def test_a_single_run_of_a_job_is_refused() -> None:
     ("wanted", "words"),
     [
         ([("nodes", "x")], "Objects of the table 'nodes' can't be recovered"),
-        ([("jobs", "shop")], "has the fields Namespace, ID, and 1 were given"),
+        ([("jobs", "shop")], "No namespace has"),
         ([("jobs", "shop", "nosuch")], "no trace of this job"),
         ([("variables", "shop", "nosuch")], "has no record"),
         (["jobs/nosuch/*"], "No recoverable object matches"),

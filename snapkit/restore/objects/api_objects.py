@@ -26,7 +26,15 @@ from snapkit.restore.objects.job_files import submission_of
 from snapkit.restore.objects.job_variables import job_variables
 from snapkit.restore.objects.job_versions import SubmittedVersion, before_stop, first_with_same_file, started
 from snapkit.restore.objects.older_states import older_copies
-from snapkit.restore.objects.selection import TABLES, TableAndKey, has_finished, is_pattern, matching, parse
+from snapkit.restore.objects.selection import (
+    TABLES,
+    TableAndKey,
+    has_finished,
+    is_pattern,
+    matching,
+    parse,
+    with_namespace,
+)
 from snapkit.restore.options import ObjectOptions
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.keyring import Keyring, keyring_of
@@ -167,6 +175,7 @@ def _resolve_key(snapshot: Snapshot, selector: tuple[str, ...]) -> tuple[str, ..
                 f"`snapkit show FILE {table} --columns {VOLUME_FIELDS[table]}` has the values for that"
             )
         raise SnapshotError(f"Objects of the table {table!r:.60} can't be recovered", "", advice)
+    table, *key = with_namespace(snapshot, selector)
     if len(key) != len(BY_TABLE[table].key):
         key_fields = ", ".join(BY_TABLE[table].key)
         raise NotInSnapshotError(f"A key of {table} has the fields {key_fields}, and {len(key)} were given")

@@ -49,6 +49,13 @@ def _find_binding_rule(client: Client, obj: ApiObject) -> Object | None:
     return None
 
 
+def plan_job(client: Client, obj: ApiObject) -> Object:
+    """Return what the scheduler would do with a job. This writes nothing."""
+    namespace, name = obj.target
+    body = {"Job": job_to_send(obj), "Diff": True}
+    return dict(client.put(f"{_path('jobs', name)}/plan", body, namespace=namespace).value)
+
+
 def is_live(client: Client, table: str, name: str) -> bool:
     """Whether an object is live. True if the token may not read it, because the server checks that itself."""
     try:

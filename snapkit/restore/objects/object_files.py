@@ -26,6 +26,7 @@ from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_to_s
 from snapkit.restore.objects.job_notes import job_file_notes, lost_tag_notes
 from snapkit.restore.objects.job_variables import JobVariables, job_variables
 from snapkit.restore.objects.selection import TableAndKey
+from snapkit.restore.objects.sticky_jobs import STICKY_FILE_NOTE, is_sticky_job
 from snapkit.restore.options import ObjectOptions
 from snapkit.snapshot import Snapshot, enter_snapshot
 
@@ -62,9 +63,13 @@ class ObjectFile:
 
     @property
     def lines(self) -> list[str]:
-        """The command, and the notes as comments, for a shell script."""
+        """The command, and the notes as comments, for a shell script. A warning precedes the command."""
         name = f"{self.table} {'/'.join(self.key)}"
-        return [self.command, *(plain_line(f"# Note on {name}: {note}") for note in self.notes)]
+        lines = [self.command]
+        for note in self.notes:
+            position = 0 if note == STICKY_FILE_NOTE else len(lines)
+            lines.insert(position, plain_line(f"# Note on {name}: {note}"))
+        return lines
 
 
 @check_arguments(ObjectOptions)
@@ -104,6 +109,8 @@ def write_files(
         for obj in recoverable:
             if obj.live_key in tag_notes:
                 obj = replace(obj, notes=(*obj.notes, tag_notes[obj.live_key]))
+            if is_sticky_job(obj):
+                obj = replace(obj, notes=(STICKY_FILE_NOTE, *obj.notes))
             files += _files_of(obj, folder, snapshot.mask)
     with translate_write_errors(str(folder)):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -34,6 +34,9 @@ _DRY_RUN = {
 }
 #: The action of a step without a result -> how it is counted.
 _COUNTED_AS = {"create": "to write", "update": "to write", "same": "already equal"}
+STICKY_LIMIT = (
+    "Nomad keeps sticky disks only on a best-effort basis, so data that matters needs its application's own dump first"
+)
 
 
 class RecoverError(SnapshotError):
@@ -46,7 +49,7 @@ class SharedNote(NamedTuple):
     """A part of a step's note that many jobs can have. Displays show it once, below the objects."""
 
     text: str  # as it is in the note
-    sentence: str  # below the objects. `{jobs}` stands for their names
+    sentence: str = ""  # below the objects. `{jobs}` stands for their names. Empty if `Recovery.warning` has it
     rest: str = ""  # what stays beside the job
 
 
@@ -73,6 +76,7 @@ class Step:
     answer: Object | None = field(default=None, repr=False)  #: The server's response
     differs: bool = False  #: Whether it was written, but the live object has lost a value
     _shared: tuple[SharedNote, ...] = ()
+    _risks_sticky_data: bool = False
 
     def _shared_notes(self) -> list[SharedNote]:
         return [shared for shared in (*self._shared, _NO_JOB_FILE) if shared.text in self.note]
@@ -153,7 +157,18 @@ class Recovery:
         return frame
 
     def __repr__(self) -> str:
-        return plain_line(f"<Recovery of {self.source} into {self.address}: {self.summary}>")
+        text = f"{as_sentence(self.summary)} WARNING: {self.warning}" if self.warning else self.summary
+        return plain_line(f"<Recovery of {self.source} into {self.address}: {text}>")
+
+    @property
+    def warning(self) -> str:
+        """A warning that names each job whose sticky data the recovery can lose. Empty if there is none."""
+        at_risk = [step for step in self._steps if step._risks_sticky_data and step.action != "blocked"]
+        if not at_risk:
+            return ""
+        jobs = ", ".join("/".join(step.obj.target) for step in at_risk)
+        risk = f"Recovering {jobs} can end running allocations, and lose the data on their sticky disks."
+        return plain_line(f"{risk} {STICKY_LIMIT}.")
 
     @property
     def summary(self) -> str:
@@ -242,7 +257,7 @@ class Recovery:
         for step in self._steps:
             for shared in step._shared_notes():
                 jobs.setdefault(shared.sentence, []).append("/".join(step.obj.target))
-        return [sentence.replace("{jobs}", listed(names, most=5)) for sentence, names in jobs.items()]
+        return [sentence.replace("{jobs}", listed(names, most=5)) for sentence, names in jobs.items() if sentence]
 
     def _repr_html_(self) -> str:
         return render("recovery.html", recovery=self, steps=self._steps, changes_of=self._changes, most=MAX_ROWS)

@@ -48,6 +48,18 @@ def parse(selector: TableAndKey) -> tuple[str, ...]:
     return (table, *split_key(key_table, key))
 
 
+def with_namespace(snapshot: Snapshot, selector: tuple[str, ...]) -> tuple[str, ...]:
+    """Complete the key of a job or a variable that is given only by its name, such as `jobs/web`."""
+    table, *key = selector
+    if table not in ("jobs", "variables") or len(key) != 1:
+        return selector
+    try:
+        return (table, *snapshot.find(table, *key))
+    except NotInSnapshotError:
+        advice = f"Check the name, or specify it as {table}/NAMESPACE/NAME"
+        raise NotInSnapshotError(f"No namespace has {key[0]!r:.60}", f"table {table}", advice) from None
+
+
 def is_pattern(snapshot: Snapshot, selector: tuple[str, ...]) -> bool:
     """Whether a table and a key are a pattern. A job ID may contain `*`, so the key of an existing object is not."""
     table, *key = selector
@@ -100,7 +112,7 @@ def omitted_by(snapshot: Snapshot, objects: Iterable[TableAndKey | Omitted]) -> 
         elif selector[0] == "acl_roles":  # it may be a name
             selected |= set(_all_matches(snapshot, selector))
         else:
-            selected.add(selector)
+            selected.add(with_namespace(snapshot, selector))
         if selector == _ALL_NAMESPACES:
             reasons |= _outside_of_namespaces(snapshot)
     return [Omitted(key, reason) for key, reason in reasons.items() if key not in selected]

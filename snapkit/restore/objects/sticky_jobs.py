@@ -1,0 +1,79 @@
+"""Finds the jobs whose recovery puts the data on sticky disks at risk.
+
+A replacement starts empty if it moves without `migrate`, or if the client collects its predecessor first. Neither can
+be predicted, so every replacement counts.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Sequence
+from urllib.parse import quote
+
+from snapkit._internal.display.text import listed
+from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ServerError
+from snapkit.restore.clients.job_traits import has_sticky_disk
+from snapkit.restore.objects.api_objects import ApiObject, Object
+from snapkit.restore.objects.live_objects import plan_job
+from snapkit.restore.objects.recovery_result import STICKY_LIMIT, SharedNote, Step, joined
+
+#: Without a cluster, it is unknown what the job replaces.
+STICKY_FILE_NOTE = (
+    f"WARNING: if this job runs now, `nomad job run` can lose the data on its sticky disks. {STICKY_LIMIT}"
+)
+_STICKY_SETTING = re.compile(r'\b(sticky|migrate)"?\s*[=:]\s*+(?!false|null|\{)', re.IGNORECASE)  # in HCL or JSON
+_ENDS_ALLOCATIONS = ("DestructiveUpdate", "Canary", "Migrate", "Stop")  # counts in a job plan
+
+
+def is_sticky_job(obj: ApiObject) -> bool:
+    """Whether an object of a snapshot is a job with a sticky disk."""
+    if obj.needs_parsing and obj.submission is not None:
+        return _STICKY_SETTING.search(str(obj.submission["Source"])) is not None
+    return obj.table == "jobs" and bool(_sticky_groups(obj.body))
+
+
+def note_sticky_disks(client: Client, steps: Sequence[Step]) -> None:
+    """Mark each job whose write may end allocations with sticky disks, also if it still needs `overwrite`."""
+    for step in steps:
+        if step.obj.table != "jobs" or step.action not in ("update", "keep"):
+            continue
+        if groups := _groups_at_risk(client, step):
+            risk = f"sticky data is at risk in {listed([f'group {name}' for name in groups], len(groups))}"
+            shared = SharedNote(joined(risk, STICKY_LIMIT), rest=risk)
+            step.note = joined(shared.text, step.note)
+            step._shared += (shared,)
+            step._risks_sticky_data = True
+
+
+def _sticky_groups(job: Object) -> set[str]:
+    return {str(group.get("Name")) for group in job.get("TaskGroups") or () if group and has_sticky_disk(group)}
+
+
+def _groups_at_risk(client: Client, step: Step) -> list[str]:
+    """Return the sticky groups with allocations, except those that the server plans to update in place."""
+    # During a deployment, allocations of the snapshot's version can still run.
+    sticky = _sticky_groups(step.live or {}) | _sticky_groups(step.obj.body)
+    if not sticky:
+        return []
+    try:
+        allocations = _count_allocations(client, *step.obj.target)
+        sticky &= allocations.keys()
+        plan = plan_job(client, step.obj) if sticky else {}
+    except ServerError:  # The job may need an object that is recovered first. A warning must not stop the recovery.
+        return sorted(sticky)
+    updates = (plan.get("Annotations") or {}).get("DesiredTGUpdates") or {}
+    return sorted(name for name in sticky if not _keeps_all(updates.get(name) or {}, allocations[name]))
+
+
+def _count_allocations(client: Client, namespace: str, job: str) -> Counter[str]:
+    """Count by group the allocations that have not ended. One whose task keeps crashing is `pending`."""
+    stubs = client.get(f"/v1/job/{quote(job, safe='')}/allocations", namespace=namespace).value or ()
+    return Counter(stub["TaskGroup"] for stub in stubs if stub["ClientStatus"] in ("pending", "running", "unknown"))
+
+
+def _keeps_all(updates: Object, allocations: int) -> bool:
+    # `Ignore` proves nothing: it also counts what a deployment replaces later.
+    in_place = int(updates.get("InPlaceUpdate") or 0)
+    return in_place >= allocations and not any(updates.get(name) for name in _ENDS_ALLOCATIONS)
