@@ -47,6 +47,7 @@ JOB_LOST = "check.job-lost"  # after a restore: the state is correct, but a job 
 JOB_FAILED = "check.job-failed"  # the same, and Nomad has detected it
 JOB_IDLE = "check.job-idle"  # the same, but it needs no restart
 JOB_DOWN = "check.job-down"  # the same, but it worked in the backup
+JOB_DATA = "check.job-data"  # the state is correct, but a job may lack its sticky data
 NODE_BLOCKED = "check.node-blocked"  # the state is correct, but Nomad places nothing on a node
 CLIENT_ASLEEP = "check.client-asleep"  # the state is correct, but a client may go on with removed tasks
 CLIENT_IGNORES = "check.client-ignores"  # the state is correct, but a client does not act on it
@@ -100,7 +101,7 @@ class Finding:
 def findings_frame(findings: Iterable[Finding]) -> pd.DataFrame:
     """Return findings as a table: Check, Severity, Place, Message, Advice (all str)."""
     rows = [[getattr(f, name) for name in FIELDS] for f in findings]
-    return typed_frame([name.capitalize() for name in FIELDS], rows)
+    return typed_frame([name.capitalize() for name in FIELDS], rows, main=("Severity", "Check", "Place", "Message"))
 
 
 def by_kind(findings: Iterable[Finding]) -> list[list[Finding]]:
@@ -170,7 +171,7 @@ class Report:
     def state_ok(self) -> bool:
         """Whether no error is about the state. After a restore, jobs can be down even if the state is correct."""
         errors = {finding.check for finding in self.finding_list if finding.severity == "error"}
-        return errors <= {JOB_LOST, JOB_FAILED, JOB_DOWN, NODE_BLOCKED, CLIENT_ASLEEP, CLIENT_IGNORES}
+        return errors <= {JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_DATA, NODE_BLOCKED, CLIENT_ASLEEP, CLIENT_IGNORES}
 
     @property
     def worst(self) -> Severity | None:
@@ -237,6 +238,8 @@ class Report:
         if ignoring := sum(finding.check == CLIENT_IGNORES for finding in self.finding_list):
             return f"The state is correct, but the scheduler is ignored by {counted(ignoring, 'client')}."
         errors = {finding.check for finding in self.finding_list if finding.severity == "error"}
+        if JOB_DATA in errors:
+            return "The state is correct, but saved sticky data has not reached its job."
         if errors == {CLIENT_ASLEEP}:
             return "The state is correct, but removed tasks may still be running."
         if errors <= {CLIENT_ASLEEP, NODE_BLOCKED}:
@@ -247,7 +250,7 @@ class Report:
         return f"The state is correct, but {idle:,} jobs are not running."
 
     def __repr__(self) -> str:
-        return plain_line(f"<Report {self.source}: {self.summary}>")
+        return plain_line(f"<Report {self.source}: {self.summary}; see .to_text()>")
 
     def _count(self, severity: Severity) -> int:
         return sum(finding.severity == severity for finding in self.finding_list)

@@ -6,7 +6,7 @@ import os
 import shlex
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -112,11 +112,11 @@ def restore(
     _require_one_mode([name for name, value in modes.items() if value], file, output)
     from snapkit.cli.restore_dialog import TerminalDialog
     from snapkit.cli.restore_outcome import show_outcome
-    from snapkit.cli.restore_plan import prompt_for_restore
+    from snapkit.cli.restore_plan import printing_cancel, prompt_for_restore
     from snapkit.client.client import Client
     from snapkit.restore.planning.node_effects import DATA_LOST
     from snapkit.restore.restore import Plan, apply_restore, plan_restore
-    from snapkit.restore.state.interrupted import was_prompted
+    from snapkit.restore.state.interrupted import require_no_held_jobs, was_prompted
 
     client = Client.from_env()
     require_free(overwrite, output, inputs=[file, resume_, rollback])
@@ -153,7 +153,7 @@ def restore(
             dialog.prompted()
         # The snapshot may have moved since the restore started.
         options["src"] = None if file is None else source_of(file, identity)
-        with _report_afterwards(earlier_journal, output, overwrite, json_):
+        with _report_afterwards(earlier_journal, output, overwrite, json_), printing_cancel(earlier_journal):
             outcome = _resume(client, earlier_journal, confirm, rollback=bool(rollback), accept=accepted, **options)
         show_outcome(outcome, json_, is_rollback=bool(rollback))
         return
@@ -163,7 +163,7 @@ def restore(
     if not plan_ and confirm is None and not can_prompt:
         advice = "Add --confirm with the eight characters that --plan shows"
         raise SnapshotError(f"The restore into {client.address} is not confirmed", "", advice)
-    with _rereadable(file) as source_at_start:
+    with _rereadable(file) as source_at_start, ExitStack() as stack:
         if apply_ is not None:
             planned = Plan.load(apply_)
         else:
@@ -171,12 +171,14 @@ def restore(
         if plan_:
             _show_plan(planned, [file, *keys], output, overwrite, json_, all_)
             return
-        tolerated = [*accepted, DATA_LOST] if confirm is None else accepted  # A prompt can accept that loss.
-        if errors := planned.errors(tolerated):
+        require_no_held_jobs(client, new_journal)  # before anybody follows the steps of the plan
+        stack.enter_context(printing_cancel(new_journal, planned))
+        is_decided_later = confirm is None or apply_ is not None  # The disks may be saved by the time of the upload.
+        if errors := planned.errors([*accepted, DATA_LOST] if is_decided_later else accepted):
             raise _stopped(planned.to_text(), errors)
         if confirm is None:
             confirm, accepted = prompt_for_restore(
-                planned, [file, *keys], client.address, accepted, new_journal, is_saved=apply_ is not None
+                client, planned, [file, *keys], accepted, new_journal, dialog, is_saved=apply_ is not None
             )
             dialog.prompted()
         with _advise_after_interrupt(new_journal, keys), _exit_on_preflight_error(), phase("Restoring"):
@@ -276,14 +278,16 @@ def _show_plan(
 
     `backup` has the file as it was typed, and the options that open it.
     """
-    from snapkit.cli.restore_plan import print_plan
+    from snapkit.cli.restore_plan import print_plan, with_script
 
+    script = None
     if output is not None:
+        planned, script = with_script(planned, output)
         planned.save(output, overwrite=overwrite)
     if json_:
         print_json(planned.to_json())
     else:
-        print_plan(planned, backup, output, details)
+        print_plan(planned, backup, output, script, details)
     if not planned.report.ok:
         raise typer.Exit(1)
 
@@ -315,12 +319,15 @@ def _advise_after_interrupt(journal: Path, keys: list[str]) -> Iterator[None]:
 @contextmanager
 def _exit_on_preflight_error() -> Iterator[None]:
     """If a preflight check blocks the restore, print the findings and exit with 1."""
+    from snapkit.restore.planning.node_effects import DATA_LOST
     from snapkit.restore.restore import PreflightError
 
     try:
         yield
     except PreflightError as error:
-        raise _stopped(error.report.to_text(details=False), error.errors) from error
+        # The warnings are those of the plan, and would bury the one command that saves the disks.
+        is_only_unsaved = all(finding.check == DATA_LOST for finding in error.errors) and sys.stdout.isatty()
+        raise _stopped("" if is_only_unsaved else error.report.to_text(details=False), error.errors) from error
 
 
 def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) -> Outcome:
@@ -334,6 +341,6 @@ def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) 
     except ConfirmationError as error:
         if confirm is not None or not sys.stdin.isatty():
             raise
-        typed = prompt_for_rollback(error)
+        typed = prompt_for_rollback(error, options["dialog"])
         options["dialog"].prompted()
         return _resume(client, journal, typed, **options)

@@ -72,6 +72,11 @@ class TerminalDialog(Dialog):
         if offer.stopped:
             names = short_names(offer.stopped, len(offer.stopped))
             echo(f"Had been stopped or deleted, and would START AGAIN: {names}.", err=True)
+        if offer.with_static_ports:
+            names = short_names(offer.with_static_ports, len(offer.with_static_ports))
+            echo(f"Because of static ports, {names} may stay down until you restart agents.", err=True)
+            if offer.is_data_first:
+                echo("That step comes only after those for the sticky jobs.", err=True)
         count = len(offer.down) + len(offer.stopped)
         question = f"Restart these {count:,}? That deletes their old logs."
         if count == 1:

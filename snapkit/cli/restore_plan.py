@@ -3,23 +3,46 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import TextIO
+
+import typer
 
 from snapkit._internal.display.shell import shell_line
 from snapkit.cli.output import echo, width
 from snapkit.cli.restore_dialog import ask_for_id
+from snapkit.client.client import Client
+from snapkit.errors import SnapshotError
+from snapkit.restore.dialog import Dialog
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import ConfirmationError, Plan, closing_lines, prompt_of
 from snapkit.restore.screens.plan_screen import has_unknown_clients, plan_screen
+from snapkit.restore.sticky.cancel import CANCEL_ADVICE, cancel_command
 from snapkit.restore.sticky.disk_commands import write_beside
+from snapkit.restore.sticky.markers import with_saves
+from snapkit.restore.sticky.save_check import accept_named_loss
+from snapkit.restore.sticky.script import StickyScript
 
 
-def print_plan(planned: Plan, backup: Sequence[str], output: Path | None, details: bool) -> None:
-    """Print the plan and the next command. `backup` has the file as it was typed, and the options that open it."""
+def with_script(planned: Plan, output: Path) -> tuple[Plan, Path | None]:
+    """Write the script for sticky data beside the file of a plan. Return a plan that names it, and its path."""
+    if not any(job.disks or job.possible_disks for job in planned.jobs):
+        return planned, None
+    file = write_beside(output, StickyScript.of_restore(planned).lines())
+    if file is None:
+        return planned, None
+    return replace(planned, archive={**planned.archive, "script": str(file.absolute())}), file
+
+
+def print_plan(planned: Plan, backup: Sequence[str], output: Path | None, file: Path | None, details: bool) -> None:
+    """Print the plan and the next command. `backup` has the file as it was typed, and the options that open it.
+
+    `output` is the saved plan, and `file` its script.
+    """
     screen = plan_screen(planned, backup=backup, every_job=details)
-    file = write_beside(output, screen.commands) if output and screen.commands else None
     echo(*screen.lines(file=file, all_commands=details or output is not None, width=_width_of(sys.stdout)))
     echo(*closing_lines(planned, details))
 
@@ -48,31 +71,36 @@ def _next_command(planned: Plan, output: Path | None, will_prompt: bool) -> tupl
         options += ["--confirm", planned.confirmation]
     if has_unknown_clients(planned):  # The system jobs are repaired before the agents are restarted.
         options.append("--restart-lost")
-    if planned.errors() and not will_prompt:
-        options += ["--accept", DATA_LOST]
     if any(finding.check == DATA_LOST for finding in planned.report.finding_list):
         return "Save the sticky data first. Then", options
     return "To restore", options
 
 
 def prompt_for_restore(
-    planned: Plan, backup: Sequence[str], address: str, accepted: Sequence[str], journal: Path, *, is_saved: bool
+    client: Client,
+    planned: Plan,
+    backup: Sequence[str],
+    accepted: Sequence[str],
+    journal: Path,
+    dialog: Dialog,
+    *,
+    is_saved: bool,
 ) -> tuple[str, list[str]]:
     """Return the typed confirmation, and the checks whose errors are accepted. A saved plan was shown before."""
+    if is_saved:
+        planned = replace(planned, jobs=with_saves(client, planned.jobs))
     screen = plan_screen(planned, backup=backup, accept=accepted)
     if is_saved:
-        echo(f"This replaces the whole state of {address}, ACL tokens included.", err=True)
+        echo(f"This replaces the whole state of {client.address}, ACL tokens included.", err=True)
         echo(screen.data_loss or screen.decision, err=True)
     else:
-        beside = journal.with_name(f"{journal.stem}-plan.json")  # the outcome writes the file of the journal itself
-        file = write_beside(beside, screen.commands) if screen.has_long_commands else None
+        file = StickyScript.of_restore(planned, journal).write() if screen.commands else None
         echo(*screen.lines(file=file, all_commands=True, width=_width_of(sys.stderr)), err=True)
-    if any(error.check == DATA_LOST for error in planned.errors()):
-        accepted = [*accepted, DATA_LOST]  # only because the lines above have named the loss
-    return ask_for_id(f"Type {planned.confirmation} to restore"), list(accepted)
+    accepted = [*accepted, *accept_named_loss(planned, dialog)]
+    return ask_for_id(f"Type {planned.confirmation} to restore"), accepted
 
 
-def prompt_for_rollback(error: ConfirmationError) -> str:
+def prompt_for_rollback(error: ConfirmationError, dialog: Dialog) -> str:
     """Show what the rollback that raised this error would do, and return the typed confirmation."""
     shown = prompt_of(error)
     if shown is None:
@@ -81,7 +109,19 @@ def prompt_for_rollback(error: ConfirmationError) -> str:
         echo(error.message, err=True)
     else:
         echo(*shown.screen.lines(file=shown.commands_file, all_commands=True, width=_width_of(sys.stderr)), err=True)
+        dialog.unsaved_disks = shown.screen.unsaved_disks
     return ask_for_id(f"Type {shown.confirmation} to roll back")
+
+
+@contextmanager
+def printing_cancel(journal: Path, planned: Plan | None = None) -> Iterator[None]:
+    """Print how to undo a save if the block ends before its upload. Without a plan, that is a rollback's."""
+    try:
+        yield
+    except (SnapshotError, typer.Abort, typer.Exit, KeyboardInterrupt):
+        if command := cancel_command(journal, planned):
+            echo("", f"{CANCEL_ADVICE}:", f"    {command}", err=True)
+        raise
 
 
 def _width_of(stream: TextIO) -> int:

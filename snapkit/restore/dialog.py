@@ -13,6 +13,8 @@ class RestartOffer(NamedTuple):
     down: tuple[tuple[str, str], ...]  # those that ran until the upload
     stopped: tuple[tuple[str, str], ...]  # those that someone had stopped or deleted, and that would start again
     default: bool  # the answer if the operator only presses Enter
+    with_static_ports: tuple[tuple[str, str], ...] = ()  # those that may stay down until agents are restarted
+    is_data_first: bool = False  # whether those restarts have to wait for the sticky jobs
 
 
 class Dialog:
@@ -21,6 +23,7 @@ class Dialog:
     was_prompted = False  # whether a person typed the confirmation
     counts_down = False  # whether that person sees a long wait, and can end it
     offers_restart = False  # whether that person is to be asked about the jobs
+    unsaved_disks: frozenset[str] = frozenset()  # the allocations whose sticky data the prompt has named as lost
 
     def passed(self, stage: Stage, detail: str) -> None:
         """Show that a stage is over."""

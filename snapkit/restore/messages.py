@@ -20,12 +20,17 @@ CHECKS = {
 #: The sections of the manual that the advice points to.
 SAVE_THE_DATA = manual_page("sticky-data.md#save-the-sticky-data")
 PUT_THE_DATA_BACK = manual_page("sticky-data.md#put-the-sticky-data-back")
+RUNS_WITHOUT_DATA = manual_page("sticky-data.md#a-job-runs-without-its-data")
+DELETE_THE_COPIES = manual_page("sticky-data.md#delete-the-copies")
 STAYS_DOWN = manual_page("reference/restore.md#a-job-stays-down")
 CLIENT_DOES_NOT_CONNECT = manual_page("restore-new-servers.md#a-client-does-not-connect")
 
 #: A rollback needs the first token again.
 SWAP_TOKENS = "export NOMAD_TOKEN=$SNAPKIT_TOKEN_AFTER SNAPKIT_TOKEN_AFTER=$NOMAD_TOKEN"
 FOLLOW_STEPS = "Follow the numbered steps"
+STICKY_LIMIT = (
+    "Nomad keeps sticky disks only on a best-effort basis, so data that matters needs its application's own dump first"
+)
 SET_DIRECTORIES = "Set DATA_DIR to the agent's data_dir, and SAVE_DIR to an absolute path outside it."
 #: What the first restart of an agent does after a restore, and what a probe does too.
 STOPS_NEWER_TASKS = "stops the tasks that were started since the backup, and deletes their directories"

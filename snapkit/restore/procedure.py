@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 
 from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.remedies import remedy
@@ -25,7 +26,7 @@ from snapkit.restore.clients.job_findings import JOB_CHECKS, consul_findings, cr
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.operator_steps import operator_steps, restart_step
 from snapkit.restore.clients.repair import ConfirmRepair, Repair, Repairer, jobs_with, wait_for_jobs
-from snapkit.restore.clients.restarted_agents import ended_by_restarts, wait_for_reports
+from snapkit.restore.clients.restarted_agents import ended_by_restarts, wait_for_reports, wait_for_starts
 from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
 from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.journal import Status
@@ -48,7 +49,9 @@ from snapkit.restore.state.after_restore import BLOCKED, Checked, blocked_findin
 from snapkit.restore.state.removed_allocations import RemovedAllocations
 from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.state_check import compare_named_servers, compare_state, journal_details
-from snapkit.restore.sticky.saved_data import data_warnings, waiting_for_data
+from snapkit.restore.sticky.save_check import require_no_move
+from snapkit.restore.sticky.saved_data import waiting_for_data
+from snapkit.restore.sticky.tracking import check_disks, prepare_hand_over, retire_lists
 from snapkit.snapshot import Snapshot
 
 
@@ -124,19 +127,24 @@ def replace_state(replacement: Replacement, confirm: str | None = None) -> NextS
     else:
         saved = planned_restore.confirm_plan_and_save(replacement)
     replacement.dialog.passed("saved", replacement.saved.path if replacement.saved.details else "")
-    replacement.send(saved)
+    replacement.send(saved, last_check=partial(require_no_move, replacement))
     replacement.dialog.passed("uploaded", "if interrupted, continue with --resume")
     return "check"
 
 
 def wait_for_restarts(replacement: Replacement) -> None:
-    """Give the agents that an earlier outcome has named the time to report their stopped allocations."""
-    awaited: set[str] = set()
+    """Give the agents that an earlier outcome has named the time to report or to start their allocations."""
+    run = replacement.run
+    ending: set[str] = set()
+    starting: set[str] = set()
     for end in replacement.done_since_upload("end"):
-        awaited.update(end.details.get("ended_by_restarts", ()))
-    if awaited:
-        with suppress(ClusterError):  # The check reports a cluster that does not respond.
-            wait_for_reports(replacement.run.find_client(), awaited, replacement.run.timeout)
+        ending.update(end.details.get("ended_by_restarts", ()))
+        starting.update(end.details.get("started_by_restarts", ()))
+    with suppress(ClusterError):  # The check reports a cluster that does not respond.
+        if ending:
+            wait_for_reports(run.find_client(), ending, run.timeout)
+        if starting:
+            wait_for_starts(run.find_client(), starting, run.timeout)
 
 
 def check_state(replacement: Replacement) -> Checked:
@@ -220,7 +228,7 @@ def offer_repair(replacement: Replacement, checked: Checked) -> Checked:
     while True:
         if ready := {allocation.job for allocation in dead} - newer.keys():
             dialog.passed("stopped", about_exits(ready, dead, tasks))
-            accepted |= accepted_jobs(replacement, ready)
+            accepted |= accepted_jobs(replacement, ready, workloads)
             if not replacement.is_already_applied():  # Somebody may have restored another state meanwhile.
                 return check_state(replacement)
             checked.watch.start_over()
@@ -289,8 +297,9 @@ def repair_jobs(
     tell = run.options.tell if only is None else None  # An offer has named its jobs.
     assert checked.workloads is not None
     newer_tasks = _newer_tasks(replacement, checked.workloads)
+    disks = prepare_hand_over(replacement, named)
     repairer = Repairer(
-        client, run.journal, checked.watch, newer_tasks, confirm or (lambda *_: None), tell or (lambda _: None)
+        client, run.journal, checked.watch, newer_tasks, confirm or (lambda *_: None), tell or (lambda _: None), disks
     )
     # Before the first outcome, nobody has been told to put data back.
     untold = () if replacement.done_since_upload("end") else waiting_for_data(replacement, checked.workloads)
@@ -323,14 +332,14 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
     elif dead := workloads.to_restart():
         newer = _newer_tasks(replacement, workloads).running(dead)
         workloads = replace(workloads, maybe_newer=frozenset(newer))
-    checked = replace(checked, newer=newer, waiting_for_data=waiting_for_data(replacement, workloads))
+    checked = replace(checked, newer=newer, workloads=workloads).with_findings((), instead_of=(*JOB_CHECKS, BLOCKED))
+    checked = check_disks(replacement, checked)
     repair = checked.repair
     findings: list[Finding] = []
     if repair is not None:
         workloads = replace(workloads, steps=tuple(_steps_after_repair(replacement, checked, workloads, repair)))
         findings += address_findings(repair.kept_addresses)
         findings += crowded_jobs(workloads, repair)
-        findings += data_warnings(replacement, repair)
     if eligibility:  # No other step works before that.
         workloads = replace(workloads, steps=(eligibility,))
     findings += job_findings(
@@ -345,7 +354,7 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
     findings += consul_findings(workloads, replacement.sent, replacement.index_before)
     # The jobs may have been placed since the check of the state.
     findings += blocked_findings(job for job in checked.blocked if workloads.jobs.get(job) != "running")
-    return replace(checked, workloads=workloads).with_findings(findings, instead_of=(*JOB_CHECKS, BLOCKED))
+    return replace(checked, workloads=workloads).with_findings(findings)
 
 
 def _last_check(replacement: Replacement, checked: Checked) -> Workloads:
@@ -386,6 +395,7 @@ def _steps_after_repair(
         replacement.index_before,
         unproven,
         hands_over=repair.hands_over,
+        in_place=repair.in_place,
     )
 
 
@@ -401,6 +411,11 @@ def compare_servers(replacement: Replacement) -> list[Finding]:
 def finish(replacement: Replacement, checked: Checked) -> Outcome:
     """Record the findings and the result in the journal."""
     run = replacement.run
+    steps = []
+    if _has_expected_state(checked):
+        checked = check_disks(replacement, checked)
+        steps = next_steps(replacement, checked)
+        retire_lists(replacement, checked, has_steps=bool(steps))
     step = f"{replacement.prefix}check"
     details = journal_details(checked)
     recorded = run.journal.last(step, "done")
@@ -412,12 +427,12 @@ def finish(replacement: Replacement, checked: Checked) -> Outcome:
         sentences.append("The servers are new, so the agents need a restart: follow the numbered steps.")
     if not replacement.is_rollback:
         sentences.append(raised_index.about_raise(run.journal))
-    steps = next_steps(replacement, checked) if _has_expected_state(checked) else []
     step_list = StepList(replacement, checked, steps)
     for_later: dict[str, object] = {"first_step": step_list.first, "next_step": step_list.next}
     if checked.workloads is not None:
         for_later["ended_by_restarts"] = ended_by_restarts(checked.workloads, steps)
-        checked = replace(checked, waiting_for_data=waiting_for_data(replacement, checked.workloads))
+    if checked.repair is not None and checked.repair.in_place:
+        for_later["started_by_restarts"] = [allocation.id for allocation in checked.repair.in_place]
     outcome = run.end(status, " ".join(filter(None, sentences)), checked, **for_later)
     outcome = replace(
         outcome,

@@ -20,10 +20,10 @@ def screen_details(screen: PlanScreen, commands_file: Path | None) -> Iterator[D
     yield from _details(screen.rest)
     yield from screen.table.footnotes
     yield from _details([*screen.relocations, *screen.warnings, *with_recipe_file(screen.steps, commands_file)])
-    if commands_file is not None:
-        yield f"The commands are in `{commands_file}`."
-    elif screen.commands:
+    if commands_file is None and screen.commands:
         yield Code("\n".join(to_paste(screen.commands)))
+    if screen.unsaved_disks and any(line.kind == "command" for line in screen.alternative):
+        yield from _details(screen.alternative)
 
 
 def outcome_details(outcome: Outcome) -> Iterator[Detail]:

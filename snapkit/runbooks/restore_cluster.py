@@ -19,10 +19,12 @@ from snapkit.client.upload_result import is_unwritten_since
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import Finding
 from snapkit.restore.clients.client_probe import Probed
+from snapkit.restore.dialog import Dialog
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
 from snapkit.restore.messages import STOPS_NEWER_TASKS
 from snapkit.restore.options import Options, RestoreOptions
 from snapkit.restore.planning.impact import effects
+from snapkit.restore.planning.job_effect import unsaved_allocations
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import ConfirmationError, plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
@@ -31,9 +33,13 @@ from snapkit.restore.screens.plan_layout import PlanScreen
 from snapkit.restore.screens.plan_screen import expected_checks, has_unknown_clients, plan_screen
 from snapkit.restore.screens.plan_warnings import WATCHERS
 from snapkit.restore.state import raised_index
+from snapkit.restore.state.interrupted import require_no_held_jobs
 from snapkit.restore.state.opening import begin
 from snapkit.restore.state.replacement import Replacement
-from snapkit.restore.sticky.disk_commands import write_beside
+from snapkit.restore.sticky.cancel import advising_cancel
+from snapkit.restore.sticky.markers import with_saves
+from snapkit.restore.sticky.save_check import accept_named_loss
+from snapkit.restore.sticky.script import StickyScript
 from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.practice import delete, objects_to_delete
@@ -190,6 +196,7 @@ class RestoreCluster(RestoreSteps):
             return self.ok(
                 f"The restore of this backup has already begun: `{journal}`. The next step continues it.", advice
             )
+        require_no_held_jobs(self.client, self.work / "restore.jsonl")
         note = ""
         if self.practice:
             lost = objects_to_delete(self._wanted, self.keystore)
@@ -203,15 +210,16 @@ class RestoreCluster(RestoreSteps):
         ):
             self.planned = plan_from(inputs)
         screen = self._plan_screen()
-        file = write_beside(self.work / "plan.json", screen.commands) if screen.has_long_commands else None
+        file = StickyScript.of_restore(self.planned, self.work / "plan.json").write() if screen.commands else None
         details = [*screen_details(screen, file), effects_table(self.planned.effects, collapsed=True)]
         # A prompt can accept the loss of sticky data, and a practice cluster has none.
         tolerated = [DATA_LOST] if self.practice or self._confirm == "" else []
         if errors := self.planned.errors([*self._accept, *tolerated]):
             first = errors[0]
             advice = first.advice
-            if first.check == DATA_LOST:  # Its own advice has the commands inside sentences.
-                advice = f"Save it as shown below. Then {remedy('accept_data_loss')}."
+            if first.check == DATA_LOST:
+                way_out = remedy("accept_data_loss")
+                advice = f"Save it as shown below, and run this cell again. To give it up instead, {way_out}."
             self.fail(f"{first.check}: {first.located}", advice, *details)
         if self._raises_index:
             raised_index.require_raisable(self.planned)
@@ -246,14 +254,22 @@ class RestoreCluster(RestoreSteps):
         options = self.options() | {"allow_changes": self._allows_changes}
         if (journal := self._started_journal()) is not None:
             return self._resume(journal, options)
+        journal = self.new_file("restore.jsonl")
+        with advising_cancel(journal, self.planned):
+            self._confirm_and_restore(journal, options)
+        return self.judge_state("Restored. The cluster has the state of the backup.")
+
+    def _confirm_and_restore(self, journal: Path, options: dict[str, Any]) -> None:
+        self.planned = replace(self.planned, jobs=with_saves(self.client, self.planned.jobs))
         change = self._change()
         may_raise = self._raises_index and self.planned.has_new_servers
         if may_raise:
             change += " If clients ignore the new servers, the next step raises the Raft index."
-        unaccepted = self.planned.errors(self._accept)  # only sticky disks, which the prompt names
-        self.require_confirmation(change, self.planned.live["cluster_id"] or self.planned.id, prompt=bool(unaccepted))
+        loses_data = bool(unsaved_allocations(self.planned.jobs)) and DATA_LOST not in self._accept
+        self.require_confirmation(change, self.planned.live["cluster_id"] or self.planned.id, prompt=loses_data)
+        accepted = accept_named_loss(self.planned, options.setdefault("dialog", Dialog()))
         self._is_raise_confirmed = may_raise
-        self.journal = self.new_file("restore.jsonl")
+        self.journal = journal
         with begin(
             self.client,
             self.planned,
@@ -261,10 +277,9 @@ class RestoreCluster(RestoreSteps):
             cast("RestoreOptions", options),
             journal=self.journal,
             confirm=self.planned.confirmation,
-            accept={*self._accept, *(error.check for error in unaccepted)},
+            accept={*self._accept, *accepted},
         ) as replacement:
             self._replace_state(replacement)
-        return self.judge_state("Restored. The cluster has the state of the backup.")
 
     def _change(self) -> str:
         """Describe the restore for its confirmation."""
@@ -295,7 +310,7 @@ class RestoreCluster(RestoreSteps):
             )
         findings = self.planned.report.finding_list
         if groups := [finding.place for finding in findings if finding.check == DATA_LOST]:
-            self._open_tasks.append(f"Check the sticky disks of {listed(groups, 10)}: the restore deletes their data.")
+            self._open_tasks.append(f"Check the sticky disks of {listed(groups, 10)}: unsaved data is deleted.")
         return text
 
     def _resume(self, journal: Path, options: Mapping[str, Any]) -> Verdict:

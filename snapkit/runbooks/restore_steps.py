@@ -22,7 +22,7 @@ from snapkit.client.cluster_errors import ClusterError, ServerError
 from snapkit.client.polling import poll
 from snapkit.client.upload_result import origin_of, raft_index, table_indexes
 from snapkit.errors import SnapshotError, as_sentence
-from snapkit.findings import CLIENT_ASLEEP, Finding, Report
+from snapkit.findings import CLIENT_ASLEEP, JOB_DATA, Finding, Report
 from snapkit.restore import procedure
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.job_findings import JOB_CHECKS
@@ -57,6 +57,7 @@ _WRITES = {
     "rollback-upload": "Restored the state from before the restore.",
     "raise-index": "Restored the backup once more, with a higher Raft index.",
     "probe": "Woke the clients with a probe job, and purged it.",
+    "probe-collectors": "Tested the clients' garbage collection with a probe job, and purged it.",
     "restart-lost": "Restarted jobs that had no processes.",
     "delete-addresses": "Deleted service addresses without a process.",
 }
@@ -111,7 +112,7 @@ class RestoreSteps(Runbook):
     _table_indexes: Mapping[str, int] = {}  # as last seen while the cluster had the expected state
     _checked: Checked  # what the steps after the upload have found so far
     _allows_changes = False
-    _may_unpack = False  # whether this run has uploaded, and has not yet listed the disks to unpack
+    _may_unpack = False  # whether this run has uploaded, and has not yet listed the disks to put back
     _awaits_data = False  # whether this run has uploaded the backup to new servers, and has not yet listed the steps
     _restart: Sequence[str] = ()  # the parameter `restart`, if it is known before its step
 
@@ -393,13 +394,13 @@ class RestoreSteps(Runbook):
         return self.ok(text, *self._remaining_steps(), *details, warn=todo, outcome=text, todo=todo)
 
     def _remaining_steps(self) -> list[Detail]:
-        """Return the outcome if it has steps. Stop once for disks to unpack, unless the run is unattended."""
+        """Return the outcome if it has steps. Stop once for disks to put back, unless the run is unattended."""
         steps = list(outcome_details(self.outcome)) if self.outcome.next_steps else []
-        has_disks = any(step.kind == "unpack" for step in self.outcome.next_steps)
+        has_disks = self._checked.held_for_data or any(step.kind == "unpack" for step in self.outcome.next_steps)
         if has_disks and self._may_unpack and self._confirm == "":
-            self._may_unpack = False
-            message = "Saved sticky data has to be unpacked before its jobs are restarted."
-            self._pause(message, "Unpack it as shown below. Then run this cell again.", *steps)
+            self._may_unpack = self._awaits_data = False
+            message = "Saved sticky data has to be put back before its jobs are restarted."
+            self._pause(message, "Put it back as shown below. Then run this cell again.", *steps)
         return steps
 
     def _findings_of(self, check: str) -> list[Finding]:
@@ -451,12 +452,13 @@ class RestoreSteps(Runbook):
         report = JobReport(self._checked.workloads, self._checked.repair)
         findings = self.findings("Findings", (f for f in self._findings if f.check in JOB_CHECKS))
         details = [*outcome_details(self.outcome), report.table, replace(findings, collapsed=True)]
-        if report.problem:
+        lacking_data = [finding.message for finding in self._findings_of(JOB_DATA) if finding.severity == "error"]
+        if problem := " ".join([report.problem, *lacking_data]).strip():
             steps = self.outcome.next_steps
             advice = FOLLOW_THE_LIST if steps else "See the findings. Then run this cell again."
             advice += " You can run the next cells in the meantime."
             stop = self._pause if steps else self.fail
-            stop(f"{report.workloads.summary} {report.problem}", advice, *details)
+            stop(f"{report.workloads.summary} {problem}", advice, *details)
         return self.ok(
             report.text,
             *details,

@@ -13,7 +13,8 @@ from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.parameters import check_arguments
 from snapkit.restore.journal import CHANGED_NOTHING, moved_with, read, state_of
 from snapkit.restore.restore import apply_restore, plan_restore
-from snapkit.restore.state.rollback import preview, refuse_empty_state, write_commands
+from snapkit.restore.state.rollback import preview, refuse_empty_state
+from snapkit.restore.sticky.cancel import advising_cancel
 from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.restore_steps import (
@@ -37,6 +38,7 @@ class UndoRestore(RestoreSteps):
     _goal = Goal(("Connect", "Plan", REPLACE, *AFTER_REPLACE))
     _deleted: Sequence[str] = ()  # the objects that the rollback deletes
     _sticky: Sequence[str] = ()  # the groups whose sticky data it deletes
+    _unsaved: frozenset[str] = frozenset()  # the allocations whose sticky data the plan has named as lost
     _change = ""  # the description of the rollback, for the confirmation
 
     @check_arguments(Runbook)
@@ -108,8 +110,8 @@ class UndoRestore(RestoreSteps):
         if state == "rolled back":
             return self.ok(f"{origin} It has already been rolled back. The next step only checks the cluster.")
         refuse_empty_state(self.client, self._plan, self._wanted)
-        screen, (changes, jobs) = preview(self.client, self._plan, self._wanted)
-        file = write_commands(journal, screen) if screen.has_long_commands else None
+        screen, file, changes, jobs = preview(self.client, self._plan, journal, self._wanted_source(), self._wanted)
+        self._unsaved = screen.unsaved_disks
         deleted = self._deleted = deleted_objects(changes)
         self._sticky = [key_text(job.key) for job in jobs if job.disks]
         text = f"{screen.decision} It changes {counted(len(changes), 'object')}, and removes {len(deleted):,} of them."
@@ -135,7 +137,7 @@ class UndoRestore(RestoreSteps):
             text += f" The rollback deleted {listed(self._deleted, 5)}."
         self._open_tasks = []
         if self._sticky:
-            self._open_tasks.append(f"Check the sticky disks of {listed(self._sticky, 10)}: the rollback deletes data.")
+            self._open_tasks.append(f"Check the sticky disks of {listed(self._sticky, 10)}: unsaved data is deleted.")
         return text
 
     @step(REPLACE, after="Plan")
@@ -146,9 +148,13 @@ class UndoRestore(RestoreSteps):
             self.check_again()
             return self.judge_state("The cluster already has the state from before the restore.")
         confirmation = begin_entry(self.journal).details["plan"]["confirmation"]
-        self.require_confirmation(self._change, self.cluster_id, self._plan.live["cluster_id"] or confirmation)
-        with self._reopened(self.options(), rollback=True) as replacement:
-            self._replace_state(replacement, confirmation)
+        options = self.options()
+        if "dialog" in options:  # A person reads the prompt.
+            options["dialog"].unsaved_disks = self._unsaved
+        with advising_cancel(self.journal):
+            self.require_confirmation(self._change, self.cluster_id, self._plan.live["cluster_id"] or confirmation)
+            with self._reopened(options, rollback=True) as replacement:
+                self._replace_state(replacement, confirmation)
         if self.outcome.status == "unchanged":
             self.fail(self.outcome.message)
         return self.judge_state(self.outcome.message)

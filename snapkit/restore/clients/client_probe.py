@@ -15,21 +15,24 @@ import re
 import secrets
 import time
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Literal, NamedTuple
 
 from snapkit._internal.progress import phase
+from snapkit.client.allocation_files import list_files
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError
 from snapkit.client.polling import poll
-from snapkit.restore.clients.liveness import for_each_node, impatient
 from snapkit.restore.clients.stubs import Stub
 from snapkit.restore.journal import Journal
+from snapkit.restore.node_requests import for_each_node, impatient
 
 PREFIX = "snapkit-probe-"
 NAMESPACE = "default"
 STEP = "probe"
+COLLECTOR_STEP = "probe-collectors"
+COLLECTION_TIME = 3.0  # seconds in which a client above a limit deletes the directory of a finished allocation
 WAIT = (10.0, 20.0)  # least and most seconds for the scheduler and for a client. Both usually need less than one
 #: The drivers that are known to reject an unknown setting, in the order of preference.
 DRIVERS = ("raw_exec", "exec", "docker", "java", "qemu", "podman", "exec2")
@@ -111,6 +114,35 @@ def probe_clients(client: Client, journal: Journal, timeout: float, connect_time
     return probes
 
 
+@phase("Probing the clients' garbage collectors")
+def nodes_that_keep_directories(client: Client, journal: Journal, nodes: Collection[str]) -> set[str]:
+    """Return those of these nodes that leave the directory of an allocation in place when it ends.
+
+    The servers don't know a client's limits, such as `gc_disk_usage_threshold`. So this looks at a finished probe.
+    Source: keepUsageBelowThreshold in Nomad's client/gc.go.
+    """
+    keeping = set()
+
+    def inspect(job: str) -> None:
+        def with_status(*statuses: str) -> list[Stub]:
+            stubs = client.get(f"/v1/job/{job}/allocations", namespace=NAMESPACE).value or ()
+            return [stub for stub in stubs if stub["ClientStatus"] in statuses]
+
+        poll(lambda: with_status("pending", "running"), WAIT[1])
+        finished = with_status("failed")
+        time.sleep(COLLECTION_TIME)
+        for stub in finished:
+            with suppress(ClusterError):
+                list_files(impatient(client), stub["ID"], "alloc")
+                keeping.add(stub["NodeID"])
+
+    if targets := [node for node in client.nodes() if node["ID"] in nodes and not _obstacle(node, ())]:
+        with journal.step(COLLECTOR_STEP) as details:
+            _run_probe(client, targets, WAIT[1], before_purge=inspect)
+            details["keeping"] = sorted(keeping)
+    return keeping
+
+
 def accepts_allocations(client: Client, node_id: str) -> bool:
     """Whether the scheduler would place a tiny allocation on a node. This is a dry run, which writes nothing."""
     nodes = [node for node in client.nodes() if node["ID"] == node_id and not _obstacle(node, ())]
@@ -144,7 +176,9 @@ def _driver(node: Stub) -> str:
     return next((name for name in DRIVERS if (drivers.get(name) or {}).get("Healthy")), "")
 
 
-def _run_probe(client: Client, nodes: Sequence[Stub], seconds: float) -> tuple[dict[str, bool], str]:
+def _run_probe(
+    client: Client, nodes: Sequence[Stub], seconds: float, before_purge: Callable[[str], object] = lambda _: None
+) -> tuple[dict[str, bool], str]:
     """Return whether each node with an allocation has reported it, and the reason why the others have none."""
     name = PREFIX + secrets.token_hex(4)
     reported: dict[str, bool] = {}
@@ -169,6 +203,7 @@ def _run_probe(client: Client, nodes: Sequence[Stub], seconds: float) -> tuple[d
             return {}, f"Nomad rejected the probe ({error.message.rstrip('.')})"
         is_stuck = poll(is_pending, seconds)
         poll(unreported, seconds)
+        before_purge(name)
     finally:
         _purge_probes(client)
     if is_stuck:
@@ -211,10 +246,11 @@ def _group(driver: str, nodes: Iterable[str]) -> dict[str, Any]:
 
 def settle_probe(client: Client, journal: Journal) -> None:
     """Purge the probe of a process that was killed."""
-    entry = journal.last(STEP)
-    if entry is not None and entry.event == "begun":
-        _purge_probes(client)
-        journal.write(STEP, "failed", words="The process was interrupted. Its probe is purged.")
+    for step in (STEP, COLLECTOR_STEP):
+        entry = journal.last(step)
+        if entry is not None and entry.event == "begun":
+            _purge_probes(client)
+            journal.write(step, "failed", words="The process was interrupted. Its probe is purged.")
 
 
 def _purge_probes(client: Client) -> None:

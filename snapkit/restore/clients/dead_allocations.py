@@ -39,10 +39,11 @@ from snapkit.restore.clients.client_probe import accepts_allocations
 from snapkit.restore.clients.eligibility import excluding_nodes
 from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES
 from snapkit.restore.clients.job_traits import has_sticky_disk
-from snapkit.restore.clients.liveness import has_data_directory, impatient
+from snapkit.restore.clients.liveness import has_data_directory
 from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.stubs import Stub, job_of, list_allocations
 from snapkit.restore.journal import Journal
+from snapkit.restore.node_requests import impatient
 
 REPORT_TIMEOUT = 5.0  # seconds for a client to report an allocation, if it does that
 MAX_ROUNDS = 100  # More would keep the nodes ineligible for minutes. So large a cluster has room on other nodes

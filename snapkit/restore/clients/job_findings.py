@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.remedies import remedy
-from snapkit.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, NODE_BLOCKED, Finding
+from snapkit.findings import JOB_DATA, JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, NODE_BLOCKED, Finding
 from snapkit.restore.clients.dead_addresses import ADDRESS_KEPT
 from snapkit.restore.clients.displaced_ports import displaced_reasons
 from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, JobKey
@@ -26,11 +26,10 @@ JOB_UNKNOWN = "check.job-unknown"
 ONE_NODE = "check.job-on-one-node"
 STILL_RESERVED = "check.job-leftovers"
 CONSUL_NOT_READ = "check.consul-not-read"
-DATA_NOT_BACK = "check.job-data"
 #: The checks that are repeated whenever the status of the jobs is read.
 JOB_CHECKS = (
     *(JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE, JOB_UNKNOWN),
-    *(ONE_NODE, STILL_RESERVED, NODE_BLOCKED, CONSUL_NOT_READ, ADDRESS_KEPT, DATA_NOT_BACK),
+    *(ONE_NODE, STILL_RESERVED, NODE_BLOCKED, CONSUL_NOT_READ, ADDRESS_KEPT, JOB_DATA),
 )
 
 

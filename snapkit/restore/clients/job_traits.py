@@ -20,10 +20,14 @@ class JobTraits:
     """Each is true of a job if it is true of one of its groups."""
 
     is_single: bool = False  # a count of 1
-    is_sticky: bool = False
+    sticky_groups: tuple[str, ...] = ()  # the names of those with a sticky disk
     has_volume: bool = False
     has_csi_volume: bool = False
     consul_checks: tuple[str, ...] = ()  # the names of the services that Consul checks
+
+    @property
+    def is_sticky(self) -> bool:
+        return bool(self.sticky_groups)
 
     @property
     def must_run_once(self) -> bool:
@@ -51,7 +55,7 @@ def traits_of(job: Record) -> JobTraits:
         checked.update(_checked_by_consul(group))
     return JobTraits(
         is_single=any(group["Count"] == 1 for group in groups),
-        is_sticky=any(map(has_sticky_disk, groups)),
+        sticky_groups=tuple(group["Name"] for group in groups if has_sticky_disk(group)),
         has_volume=bool(volumes),
         has_csi_volume=any(volume.get("Type") == "csi" for volume in volumes),
         consul_checks=tuple(sorted(checked)),

@@ -13,26 +13,22 @@ Source: client/allocrunner/taskrunner/api_hook.go in Nomad.
 
 from __future__ import annotations
 
-import copy
 import re
 import time
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import Any, Literal, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Literal, NamedTuple, TypeAlias
 from urllib.parse import quote
 
-from snapkit._internal.progress import phase
 from snapkit._internal.time_units import SECOND
 from snapkit.client.allocation_files import list_files
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
 from snapkit.restore.clients.stubs import Stub, main_tasks, task_states, was_received_again
+from snapkit.restore.node_requests import for_each_node, impatient, is_forgotten, is_missing
 from snapkit.restore.planning.preflight_inputs import release
 
-CLIENT_TIMEOUT = 10.0  # seconds for a client to respond
-MAX_CONCURRENT = 32  # clients that are asked at the same time. A server accepts 100 connections from one address
 PAUSE = 1.5  # seconds before a sign of an end is read again. A restarted agent needs a moment to create its sockets
 SOCKET = "api.sock"
 FIRST_WITH_SOCKET = (1, 5)
@@ -41,7 +37,6 @@ STATS_DELAY = 3 * SECOND  # the time by which the statistics of a running task c
 
 #: `forgotten`: it has ended, and the client has no record of that. `silent`: the client does not respond.
 Sign: TypeAlias = Literal["alive", "ended", "forgotten", "unknown", "silent"]
-T = TypeVar("T")
 
 
 class Observation(NamedTuple):
@@ -54,28 +49,6 @@ class Observation(NamedTuple):
 
 class _SilentError(Exception):
     """The client does not respond."""
-
-
-def impatient(client: Client) -> Client:
-    """Return a copy that waits only briefly for a response, as a request to a Nomad client should."""
-    copied = copy.copy(client)
-    copied.timeout = client.timeout or CLIENT_TIMEOUT
-    return copied
-
-
-def for_each_node(title: str, function: Callable[[str], T], nodes: Iterable[str]) -> dict[str, T]:
-    """Call a function for several nodes at the same time, and show the progress."""
-    nodes = list(nodes)
-    results = {}
-    pool = ThreadPoolExecutor(MAX_CONCURRENT)
-    try:
-        with phase(title) as progress:
-            for node, result in zip(nodes, pool.map(function, nodes), strict=True):
-                results[node] = result
-                progress(len(results), len(nodes))
-    finally:
-        pool.shutdown(wait=False, cancel_futures=True)  # After Ctrl-C, the other nodes are not asked.
-    return results
 
 
 def observe(
@@ -107,12 +80,8 @@ def has_data_directory(client: Client, allocation: str) -> bool:
     try:
         list_files(impatient(client), allocation, "alloc/data")
     except ClusterError as error:
-        return not (isinstance(error, ServerError) and (_is_missing(error) or _is_forgotten(error)))
+        return not (isinstance(error, ServerError) and (is_missing(error) or is_forgotten(error)))
     return True
-
-
-def _is_forgotten(error: ServerError) -> bool:
-    return "Unknown allocation" in error.body
 
 
 @contextmanager
@@ -124,10 +93,6 @@ def _noticing_silence() -> Iterator[None]:
         if not isinstance(error, ServerError) or error.status > 500 or "No path to node" in error.body:
             raise _SilentError from error
         raise
-
-
-def _is_missing(error: ServerError) -> bool:
-    return "no such file or directory" in error.body
 
 
 class _NomadClient:
@@ -188,9 +153,9 @@ class _NomadClient:
             if SOCKET in self._list(allocation, f"{task}/secrets"):
                 return "alive"
         except ServerError as error:
-            if _is_forgotten(error):
+            if is_forgotten(error):
                 return "forgotten"
-            return "ended" if _is_missing(error) else "unknown"
+            return "ended" if is_missing(error) else "unknown"
         return "ended" if self._had_socket(allocation, task) else "unknown"
 
     def _had_socket(self, allocation: Stub, task: str) -> bool:

@@ -43,6 +43,7 @@ def operator_steps(
     unproven: Collection[str] = (),
     *,
     hands_over: bool = False,
+    in_place: Sequence[Allocation] = (),
 ) -> list[OperatorStep]:
     """Return the steps.
 
@@ -53,6 +54,7 @@ def operator_steps(
         restored_index: Later Raft indexes are new writes.
         unproven: The IDs of the nodes that have accepted no probe, and so may run tasks that Nomad does not list.
         hands_over: Whether the next repair replaces `left`. Otherwise, the steps have the commands.
+        in_place: The dead allocations that a restart of their agents starts, with their data.
     """
     deployments = []
     for job in workloads.down:
@@ -68,13 +70,13 @@ def operator_steps(
             steps += _collect_with_copy(stopped)
 
     full = {dead.node for dead in left if dead.sign == "silent" or not accepts_allocations(client, dead.node)}
-    names = {allocation.node: allocation.node_name for allocation in (*left, *workloads.leftovers)}
+    names = {allocation.node: allocation.node_name for allocation in (*left, *in_place, *workloads.leftovers)}
 
     def restart(nodes: Collection[str]) -> Iterator[OperatorStep]:
         if nodes:
             yield restart_step([names[node] for node in nodes], is_first=any(node in unproven for node in nodes))
 
-    blocked = {stopped.node for stopped in blocking}
+    blocked = {allocation.node for allocation in (*blocking, *in_place)}
     freed = {stopped.node for stopped in workloads.leftovers} & full
     opening = _open_nodes(client, [dead for dead in left if dead.node in full], restarted=freed)
     if hands_over:

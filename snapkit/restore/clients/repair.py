@@ -21,6 +21,7 @@ from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.clients.stubs import Stub
 from snapkit.restore.journal import Journal
 from snapkit.restore.options import Tell
+from snapkit.restore.sticky.hand_over import HandOver
 
 POLL_INTERVAL = 2.0  # seconds between two polls of the jobs
 MIN_START_TIMEOUT = 60.0  # seconds for a replacement to start, which may have to pull an image
@@ -45,6 +46,8 @@ class Repair:
     outlasting: set[JobKey] = field(default_factory=set)  # those of them whose newer tasks outlast the wait
     replaced: list[Allocation] = field(default_factory=list)  # the dead allocations of the restarted jobs
     only: Collection[JobKey] | None = None  # the jobs to which the operator has limited it
+    without_data: set[str] = field(default_factory=set)  # the IDs of the held allocations that lack their saved disks
+    in_place: list[Allocation] = field(default_factory=list)  # the held ones that an agent restart has to start
     #: The names of the nodes that had the replaced allocations, by job and group.
     origins: defaultdict[tuple[JobKey, str], set[str]] = field(default_factory=lambda: defaultdict(set))
 
@@ -60,6 +63,7 @@ class Repairer:
         newer_tasks: NewerTasks,
         confirm: ConfirmRepair,
         tell: Tell,
+        disks: HandOver | None = None,
     ) -> None:
         self._client = client
         self._journal = journal
@@ -67,6 +71,7 @@ class Repairer:
         self._newer_tasks = newer_tasks
         self._confirm = confirm
         self._tell = tell
+        self._disks = disks or HandOver(client, journal)
         self._repair = Repair()
         self._handled: set[str] = set()  # the IDs of allocations
         self._awaited: set[str] = set()  # the IDs of those whose newer copies were waited for
@@ -134,6 +139,7 @@ class Repairer:
         workloads = self._watch.read()
         # The data of a silent client's allocation may still be in use.
         due = [dead for dead in workloads.allocations if dead.id in left and dead.sign not in ("alive", "silent")]
+        due = self._hold_without_data(due)
         replaced = dead_allocations.hand_over(self._client, self._journal, due)
         self._note_replaced(replaced, workloads)
         return bool(replaced)
@@ -189,7 +195,7 @@ class Repairer:
         return bool(self._ignoring) and allocation.job_type == "service" and traits.must_run_once
 
     def _replace_all(self, workloads: Workloads, named: Collection[str]) -> Workloads:
-        due = self._due(workloads, named)
+        due = self._hold_without_data(self._due(workloads, named))
         if not due:
             return workloads
         has_new_job = any(allocation.job not in self._attempts for allocation in due)
@@ -198,6 +204,7 @@ class Repairer:
             self._confirm(due, addresses)
             self._is_confirmed = True
             self._delete(addresses)
+        due = self._hold_in_place(due)
         self._handled.update(allocation.id for allocation in due)
         self._attempts.update({allocation.job for allocation in due})
 
@@ -208,6 +215,28 @@ class Repairer:
         self._repair.left += ended
         self._note_replaced(replaced, workloads)
         return self._watch.read()
+
+    def _hold_without_data(self, due: Sequence[Allocation]) -> list[Allocation]:
+        """Hold back the dead allocations whose saved disks are not in place, and return the others."""
+        lacking = [each for each in due if each.state != "running" and self._disks.lacks_data(each)]
+        self._repair.without_data.update(each.id for each in lacking)
+        # Any evaluation of a job replaces its failed allocations, so its other replicas have to wait too.
+        jobs = {each.job for each in lacking if each.state == "failed"}
+        return self._hold(due, [*lacking, *(each for each in due if each.job in jobs)])
+
+    def _hold_in_place(self, due: Sequence[Allocation]) -> list[Allocation]:
+        """Hold back the dead allocations whose clients would delete the data at a stop, and return the others."""
+        at_risk = self._disks.keep_in_place([each for each in due if each.state != "running"])
+        due = self._hold_without_data(due)
+        in_place = [each for each in at_risk if each in due]
+        self._repair.in_place += in_place
+        return self._hold(due, in_place)
+
+    def _hold(self, due: Sequence[Allocation], held: Sequence[Allocation]) -> list[Allocation]:
+        held_ids = {allocation.id for allocation in held}
+        self._handled |= held_ids
+        self._repair.held.update(allocation.job for allocation in held)
+        return [allocation for allocation in due if allocation.id not in held_ids]
 
     def _note_replaced(self, replaced: Sequence[Allocation], workloads: Workloads) -> None:
         self._repair.replaced += replaced

@@ -11,7 +11,7 @@ from snapkit.client.polling import poll
 from snapkit.restore.clients.client_probe import wait_for_connections
 from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES
 from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
-from snapkit.restore.clients.stubs import is_stopping, list_allocations
+from snapkit.restore.clients.stubs import is_stopping, list_allocations, list_details, was_received_again
 
 REPORT_TIMEOUT = 15.0  # seconds for a connected client. It passes in full if the agent was not restarted
 
@@ -33,3 +33,13 @@ def wait_for_reports(client: Client, allocations: Collection[str], timeout: floa
     if nodes := late_nodes():
         silent = wait_for_connections(client, nodes, time.monotonic() + timeout)
         poll(lambda: late_nodes() - silent, min(timeout, REPORT_TIMEOUT), pause=1)
+
+
+@phase("Waiting for the restarted agents")
+def wait_for_starts(client: Client, allocations: Collection[str], timeout: float) -> None:
+    """Wait until the clients have started these allocations in their own directories, or until the time is up."""
+
+    def late() -> list[str]:
+        return [stub["ID"] for stub in list_details(client) if stub["ID"] in allocations and was_received_again(stub)]
+
+    poll(late, timeout, pause=1)

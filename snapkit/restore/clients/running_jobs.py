@@ -66,6 +66,7 @@ class Allocation:
     has_checks: bool = field(default=False, compare=False)  # whether its client runs Nomad's checks for it
     static_addresses: Mapping[StaticPort, str] = field(default_factory=dict, compare=False)
     displaced_ports: tuple[DisplacedPort, ...] = ()  # With one, its callers may not reach it, so it does not count
+    name: str = ""  # of its replica, such as `web.app[0]`
 
     @property
     def job_names(self) -> tuple[str, str]:
@@ -388,7 +389,8 @@ def _allocation(stub: Stub, jobs: Mapping[JobKey, Stub], state: State) -> Alloca
     job = job_of(stub)
     job_type = jobs.get(job, {}).get("Type", "")
     place = stub["NodeID"], stub["TaskGroup"]
-    return Allocation(stub["ID"], job, job_type, state, *place, stub["ModifyIndex"], stub.get("NodeName") or "")
+    node_name = stub.get("NodeName") or ""
+    return Allocation(stub["ID"], job, job_type, state, *place, stub["ModifyIndex"], node_name, name=stub["Name"])
 
 
 def _newest_indexes(listed_stubs: Sequence[Stub]) -> dict[JobKey, int]:

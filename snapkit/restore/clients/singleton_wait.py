@@ -27,12 +27,13 @@ from snapkit._internal.progress import phase
 from snapkit.client.agent_profile import goroutine_profile
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.served import is_served_snapshot
 from snapkit.restore.clients.client_probe import wait_for_connections
 from snapkit.restore.clients.dead_allocations import is_system
 from snapkit.restore.clients.job_goals import JobKey
-from snapkit.restore.clients.liveness import for_each_node, impatient
 from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.stubs import Stub
+from snapkit.restore.node_requests import for_each_node, impatient
 from snapkit.restore.options import Tell
 from snapkit.restore.planning.preflight_inputs import release
 
@@ -161,10 +162,14 @@ class NewerTasks:
 
     def _unreachable(self, nodes: set[str]) -> set[str]:
         for attempt in range(ATTEMPTS):
-            if nodes and attempt:
+            if nodes and attempt and not self._is_served:
                 time.sleep(RETRY_PAUSE)
             nodes = wait_for_connections(self._client, nodes, deadline=0)
         return nodes
+
+    @cached_property
+    def _is_served(self) -> bool:
+        return is_served_snapshot(impatient(self._client))
 
     def _deadlines_by_job(self, dead: Iterable[Allocation]) -> dict[JobKey, dict[str, float]]:
         by_job: dict[JobKey, dict[str, float]] = {}

@@ -3,6 +3,9 @@
 On new servers, the order is: save the sticky data, restore, repair the system jobs, restart the agents, put the data
 back, and repair the rest. Until its agent is restarted, a client runs the allocations that were started since the
 backup, and Nomad does not list them. So an earlier repair could run a job twice, or hand it a stale disk.
+
+Once a client has received the restored state, a restart of its agent starts the allocations that it had forgotten,
+with whatever their directories have. So from then on, the data is put back before any restart.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ from snapkit.restore.outcome.other_regions import region_steps
 from snapkit.restore.state import client_status
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
-from snapkit.restore.sticky.saved_data import disks_to_unpack, jobs_to_put_back
+from snapkit.restore.sticky.saved_data import disks_to_unpack, jobs_to_put_back, sticky_jobs, without_saved_disk
 
 MAX_LISTED = 20  # names in one sentence
 
@@ -58,9 +61,10 @@ def _with_following_clients(replacement: Replacement, checked: Checked, workload
     steps = [
         *_newer_tasks(checked),
         *_unpack(replacement, workloads),
+        *_put_back(replacement, checked, jobs_to_put_back(replacement, workloads.to_restart())),
+        *_starts_in_place(checked),
         *(() if is_partial else workloads.steps),
         *_silent_clients(replacement, checked),
-        *_put_back(jobs_to_put_back(replacement, workloads.to_restart())),
     ]
     repair = checked.repair
     is_repaired = repair is not None and not repair.held and not (repair.hands_over and repair.left)
@@ -77,10 +81,12 @@ def _with_following_clients(replacement: Replacement, checked: Checked, workload
 def _with_first_restart(replacement: Replacement, checked: Checked, workloads: Workloads) -> Iterator[OperatorStep]:
     """Yield the steps while clients may still run what was started since the backup."""
     unknown = [allocation for allocation in workloads.allocations if allocation.sign == "silent"]
-    sticky = jobs_to_put_back(replacement, [*workloads.to_restart(), *unknown])
-    if sticky:
+    dead = [*workloads.to_restart(), *unknown]
+    sticky = sticky_jobs(replacement, dead)
+    unsaved = sticky_jobs(replacement, without_saved_disk(replacement, dead))
+    if unsaved and replacement.has_new_servers:
         yield OperatorStep(
-            f"If you have not saved the sticky data of {_names(sticky)}, do it now, because the restart deletes it: "
+            f"If you have not saved the sticky data of {_names(unsaved)}, do it now, because the restart deletes it: "
             f"{SAVE_THE_DATA}",
             kind="save data",
         )
@@ -103,10 +109,14 @@ def _with_first_restart(replacement: Replacement, checked: Checked, workloads: W
             "it, enable it again, and restart it soon: by default, Nomad counts it as lost 5 minutes after the restore."
         )
         yield OperatorStep(text, kind="caveat")
+    put_back = list(_put_back(replacement, checked, jobs_to_put_back(replacement, dead)))
+    if not replacement.has_new_servers:
+        yield from put_back
     if names := [*client_status.to_restart(checked), *disabled]:
         yield restart_step(names, is_first=True)
     yield from _silent_clients(replacement, checked)
-    yield from _put_back(sticky)
+    if replacement.has_new_servers:
+        yield from put_back
     text = "Repair the remaining jobs, and check the result. This waits until their newer tasks have stopped."
     yield _repair(replacement, f"{text} {remedy('same_repair_after_restart')}")
 
@@ -132,22 +142,41 @@ def _wait_step(checked: Checked, jobs: list[JobKey], action: str) -> OperatorSte
     task = combined([checked.newer[job] for job in jobs])
     text = f"Not restarted: {_names(jobs)}. {task.text} {action}"
     # A restart by name restarts the other lost jobs too, so there is no such command while one waits for its data.
-    if checked.waiting_for_data:
+    if checked.unchecked_data:
         return OperatorStep(f"{text} In the last step, --restart-job JOB skips the wait for a job.")
     name = key_text(jobs[0])
     by_name = remedy("restart_job", job=shlex.quote(name))
     return OperatorStep(f"{text} Only if you see on the node that {name} has ended, {by_name}.")
 
 
-def _put_back(sticky: list[JobKey]) -> Iterator[OperatorStep]:
-    if sticky:
-        yield OperatorStep(
-            f"Put the saved sticky data of {_names(sticky)} back: {PUT_THE_DATA_BACK}", kind="put data back"
-        )
+def _put_back(replacement: Replacement, checked: Checked, unchecked: Iterable[JobKey]) -> Iterator[OperatorStep]:
+    """Yield the step for the jobs whose saved disks are not in place, and for those that may have one."""
+    jobs = sorted(checked.held_for_data.union(unchecked))
+    if not jobs:
+        return
+    text = f"Put the saved sticky data of {_names(jobs)} back"
+    if not checked.held_for_data:  # Without a list, the script would fail.
+        yield OperatorStep(f"{text}: {PUT_THE_DATA_BACK}", kind="put data back")
+        return
+    restart = "further agent restart" if replacement.has_new_servers else "agent restart"
+    text += f". Do this before any {restart}, which can start such a job with an empty disk."
+    yield OperatorStep(text, replacement.sticky_script.command("put-back"), kind="put data back")
+
+
+def _starts_in_place(checked: Checked) -> Iterator[OperatorStep]:
+    """Explain why a repair has left allocations with data to the restart of their agents."""
+    if checked.repair is None or not checked.repair.in_place:
+        return
+    names = listed(sorted(f"{each.name} on {each.node_name}" for each in checked.repair.in_place), MAX_LISTED)
+    text = (
+        f"The agent restart below starts {names} with the saved data. Don't stop such an allocation: its client may "
+        "be above a limit for garbage collection, and would then delete the data before a replacement has it."
+    )
+    yield OperatorStep(text, kind="caveat")
 
 
 def _unpack(replacement: Replacement, workloads: Workloads) -> Iterator[OperatorStep]:
-    """Yield the steps for the disks that the plan or the prompt had the operator save, but not yet hand over."""
+    """Yield the steps for the disks that an earlier version had the operator save with tar."""
     for disk in disks_to_unpack(replacement, workloads.to_restart()):
         text = f"On {disk.node_name}, unpack the data of {key_text(disk.job)}, if you have saved it. {SET_DIRECTORIES}"
         command = put_disk_command(disk.saved_from, disk.heir)
@@ -166,7 +195,9 @@ def _pending_in_backup(replacement: Replacement, workloads: Workloads) -> list[J
     for alloc in read(replacement.sent, "allocs", Alloc):
         if alloc.ID in starting and alloc.ClientStatus == "pending":
             jobs.add((alloc.Namespace, alloc.JobID))
-    return [job for job in sorted(jobs) if saved_traits(replacement.sent, job).must_run_once]
+    traits = {job: saved_traits(replacement.sent, job) for job in sorted(jobs)}
+    # Nomad does not hand the disks of a stopped job to its next start.
+    return [job for job, of_job in traits.items() if of_job.must_run_once and not of_job.is_sticky]
 
 
 def _silent_clients(replacement: Replacement, checked: Checked) -> Iterator[OperatorStep]:

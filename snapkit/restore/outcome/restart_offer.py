@@ -16,6 +16,7 @@ from snapkit.restore.dialog import RestartOffer
 from snapkit.restore.state import client_status
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.sticky.saved_data import sticky_jobs
 
 MAX_QUESTIONS = 10  # about single stopped jobs. More were hardly stopped one by one, so they share a question
 
@@ -48,11 +49,16 @@ def about_exits(ready: set[JobKey], dead: Collection[Allocation], tasks: NewerTa
     return detail
 
 
-def accepted_jobs(replacement: Replacement, jobs: Collection[JobKey]) -> set[JobKey]:
+def accepted_jobs(replacement: Replacement, jobs: Collection[JobKey], workloads: Workloads) -> set[JobKey]:
     """Ask, and return the jobs that the operator wants to restart."""
+    dead = workloads.to_restart()
+    # A client reports the stop of an allocation that it had forgotten, which frees the port.
+    holding_ports = {each.job for each in dead if each.static_ports and each.sign != "forgotten"}
+    is_data_first = bool(sticky_jobs(replacement, dead))
     accepted: set[JobKey] = set()
     for offer in _offers(replacement, jobs):
-        if replacement.dialog.accepts(offer):
+        with_ports = tuple(job for job in (*offer.down, *offer.stopped) if job in holding_ports)
+        if replacement.dialog.accepts(offer._replace(with_static_ports=with_ports, is_data_first=is_data_first)):
             accepted.update(offer.down, offer.stopped)
     return accepted
 

@@ -58,7 +58,10 @@ def screen_of(outcome: Outcome) -> OutcomeScreen | None:
 def write_commands(outcome: Outcome) -> Path | None:
     """Write the long commands of an outcome beside its journal, and return the file, if there is one."""
     screen = outcome._screen
-    return write_beside(outcome.journal, screen.commands) if screen is not None and screen.commands else None
+    if screen is None or not screen.commands:
+        return None
+    journal = Path(outcome.journal)
+    return write_beside(journal.with_stem(f"{journal.stem}-steps"), screen.commands)  # The script has its own file.
 
 
 def outcome_html(outcome: Outcome, file: Path | None = None) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Literal, TypeAlias
 
 import msgspec
@@ -14,6 +15,8 @@ JobState: TypeAlias = Literal["running", "down", "idle", "stopped", "finished", 
 RestartReason: TypeAlias = Literal["pinned-port", "static-port", "csi-claim", "predecessor"]
 #: `at once` and `on schedule` happen even if the clients return.
 RelocationKind: TypeAlias = Literal["placed", "runs again", "no client", "not replaced", "at once", "on schedule"]
+#: What a client shows of a sticky disk. `gone`: it has no data there. `unknown`: it does not show the files.
+SaveState: TypeAlias = Literal["unsaved", "saved", "gone", "unknown"]
 
 
 class _Value(msgspec.Struct, frozen=True, omit_defaults=True, repr_omit_defaults=True):
@@ -43,6 +46,9 @@ class StickyDisk(_Value, frozen=True):
     to_allocation: str = ""  #: The restored allocation that should get the data, if there is one
     to_node: str = ""  #: Its node, if that is another one
     is_late: bool = False  #: Whether the data can be unpacked only after the upload
+    name: str = ""  #: Of its replica, such as `pg.db[0]`
+    save: SaveState = "unsaved"
+    started_empty: bool = False  #: Whether the restored allocation has ended without handing its own data on
 
 
 class AgentRestart(_Value, frozen=True):
@@ -159,7 +165,12 @@ class JobEffect(_Value, frozen=True):
     @property
     def waits_for_data(self) -> bool:
         """Whether a restart right after the upload would give it an old or empty disk, even if its data was saved."""
-        return any(disk.is_late for disk in self.disks)
+        return self.gets_saved_data
+
+    @property
+    def unsaved_disks(self) -> tuple[StickyDisk, ...]:
+        """Those of `disks` whose data would be lost."""
+        return tuple(disk for disk in self.disks if disk.save in ("unsaved", "unknown"))
 
     @property
     def is_affected(self) -> bool:
@@ -167,3 +178,8 @@ class JobEffect(_Value, frozen=True):
         allocations = self.stopping, self.disconnected, self.dead, self.on_lost_nodes
         states = self.definition, self.may_be_replaced, self.starts_again, self.ends, self.deployment
         return any((*allocations, *states, self.disks, self.volumes, self.relocations))
+
+
+def unsaved_allocations(jobs: Iterable[JobEffect]) -> frozenset[str]:
+    """Return the IDs of the allocations whose sticky data would be lost."""
+    return frozenset(disk.allocation for job in jobs for disk in job.unsaved_disks)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -104,7 +104,7 @@ class _Prediction:
         self._dead = {} if are_new_servers else _by_job(_dead_allocations(now, restored))
         self._on_lost_nodes = {} if are_new_servers else _by_job(_on_lost_nodes(now, restored))
         self._relocations = Relocator(restored, now.nodes.values()).by_job()
-        self._disk_holders = _by_job(_disk_holders(now, restored))
+        self._disk_holders = _by_job(disk_holders(now, restored))
         self._deployments = {
             each.job: DeploymentEffect(each.status, each.prediction, *each.way_out)
             for each in unfinished_deployments(backup)
@@ -171,7 +171,11 @@ class _Prediction:
             if heir := heirs.get(holder.ID):
                 to_node = "" if heir.NodeID == holder.NodeID else _node_name(heir, self._restored)
                 is_late = _may_rebuild_directory(heir, self._now)
-                disk = msgspec.structs.replace(disk, to_allocation=heir.ID, to_node=to_node, is_late=is_late)
+                ended = self._now.allocs_by_id.get(heir.ID)
+                started_empty = ended is not None and not _has_passed_data(ended, self._now)
+                disk = msgspec.structs.replace(
+                    disk, to_allocation=heir.ID, to_node=to_node, is_late=is_late, started_empty=started_empty
+                )
             yield disk
 
     def _volumes_of(self, key: JobKey) -> Iterator[VolumeEffect]:
@@ -224,13 +228,14 @@ def _summary(allocs: Sequence[Alloc], evidence: Evidence) -> Allocations:
 
 
 def _sticky_disk(alloc: Alloc, evidence: Evidence) -> StickyDisk:
-    return StickyDisk(alloc.TaskGroup, alloc.ID, _node_name(alloc, evidence))
+    return StickyDisk(alloc.TaskGroup, alloc.ID, _node_name(alloc, evidence), name=alloc.Name)
 
 
-def deleted_data(replaced: Snapshot, restored: Snapshot) -> Iterator[Finding]:
-    """Yield a warning for each task group with a sticky disk that an upload has removed."""
+def deleted_data(replaced: Snapshot, restored: Snapshot, saved: Collection[str] = ()) -> Iterator[Finding]:
+    """Yield a warning for each task group with a sticky disk that an upload has removed, unless it is `saved`."""
     before = Evidence(replaced)
-    for place, allocs in _by_group(_disk_holders(before, Evidence(restored))).items():
+    unsaved = [alloc for alloc in _removed_holders(before, Evidence(restored)) if alloc.ID not in saved]
+    for place, allocs in _by_group(unsaved).items():
         nodes = listed(_node_names(allocs, before), MAX_LISTED)
         removed = f"{counted(len(allocs), 'allocation')} with sticky data on {nodes}"
         message = f"The upload has removed {removed}. A client deletes that data as soon as it notices."
@@ -326,27 +331,36 @@ def _on_lost_nodes(now: Evidence, restored: Evidence) -> list[Alloc]:
     return [alloc for alloc in stranded if _job(alloc).Type == "service"]
 
 
-def _disk_holders(now: Evidence, restored: Evidence) -> list[Alloc]:
+def disk_holders(now: Evidence, restored: Evidence) -> list[Alloc]:
+    """Return the allocations whose sticky data an upload puts at risk."""
+    # An agent restart after an earlier restore can start an allocation that has ended in the restored state.
+    known = [alloc for alloc in now.allocs if alloc.is_live and alloc.ID in restored.allocs_by_id]
+    ending = [alloc for alloc in known if not _still_runs(alloc, restored) and _is_sticky(alloc)]
+    return [*_removed_holders(now, restored), *ending]
+
+
+def _removed_holders(now: Evidence, restored: Evidence) -> list[Alloc]:
     """Return the removed allocations whose directories have sticky data."""
     return [alloc for alloc in _removed(now, restored) if _is_sticky(alloc) and not _has_passed_data(alloc, now)]
 
 
-class LateDisk(NamedTuple):
-    """A saved disk that can be unpacked only after the upload."""
+class RemovedDisk(NamedTuple):
+    """A disk that an upload has removed, and that a restored allocation should get."""
 
     job: JobKey
     saved_from: str  # the ID of the removed allocation
     heir: str  # the ID of the restored one
     node_name: str  # of the heir
+    is_late: bool  # see `StickyDisk`
 
 
-def late_disks(replaced: Snapshot, restored: Snapshot) -> list[LateDisk]:
+def removed_disks(replaced: Snapshot, restored: Snapshot) -> list[RemovedDisk]:
     before = Evidence(replaced)
     after = Evidence(restored)
     disks = []
-    for holder, heir in _heirs(_disk_holders(before, after), before, after).items():
-        if _may_rebuild_directory(heir, before):
-            disks.append(LateDisk(_job_of(heir), holder, heir.ID, _node_name(heir, after)))
+    for holder, heir in _heirs(_removed_holders(before, after), before, after).items():
+        is_late = _may_rebuild_directory(heir, before)
+        disks.append(RemovedDisk(_job_of(heir), holder, heir.ID, _node_name(heir, after), is_late))
     return sorted(disks)
 
 
@@ -361,11 +375,11 @@ def _may_rebuild_directory(heir: Alloc, now: Evidence) -> bool:
 
 
 def _heirs(holders: Iterable[Alloc], now: Evidence, restored: Evidence) -> dict[str, Alloc]:
-    """Return the restored allocation that should get the data of a holder, by its ID. Each gets only the newest."""
+    """Return the restored allocation that should get the data of a holder, by its ID. Each gets only one."""
     heirs: dict[str, Alloc] = {}
     taken = set()
-    for holder in sorted(holders, key=lambda alloc: (alloc.is_live, alloc.CreateIndex), reverse=True):
-        for candidate in restored.allocs_of.get(_job_of(holder), ()):
+    for holder in sorted(holders, key=_rank_as_source):
+        for candidate in sorted(restored.allocs_of.get(_job_of(holder), ()), key=_rank_as_source):
             is_same_replica = candidate.is_live and candidate.Name == holder.Name
             if _job(holder).is_system:  # It has the same name on each node.
                 is_same_replica = is_same_replica and candidate.NodeID == holder.NodeID
@@ -375,6 +389,13 @@ def _heirs(holders: Iterable[Alloc], now: Evidence, restored: Evidence) -> dict[
                 taken.add(candidate.ID)
                 break
     return heirs
+
+
+def _rank_as_source(alloc: Alloc) -> tuple[int, int]:
+    """Rank the disks of a replica: the oldest that runs, because a canary starts empty, then the newest that ran."""
+    if alloc.ClientStatus == "pending":
+        return 2, -alloc.CreateIndex
+    return (0, alloc.CreateIndex) if alloc.is_live else (1, -alloc.CreateIndex)
 
 
 def _has_passed_data(alloc: Alloc, now: Evidence) -> bool:

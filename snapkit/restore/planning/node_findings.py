@@ -6,15 +6,11 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from snapkit._internal.display.text import counted, key_text, listed
-from snapkit._internal.remedies import remedy
 from snapkit.findings import Finding
 from snapkit.restore.messages import (
     CHECKS,
     SAVE_THE_DATA,
-    SET_DIRECTORIES,
     STAYS_DOWN,
-    put_disk_command,
-    save_disk_command,
 )
 from snapkit.restore.planning.job_effect import JobEffect, RestartReason, StickyDisk
 from snapkit.restore.planning.node_effects import DATA_LOST, MAX_LISTED, job_place
@@ -41,7 +37,7 @@ _RESTARTS: Mapping[RestartReason, tuple[str, str]] = {
 
 def node_findings(jobs: Sequence[JobEffect], *, has_unknown_clients: bool = False) -> Iterator[Finding]:
     """Yield the findings, by check. `has_unknown_clients`: the servers are new, and the backup has ready clients."""
-    yield from _lost_disks(jobs)
+    yield from lost_disks(jobs)
     yield from _removed_allocations(jobs)
     if has_unknown_clients:
         yield CHECKS[NEW_SERVERS].finding("the clients", WHAT_STOPS)
@@ -66,28 +62,17 @@ def _by_group(disks: Iterable[StickyDisk]) -> list[tuple[str, list[StickyDisk]]]
     return sorted(groups.items())
 
 
-def _lost_disks(jobs: Iterable[JobEffect]) -> Iterator[Finding]:
+def lost_disks(jobs: Iterable[JobEffect], advice: str = "") -> Iterator[Finding]:
+    """Yield an error for each task group with a sticky disk that is not known to be saved."""
     for job in jobs:
-        for group, disks in _by_group(job.disks):
+        for group, disks in _by_group(job.unsaved_disks):
             nodes = _names(disk.node for disk in disks)
             message = f"The sticky data of {counted(len(disks), 'allocation')} on {nodes} will be deleted."
-            sentences = ["To keep the data, stop its writer.", SET_DIRECTORIES, *map(_how_to_copy, disks)]
-            if any(disk.is_late for disk in disks):
-                sentences.append(remedy("restart_after_unpacking"))
-            sentences.append(f"Then {remedy('accept_data_loss')}.")
-            yield CHECKS[DATA_LOST].finding(job_place(job.key, group), message, " ".join(sentences))
-
-
-def _how_to_copy(disk: StickyDisk) -> str:
-    """Return the commands that save a disk, and that unpack it if that is safe before the upload."""
-    save = save_disk_command(disk.allocation)
-    transfer = f" Copy that file into SAVE_DIR of {disk.to_node}." if disk.to_node else ""
-    if disk.is_late or not disk.to_allocation:
-        return f"On {disk.node}: `{save}`.{transfer}"
-    unpack = put_disk_command(disk.allocation, disk.to_allocation)
-    if not transfer:
-        return f"On {disk.node}: `{save} && {unpack}`."
-    return f"On {disk.node}: `{save}`.{transfer} On {disk.to_node}: `{unpack}`."
+            if unknown := [disk.node for disk in disks if disk.save == "unknown"]:
+                message += f" Nomad does not show whether it is saved on {_names(unknown)}."
+            else:
+                message += " It is not saved."
+            yield CHECKS[DATA_LOST].finding(job_place(job.key, group), message, advice)
 
 
 def _possible_disks(jobs: Iterable[JobEffect]) -> Iterator[Finding]:
@@ -132,7 +117,7 @@ def _dead_allocations(jobs: Sequence[JobEffect]) -> Iterator[Finding]:
 def _restart_advice(job: JobEffect, any_waits_for_data: bool) -> str:
     """Return the advice for a job with dead allocations, or "" if it may be restarted right after the upload."""
     if job.gets_saved_data:
-        return "Leave it down until its saved data is unpacked, or it gets an old or empty disk"
+        return "Leave it down until its saved data is put back, or it gets an old or empty disk"
     if job.disconnected and job.type != "system":
         return "Leave it down until its disconnected client is back, or it may run twice"
     if job.is_batch:

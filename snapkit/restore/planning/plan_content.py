@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from pathlib import Path
 from typing import Any, Protocol, TypedDict
 
 from snapkit.findings import Finding, Report
@@ -22,6 +23,7 @@ class PlannedArchive(TypedDict, total=False):
     server_ids: list[str]
     clients: list[str]  #: The names of those that are not down
     keystore: str  #: Only if one was given
+    script: str  #: The path of the script for sticky data, if it was written with the plan
 
 
 class PlannedCluster(TypedDict, total=False):
@@ -40,6 +42,7 @@ class PlannedCluster(TypedDict, total=False):
     secondary: bool  #: Whether the region replicates its ACLs from another one
     followers: list[str]  #: The regions that may replicate from this one
     absent_clients: list[str]  #: The names of those that are ready in the backup, and not connected
+    clients: list[str]  #: The names of those that are not down
 
 
 def is_server(name: str, live: PlannedCluster) -> bool:
@@ -68,3 +71,14 @@ class PlanContent(Protocol):
     @property
     def has_new_servers(self) -> bool: ...
     def errors(self, accept: Collection[str] = ()) -> list[Finding]: ...
+
+
+def location_of(plan: PlanContent) -> str:
+    """Return the backup's path or URL, or "" if it was a stream."""
+    source = plan.archive["source"]
+    return source if "://" in source or Path(source).is_absolute() else ""
+
+
+def has_tar_commands(plan: PlanContent) -> bool:
+    """Whether version 0.9.0 or an earlier one wrote a plan. Its commands saved the sticky disks without a marker."""
+    return "clients" not in plan.live

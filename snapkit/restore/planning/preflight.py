@@ -32,6 +32,7 @@ from snapkit.restore.planning.node_findings import node_findings
 from snapkit.restore.planning.preflight_inputs import NO_ACLS, PreflightInputs, collect_inputs, release, settings_text
 from snapkit.restore.planning.replication import federation_findings, is_replicated
 from snapkit.restore.planning.token_checks import token_findings
+from snapkit.restore.sticky.markers import with_saves
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids
 
@@ -53,14 +54,15 @@ class Predicted(NamedTuple):
     jobs: tuple[JobEffect, ...]
 
 
-def predict(live: Snapshot, backup: Snapshot, *, is_secondary: bool = False) -> Predicted:
-    """Return the effects of a restore on the objects and on the jobs."""
+def predict(live: Snapshot, backup: Snapshot, *, is_secondary: bool = False, client: Client | None = None) -> Predicted:
+    """Return the effects of a restore on the objects and on the jobs. `client` tells which disks are saved."""
     changes = tuple(effects(live, backup))
     if is_secondary:
         changes = tuple(
             replace(each, is_replicated=is_replicated(each.table, each.key, live, backup)) for each in changes
         )
-    return Predicted(changes, job_effects(live, backup, changes, are_new_servers=are_new_servers(live, backup)))
+    jobs = job_effects(live, backup, changes, are_new_servers=are_new_servers(live, backup))
+    return Predicted(changes, jobs if client is None else with_saves(client, jobs))
 
 
 @phase("Running the preflight checks")
@@ -87,7 +89,8 @@ def run_checks(inputs: PreflightInputs, predicted: Predicted | None = None) -> R
         if live is not None:
             findings += [*_recovery_point(inputs, live, backup), *_clients(inputs, live, backup)]
             findings += [*_watchers(live, backup), *_unsaved(inputs)]
-            changes, on_jobs = predicted or predict(live, backup, is_secondary=inputs.is_secondary)
+            predicted = predicted or predict(live, backup, is_secondary=inputs.is_secondary, client=inputs.client)
+            changes, on_jobs = predicted
             has_unknown_clients = are_new_servers(live, backup) and has_ready_clients(backup)
             on_nodes += node_findings(on_jobs, has_unknown_clients=has_unknown_clients)
             findings += _effects(changes)

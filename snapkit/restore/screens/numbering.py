@@ -2,30 +2,57 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from snapkit._internal.display.text import counted
-from snapkit.restore.messages import SAVE_THE_DATA
+from snapkit.restore.messages import SAVE_THE_DATA, STICKY_LIMIT
+from snapkit.restore.planning.job_effect import JobEffect, unsaved_allocations
 from snapkit.restore.planning.plan_content import PlanContent, is_server
 from snapkit.restore.screens.lines import Line
 
 MAX_LISTED = 5  # clients in a step
 #: The steps on new servers. The manual has the same numbers.
 SAVE, RESTORE, RESTART_AGENTS, PUT_BACK, RESTART_JOBS = range(1, 6)
-#: On the old servers, a plan has numbered steps only for sticky data: stop the writes, save, and restore.
-AFTER_SAVED_DISKS = 4
+#: On the old servers, a plan has numbered steps only for sticky data. The outcome goes on after the upload.
+AFTER_SAVED_DISKS = 3
+AFTER_TAR_COMMANDS = 4  # The plans of version 0.9.0 also stopped the jobs.
 
 
 def numbered(number: int | str, text: str) -> Line:
     return Line(f"{number}. {text}", "item")
 
 
+def steps_on_old_servers(jobs: Sequence[JobEffect], upload: str) -> Iterator[Line]:
+    """Yield the steps for the screen of a plan or of a rollback that removes sticky disks."""
+    yield Line(f"{STICKY_LIMIT}.")
+    if unsaved_allocations(jobs):
+        yield from _save_step()
+    else:
+        yield numbered(SAVE, "Skip this step: no sticky disk is left to save.")
+    yield numbered(RESTORE, f"{upload} snapkit checks the save first.")
+    if any(job.gets_saved_data for job in jobs):
+        yield numbered(AFTER_SAVED_DISKS, "Put the saved data back, before you restart any agent.")
+        yield numbered(AFTER_SAVED_DISKS + 1, "Restart the lost jobs.")
+    yield from _way_back()
+
+
+def _save_step() -> Iterator[Line]:
+    text = "Save the sticky data. At a prompt, use another terminal. For sudo instead of root, set SSH_USER."
+    yield numbered(SAVE, text)
+    yield Line("save", "recipe")
+
+
+def _way_back() -> Iterator[Line]:
+    yield Line(f"If you save, and then decide against step {RESTORE}, undo the save with the script's `cancel`.")
+
+
 def steps_on_new_servers(plan: PlanContent) -> Iterator[Line]:
     """Yield the steps for the plan's screen."""
     yield Line("RESTART NO AGENT yet: that deletes its tasks' data.")
-    if any(job.possible_disks for job in plan.jobs):
-        yield numbered(SAVE, "Save the sticky data. At a prompt, use another terminal.")
-        yield Line("save", "recipe")
+    has_script = any(job.possible_disks or job.disks for job in plan.jobs)
+    if has_script:
+        yield Line(f"{STICKY_LIMIT}.")
+        yield from _save_step()
     else:
         jobs = "newer jobs" if plan.jobs else "jobs"  # The plan of an earlier version lists no jobs.
         yield numbered(SAVE, f"If {jobs} have sticky data, save it: {SAVE_THE_DATA}")
@@ -35,6 +62,8 @@ def steps_on_new_servers(plan: PlanContent) -> Iterator[Line]:
     yield numbered(RESTART_AGENTS, f"Restart the agents of {clients}.")
     yield numbered(PUT_BACK, "Put the saved data back.")
     yield numbered(RESTART_JOBS, "Restart the remaining jobs.")
+    if has_script:
+        yield from _way_back()
     has_system_job = any(job.type == "system" and job.may_be_replaced for job in plan.jobs)
     if has_system_job and any(is_server(name, plan.live) for name in names):
         text = (

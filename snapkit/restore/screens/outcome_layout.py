@@ -12,8 +12,7 @@ from typing import NamedTuple
 
 from snapkit._internal.display.html import plain_line, render
 from snapkit._internal.display.text import aligned, key_text, listed
-from snapkit.restore.screens.lines import Line, laid_out, with_recipe_file
-from snapkit.restore.sticky.disk_commands import to_paste
+from snapkit.restore.screens.lines import Line, laid_out
 
 JOB_COLUMNS = ("Job", "Now", "Next")
 MIN_CELL_WIDTH = 24
@@ -38,18 +37,18 @@ class OutcomeScreen:
     steps: Sequence[Line]
     commands: Sequence[str]  # the long ones, to which the steps refer
     closing: Sequence[Line]
-    restart_warning: str  # for a button or a prompt, if jobs wait for their data
+    restart_warning: str  # for a button or a prompt, if a restart would not wait for saved data
 
     def step_lines(self, file: Path | None) -> list[Line]:
-        """Return the steps. `file` has the long commands, and is named unless a step runs it."""
-        lines = with_recipe_file(self.steps, file)
-        if file is not None and not any(line.kind == "recipe" for line in self.steps):
+        """Return the steps. `file` has the long commands."""
+        lines = list(self.steps)
+        if file is not None:
             lines.append(Line(f"The commands are in {file}"))
         return lines
 
     def shown_commands(self, file: Path | None) -> list[str]:
         """Return the long commands, unless a file has them."""
-        return to_paste(self.commands) if file is None else []
+        return list(self.commands) if file is None else []
 
     def lines(self, *, file: Path | None = None, width: int = 0) -> list[str]:
         """Return the screen as text."""

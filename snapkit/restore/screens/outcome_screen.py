@@ -12,7 +12,8 @@ from snapkit.errors import as_sentence
 from snapkit.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, NODE_BLOCKED, Finding, by_kind
 from snapkit.restore.clients.job_findings import JOB_UNKNOWN, STILL_RESERVED
 from snapkit.restore.clients.job_goals import JobKey
-from snapkit.restore.messages import FOLLOW_STEPS, SWAP_TOKENS
+from snapkit.restore.clients.running_jobs import Workloads
+from snapkit.restore.messages import DELETE_THE_COPIES, FOLLOW_STEPS, SWAP_TOKENS
 from snapkit.restore.outcome.result import Outcome, findings_to_read
 from snapkit.restore.screens.lines import Line
 from snapkit.restore.screens.outcome_layout import OutcomeScreen
@@ -27,7 +28,7 @@ MAX_LISTED = 10  # findings of one check, and names in a sentence
 MAX_PLACES = 20  # in one line
 MIN_REPEATS = 4  # findings with one text, which then share a line
 INDEX = "check.index"
-#: These are no reason to interrupt the steps, so only the last outcome has them.
+#: These are no reason to interrupt the steps, so only the last outcome has them, or only the journal.
 LATER = (INDEX, STILL_RESERVED, "check.server-not-compared")
 _IN_ROWS = (JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE, JOB_UNKNOWN, BLOCKED)
 
@@ -51,8 +52,8 @@ def outcome_screen(replacement: Replacement, checked: Checked, outcome: Outcome,
         warnings=[*finding_lines(warnings), *_token_lines(outcome)],
         steps=[Line("Next:"), *steps.lines] if steps.lines else [],
         commands=steps.commands,
-        closing=list(_closing(outcome, findings)),
-        restart_warning=restart_warning(checked.waiting_for_data),
+        closing=list(_closing(outcome, findings, checked)),
+        restart_warning=restart_warning(checked.unchecked_data),
     )
 
 
@@ -80,6 +81,9 @@ def _result(replacement: Replacement, checked: Checked, outcome: Outcome) -> Ite
     unknown = sum(state == "unknown" for state in workloads.jobs.values())
     others = f", {unknown:,} unknown" if unknown else ""
     yield Line(f"{action} {running:,} of {counted(len(workloads.jobs), 'job')} running{version}{others}.")
+    if checked.arrivals:
+        arrived = sum(arrival.progress == "arrived" for arrival in checked.arrivals)
+        yield Line(f"Saved sticky disks that are in use again: {arrived:,} of {len(checked.arrivals):,}.")
     if workloads.maybe_newer:
         yield Line(f"{len(workloads.maybe_newer):,} may still run in a newer version, which Nomad does not list.")
     if not replacement.is_rollback and (raised := raised_index.about_raise(replacement.run.journal)):
@@ -138,24 +142,23 @@ def _token_lines(outcome: Outcome) -> Iterator[Line]:
         yield Line(SWAP_TOKENS, "command")
 
 
-def _closing(outcome: Outcome, findings: Sequence[Finding]) -> Iterator[Line]:
+def _closing(outcome: Outcome, findings: Sequence[Finding], checked: Checked) -> Iterator[Line]:
     if not outcome.next_steps:
         # The writes of a repair can hide that the indexes had decreased, and a rollback does not check them.
         if outcome.state_ok or any(finding.check == INDEX for finding in findings):
             yield Line("Later: restart proxies and autoscalers, which can miss changes now.")
-        for finding in findings:
-            if finding.check in LATER and finding.check != INDEX:
-                yield Line(f"Later: {_later(finding, outcome)}")
+        if checked.workloads is not None and any(finding.check == STILL_RESERVED for finding in findings):
+            yield Line(f"Later: {_still_reserved(checked.workloads)}")
+        if checked.arrivals and all(arrival.progress == "arrived" for arrival in checked.arrivals):
+            yield Line(f"Later: when the applications have confirmed their data, see {DELETE_THE_COPIES}")
         yield Line(f"Journal: {outcome.journal}, head {outcome.head}")
     if outcome.can_roll_back:  # without --confirm, so that the prompt names the data that it deletes
         yield Line("Undo:")
         yield Line(shell_line(["snapkit", "restore", "--rollback", outcome.journal]), "command")
 
 
-def _later(finding: Finding, outcome: Outcome) -> str:
-    if finding.check == STILL_RESERVED and outcome.workloads is not None:
-        dead = outcome.workloads.leftovers
-        nodes = listed(sorted({allocation.node_name for allocation in dead}), MAX_LISTED)
-        held = f"the ports and memory of {counted(len(dead), 'dead allocation')}"
-        return f"{held} stay reserved until an agent restart on {nodes}. {RESTART_AGENT.reference}"
-    return f"check that all servers have this state. {finding.message} {as_sentence(finding.advice)}"
+def _still_reserved(workloads: Workloads) -> str:
+    dead = workloads.leftovers
+    nodes = listed(sorted({allocation.node_name for allocation in dead}), MAX_LISTED)
+    held = f"the ports and memory of {counted(len(dead), 'dead allocation')}"
+    return f"{held} stay reserved until an agent restart on {nodes}. {RESTART_AGENT.reference}"

@@ -42,8 +42,12 @@ def _advice(job: JobKey, checked: Checked, workloads: Workloads, steps: StepList
     restart = steps.numbers.get("restart agents")
     if restart and (client_status.need_restart(checked) or workloads.jobs[job] == "unknown"):
         return _before_first_restart(job, checked, workloads, steps)
-    if job in checked.waiting_for_data:
+    if job in checked.unchecked_data:
         return WAITS_FOR_DATA
+    if job in checked.held_for_data:
+        return f"held back until step {steps.numbers['put data back']} has put its saved data in place"
+    if restart and checked.repair is not None and any(dead.job == job for dead in checked.repair.in_place):
+        return "has its data, and starts with the agent restart"
     if job in checked.outlasting:
         return "waiting for the newer task to stop"
     if workloads.jobs[job] in ("lost", "failed") and (checked.repair is None or job in checked.repair.held):
@@ -69,7 +73,7 @@ def _before_first_restart(job: JobKey, checked: Checked, workloads: Workloads, s
     if is_repaired_first and job not in checked.waiting_for_data:
         return f"starts at step {restart}, maybe beside its newer tasks"
     effect = f"DOWN ON ALL NODES after step {restart}" if is_system else f"stops at step {restart}"
-    if job in checked.waiting_for_data:
+    if job in checked.unchecked_data:
         effect += ", its DISK is DELETED unless saved"
     condition = "if it was released since: " if state == "unknown" else ""
     return f"{condition}{effect}; {_restarted_at(steps.numbers['repair'], job, workloads)}"

@@ -15,8 +15,6 @@ from snapkit.restore.screens.lines import Line, laid_out, with_recipe_file
 from snapkit.restore.screens.plan_table import JobTable
 from snapkit.restore.sticky.disk_commands import to_paste
 
-MAX_COMMANDS = 800  # characters. More would push the table off a terminal.
-MAX_COMMAND_LINES = 30  # in text for a file or a pipe
 MIN_CELL_WIDTH = 16
 GAP = 2  # between columns
 
@@ -34,21 +32,18 @@ class PlanScreen:
     relocations: Sequence[Line]  # what happens without the clients that are not connected
     warnings: Sequence[Line]
     steps: Sequence[Line]
-    commands: Sequence[str]  # those that keep the sticky data
+    commands: Sequence[str]  # the script that keeps the sticky data
     alternative: Sequence[Line]
     decision: str
     data_loss: str  # for a prompt: sentences that name the jobs whose sticky data is at risk
-
-    @property
-    def has_long_commands(self) -> bool:
-        return sum(map(len, self.commands)) > MAX_COMMANDS
+    unsaved_disks: frozenset[str]  # the allocations whose loss it names
 
     def lines(self, *, file: Path | None = None, all_commands: bool = False, width: int = 0) -> list[str]:
         """Return the screen as text.
 
         Args:
-            file: The file that has the commands. It is named in their place.
-            all_commands: Without a file, show the commands even if they are long.
+            file: The file that has the script.
+            all_commands: Without a file, show the script.
             width: Wrap sentences and cells at this column. Commands are never wrapped.
         """
         paragraphs = [
@@ -68,8 +63,8 @@ class PlanScreen:
         return lines[:-1]
 
     def fragment(self, file: Path | None = None) -> str:
-        """Return the screen as HTML. `file` has the commands, which are shown all the same."""
-        commands = to_paste(self.commands) if file is None else self.commands
+        """Return the screen as HTML. Without its `file`, the script is shown too."""
+        commands = to_paste(self.commands) if file is None else []
         return render("plan_screen.html", screen=self, steps=with_recipe_file(self.steps, file), commands=commands)
 
     def _table_lines(self, width: int) -> Iterator[str]:
@@ -85,12 +80,9 @@ class PlanScreen:
 
     def _step_lines(self, file: Path | None, all_commands: bool, width: int) -> list[str]:
         steps = list(laid_out(with_recipe_file(self.steps, file), width))
-        if not self.commands:
+        if not self.commands or file is not None:
             return steps
-        if file is not None:
-            return [*steps, f"The commands are in {file}"]
-        are_long = self.has_long_commands if width else len(self.commands) > MAX_COMMAND_LINES
-        if are_long and not all_commands:
+        if not all_commands:
             without_calls = [line for line in self.steps if line.kind != "recipe"]
             return [*laid_out(without_calls, width), remedy("disk_commands")]
         return [*steps, "", *to_paste(self.commands)]

@@ -8,19 +8,18 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from snapkit._internal.display.dates import format_time
-from snapkit._internal.display.shell import shell_line
-from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.display.text import counted, listed
 from snapkit._internal.remedies import remedy
 from snapkit.errors import as_sentence
 from snapkit.findings import COPY
-from snapkit.restore.messages import nomad_command
 from snapkit.restore.planning.impact import Effect
-from snapkit.restore.planning.job_effect import JobEffect
+from snapkit.restore.planning.job_effect import JobEffect, unsaved_allocations
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.node_findings import NEW_SERVERS
-from snapkit.restore.planning.plan_content import PlanContent
+from snapkit.restore.planning.plan_content import PlanContent, location_of
 from snapkit.restore.screens.lines import Line
-from snapkit.restore.screens.numbering import steps_on_new_servers
+from snapkit.restore.screens.numbering import steps_on_new_servers, steps_on_old_servers
+from snapkit.restore.screens.plan_alternative import alternative_lines
 from snapkit.restore.screens.plan_layout import PlanScreen
 from snapkit.restore.screens.plan_relocations import is_on_other_machines, plan_relocations, relocation_lines
 from snapkit.restore.screens.plan_table import JobTable, job_names, job_table
@@ -31,7 +30,7 @@ from snapkit.restore.screens.plan_warnings import (
     object_lines,
     warning_lines,
 )
-from snapkit.restore.sticky.disk_commands import save_commands, sticky_recipe
+from snapkit.restore.sticky.script import StickyScript
 
 MAX_LISTED = 5  # names in a step
 MAX_IN_PROMPT = 20  # jobs that lose data
@@ -40,14 +39,6 @@ _EXPECTED_IF_EMPTY = (
     *("preflight.other-cluster", "preflight.node-ghost", "preflight.watchers"),
     *("preflight.root-keys", "preflight.tokens", "preflight.policies"),
 )
-#: `recover` brings the objects of these tables back as they were. Tokens and roles would get new secrets and IDs.
-_RECOVERED_UNCHANGED = ("jobs", "variables", "namespaces", "node_pools", "acl_policies")
-#: Nomad's defaults, in client/gc.go. A snapshot has neither these settings nor the usage.
-_COLLECTED_AT_ONCE = (
-    "A client above a GC limit, such as 80% of its disk, deletes the data of stopped tasks: there, also save it before."
-)
-#: The errors that stop a restore, but not `recover`.
-_ONLY_OF_RESTORE = (DATA_LOST, "preflight.token-lost", "preflight.disk")
 
 
 def plan_screen(
@@ -61,7 +52,7 @@ def plan_screen(
         accept: The checks whose errors are shown as warnings.
         every_job: Give each job its own row.
     """
-    location = _location(plan)
+    location = location_of(plan)
     name = backup[0] if backup else Path(plan.archive["source"]).name  # a plan stores the absolute path
     backup = backup or [plan.archive["source"]]
     expected = expected_checks(plan)
@@ -72,14 +63,14 @@ def plan_screen(
     findings += not_shown(plan.report.finding_list, plan.jobs, plan.effects)
     findings = [finding for finding in findings if finding.check not in expected]
 
-    commands = _commands(plan.jobs)
-    steps = list(_steps(plan.jobs, "A rollback does not bring deleted disks back.", "Restore."))
+    steps = list(_agent_check(plan.jobs))
     if has_unknown_clients(plan):
         if is_on_other_machines(plan):
             steps.append(Line("Unless the backup's clients will connect to these servers, only step 2 applies."))
         steps += steps_on_new_servers(plan)
-    if any(job.possible_disks for job in plan.jobs):
-        commands = [*sticky_recipe(location, plan.archive["sha256"], plan.archive.get("clients", ())), *commands]
+    elif any(job.disks for job in plan.jobs):
+        steps += steps_on_old_servers(plan.jobs, "Restore.")
+    needs_script = any(job.possible_disks or job.unsaved_disks for job in plan.jobs)
     return PlanScreen(
         title=_title(plan, name),
         preface=list(_preface(plan)),
@@ -89,27 +80,37 @@ def plan_screen(
         rest=_rest(plan.jobs, table, objects.others, every_job),
         relocations=list(plan_relocations(plan, every_job=every_job)),
         warnings=[
+            *_older_disks(plan.jobs),
             *deployment_lines(plan.jobs),
             *objects.warnings,
             *warning_lines(findings, backup[0] if location else ""),
         ],
         steps=steps,
-        commands=commands,
-        alternative=list(_alternative(plan, backup if location else (), is_large=table.is_folded)),
+        commands=StickyScript.of_restore(plan).lines() if needs_script else (),
+        alternative=list(alternative_lines(plan, backup if location else (), is_large=table.is_folded)),
         decision=f"Blocked by {counted(len(blocking), 'error')}." if blocking else f"Plan: {_decision(plan)}",
-        data_loss=_data_loss(plan.jobs) or _data_loss_of_findings(plan),
+        data_loss=_data_loss(plan.jobs) if plan.jobs else _data_loss_of_findings(plan),
+        unsaved_disks=unsaved_allocations(plan.jobs),
     )
 
 
 def rollback_screen(
-    plan: PlanContent, address: str, saved: datetime | None, effects: Sequence[Effect], jobs: Sequence[JobEffect]
+    plan: PlanContent,
+    address: str,
+    saved: datetime | None,
+    effects: Sequence[Effect],
+    jobs: Sequence[JobEffect],
+    script: Sequence[str] = (),
 ) -> PlanScreen:
     """Return the screen for the rollback of a plan's restore. The effects are those of the rollback."""
     table = job_table(jobs)
     objects = object_lines(effects, jobs)
     preface = [Line("The current state, with its ACL tokens, is saved and then replaced.")]
     if any(finding.check == DATA_LOST for finding in plan.report.finding_list):
-        preface.append(Line("Disks that the restore deleted do NOT come back."))
+        preface.append(Line("Only those sticky disks come back that were saved for the restore."))
+    steps = list(_agent_check(jobs))
+    if any(job.disks for job in jobs):
+        steps += steps_on_old_servers(jobs, "Roll back.")
     when = f"{format_time(saved, seconds=False)} UTC, " if saved else ""
     return PlanScreen(
         title=f"Roll back {address} to {when}just before the restore",
@@ -120,22 +121,34 @@ def rollback_screen(
         rest=_rest(jobs, table, objects.others, can_unfold=False),
         relocations=list(relocation_lines(jobs, ())),
         warnings=[*_stopped_for_restore(plan, jobs), *deployment_lines(jobs), *objects.warnings],
-        steps=list(_steps(jobs, "Do steps 1 and 2 in another terminal.", "Roll back.")),
-        commands=_commands(jobs),
+        steps=steps,
+        commands=script if unsaved_allocations(jobs) else (),
         alternative=(),
         decision=f"Rollback: {_consequences(jobs, effects)}",
         data_loss=_data_loss(jobs),
+        unsaved_disks=unsaved_allocations(jobs),
     )
 
 
 def _stopped_for_restore(plan: PlanContent, jobs: Sequence[JobEffect]) -> Iterator[Line]:
-    """Warn about the jobs that the plan had the operator stop. The safety snapshot was saved after that."""
+    """Warn about the jobs that were stopped after the plan. The safety snapshot was saved after that."""
     writers = {job.key for job in plan.jobs if job.disks and job.running}
     names = job_names(jobs)
     if stopped := [names[job.key] for job in jobs if job.key in writers and job.ends and job.after == "stopped"]:
         text = (
             f"Stopped for the restore, so the rollback leaves them STOPPED, and can't put their data back: "
             f"{listed(stopped, MAX_IN_PROMPT)}. To keep their disks, deploy the newer versions instead of rolling back."
+        )
+        yield Line(text, "warning")
+
+
+def _older_disks(jobs: Sequence[JobEffect]) -> Iterator[Line]:
+    """Warn about the replicas that have two disks, of which the newer one wins."""
+    disks = [disk for job in jobs for disk in job.disks if disk.started_empty]
+    if names := [f"{disk.name} (on {disk.to_node or disk.node})" for disk in disks]:
+        text = (
+            f"These replicas got an empty disk after the backup, and may still have their earlier one: "
+            f"{listed(names, MAX_IN_PROMPT)}. `put-back` moves that aside for the newer disk, and prints where it is."
         )
         yield Line(text, "warning")
 
@@ -154,12 +167,6 @@ def expected_checks(plan: PlanContent) -> Collection[str]:
 
 def _is_empty_cluster(plan: PlanContent) -> bool:
     return plan.archive["cluster_id"] != plan.live["cluster_id"] and bool(plan.live.get("empty"))
-
-
-def _location(plan: PlanContent) -> str:
-    """Return the backup's path or URL, or "" if it was a stream."""
-    source = plan.archive["source"]
-    return source if "://" in source or Path(source).is_absolute() else ""
 
 
 def _title(plan: PlanContent, name: str) -> str:
@@ -222,13 +229,8 @@ def _few(names: Sequence[str], noun: str) -> str:
     return ", ".join(names) if len(names) <= MAX_LISTED else counted(len(names), noun)
 
 
-def _numbered(steps: Sequence[str]) -> list[Line]:
-    return [Line(f"{number}. {step}", "item") for number, step in enumerate(steps, 1)]
-
-
-def _steps(jobs: Sequence[JobEffect], heading: str, upload: str) -> Iterator[Line]:
-    """Yield what to do before the upload, for the effects that are certain."""
-    names = job_names(jobs)
+def _agent_check(jobs: Sequence[JobEffect]) -> Iterator[Line]:
+    """Name the agents that are certain to need a restart."""
     nodes: set[str] = set()
     for job in jobs:
         # The restart for a CSI claim is in a footnote.
@@ -236,67 +238,6 @@ def _steps(jobs: Sequence[JobEffect], heading: str, upload: str) -> Iterator[Lin
             nodes.update(job.agent_restart.nodes)
     if nodes:
         yield Line(f"Check that you can restart the agents of {_few(sorted(nodes), 'node')}.")
-    writers = [names[job.key] for job in jobs if job.disks]
-    if not writers:
-        return
-    yield Line(heading)
-    yield from _stop_step(_few(writers, "job"), _stop_commands(jobs))
-    save = f"2. Save {counted(sum(len(job.disks) for job in jobs), 'disk')}."
-    if any(job.waits_for_data for job in jobs):
-        save += f" {remedy('restart_no_job_yet')}"
-    yield Line(save, "item")
-    yield Line(f"3. {upload}", "item")
-
-
-def _stop_step(writers: str, commands: Sequence[str]) -> Iterator[Line]:
-    if not commands:
-        yield Line(f"1. Check that the tasks of {writers} have ended.", "item")
-        return
-    step = f"1. Stop the writes to {writers}, and let the tasks end. {_COLLECTED_AT_ONCE}"
-    if len(commands) > MAX_LISTED:
-        yield Line(f"{step} The commands begin with these stops.", "item")
-        return
-    yield Line(step, "item")
-    for command in commands:
-        yield Line(command, "command")
-
-
-def _stop_commands(jobs: Sequence[JobEffect]) -> list[str]:
-    writers = [job for job in jobs if job.disks and job.running]
-    return [nomad_command("job stop", job.id, namespace=job.namespace, detach=True) for job in writers]
-
-
-def _commands(jobs: Sequence[JobEffect]) -> list[str]:
-    """Return the commands that are too long for a step."""
-    stops = _stop_commands(jobs)
-    if len(stops) > MAX_LISTED:
-        return [*stops, "", *save_commands(jobs)]
-    return save_commands(jobs)
-
-
-def _alternative(plan: PlanContent, backup: Sequence[str], *, is_large: bool) -> Iterator[Line]:
-    """Point to `recover` if the cluster works. There is a command only if it reverts all that the restore would."""
-    is_copy = any(finding.check == COPY for finding in plan.report.finding_list)
-    is_disconnected = any(job.disconnected for job in plan.jobs)
-    # Servers that fell behind lack allocations that still run. `recover` would replace them, with empty disks.
-    is_behind = any(finding.check == "preflight.ahead" for finding in plan.report.finding_list)
-    if plan.has_new_servers or is_behind or is_copy or is_disconnected or plan.errors(_ONLY_OF_RESTORE):
-        return
-    effects = [effect for effect in plan.effects if effect.table != "scaling_policies"]  # A job has its policies.
-    effects = [effect for effect in effects if not effect.is_replicated]
-    runs_again = {job.key for job in plan.jobs if job.is_batch and job.after != "idle"}
-    objects = []
-    for effect in effects:
-        is_safe = effect.table != "jobs" or effect.key not in runs_again
-        if is_safe and effect.table in _RECOVERED_UNCHANGED and effect.happens != "goes away":
-            objects.append(key_text((effect.table, *effect.key)))
-    if not objects:
-        return
-    if backup and len(objects) == len(effects) <= MAX_LISTED:
-        yield Line("This would do, without a restore:")
-        yield Line(shell_line(["snapkit", "recover", *backup, *objects, "--overwrite"]), "command")
-    elif is_large or not any(job.definition == "goes away" for job in plan.jobs):  # `recover` deletes nothing.
-        yield Line(remedy("recover_some"))
 
 
 def _decision(plan: PlanContent) -> str:
@@ -343,7 +284,7 @@ def _consequences(jobs: Sequence[JobEffect], effects: Sequence[Effect]) -> str:
         parts.append("no running job stops")
     if starting := sum(job.starts_again for job in jobs):
         parts.append(f"{_subject(starting, 'job', 'start')} again")
-    if disks := sum(len(job.disks) for job in jobs):
+    if disks := len(unsaved_allocations(jobs)):
         parts.append(f"{counted(disks, 'sticky disk')} {'is' if disks == 1 else 'are'} DELETED unless saved")
 
     text = f"{', '.join(parts)}."
@@ -366,7 +307,7 @@ def _deleted(effects: Sequence[Effect]) -> str:
 def _data_loss(jobs: Sequence[JobEffect]) -> str:
     names = job_names(jobs)
     return _about_loss(
-        [names[job.key] for job in jobs if job.disks], [names[job.key] for job in jobs if job.possible_disks]
+        [names[job.key] for job in jobs if job.unsaved_disks], [names[job.key] for job in jobs if job.possible_disks]
     )
 
 
@@ -380,9 +321,8 @@ def _data_loss_of_findings(plan: PlanContent) -> str:
 def _about_loss(certain: Sequence[str], possible: Sequence[str]) -> str:
     sentences = []
     if certain:
-        sentences.append(f"It DELETES the sticky disks of {listed(certain, MAX_IN_PROMPT)}.")
+        sentences.append(f"It DELETES the sticky disks of {listed(certain, MAX_IN_PROMPT)}, unless you save them.")
     if possible:
         sentences.append(f"It may DELETE the sticky disks of {listed(possible, MAX_IN_PROMPT)}.")
-    if sentences:
         sentences.append("snapkit can't tell whether you saved them.")
     return " ".join(sentences)

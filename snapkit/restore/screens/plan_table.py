@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from string import ascii_lowercase
@@ -248,12 +248,17 @@ def _downtime_on_new_servers(job: JobEffect) -> Iterator[_Phrase]:
 
 
 def _disks(jobs: Sequence[JobEffect]) -> Iterator[_Phrase]:
-    if deleted := sum(len(job.disks) for job in jobs):
+    if deleted := sum(len(job.unsaved_disks) for job in jobs):
         text = f"DELETED: {_sticky_disks(deleted)}"
         if len(jobs) == 1:
-            nodes = sorted({disk.node for disk in jobs[0].disks})
+            nodes = sorted({disk.node for disk in jobs[0].unsaved_disks})
             text += f" on {listed(nodes, MAX_NAMES)}"
         yield _Phrase(text)
+    states = Counter(disk.save for job in jobs for disk in job.disks)
+    if states["saved"]:
+        yield _Phrase(f"saved: {_sticky_disks(states['saved'])}")
+    if states["gone"]:
+        yield _Phrase(f"gone already: {_sticky_disks(states['gone'])}")
     if possible := sum(len(job.possible_disks) for job in jobs):
         yield _Phrase(_sticky_disks(possible))
 

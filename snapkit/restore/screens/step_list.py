@@ -8,9 +8,11 @@ from itertools import groupby
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.remedies import remedy
 from snapkit.restore.clients.running_jobs import OperatorStep, StepKind
+from snapkit.restore.planning.plan_content import has_tar_commands
 from snapkit.restore.screens.lines import Line
 from snapkit.restore.screens.numbering import (
     AFTER_SAVED_DISKS,
+    AFTER_TAR_COMMANDS,
     PUT_BACK,
     RESTART_AGENTS,
     RESTART_JOBS,
@@ -21,7 +23,7 @@ from snapkit.restore.screens.numbering import (
 from snapkit.restore.state import client_status
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
-from snapkit.restore.sticky.disk_commands import NodeCommand, caption, node_blocks, sticky_recipe
+from snapkit.restore.sticky.disk_commands import NodeCommand, caption, node_blocks
 
 MAX_COMMAND = 200  # characters on the screen
 MAX_LISTED = 10  # nodes in a step
@@ -40,15 +42,13 @@ class StepList:
     """
 
     def __init__(self, replacement: Replacement, checked: Checked, steps: Sequence[OperatorStep]) -> None:
+        self._replacement = replacement
         self.lines: list[Line] = []
         self.commands: list[str] = []
         self.numbers: dict[StepKind, str] = {}
         self.first = self.next = _first_number(replacement, checked, steps)
         groups = list(_grouped(steps))
         kinds = [group[0].kind for group in groups]
-        if "put data back" in kinds:
-            begun = replacement.run.begun
-            self.commands += sticky_recipe(begun.source, begun.archive, checked.clients.values())
         if replacement.has_new_servers and self.first == RESTART_AGENTS and "repair" in kinds:
             end = kinds.index("repair")
             self._add_planned(groups[:end], groups[end][0])
@@ -81,12 +81,13 @@ class StepList:
         if step.kind == "save data":
             self.lines += [
                 Line(f"If you have skipped step {SAVE}, save the sticky data NOW:", "warning"),
-                Line("save", "recipe"),
+                Line(self._replacement.sticky_script.command("save"), "command"),
             ]
         elif step.kind == "caveat":
             self.lines.append(Line(step.text, "warning"))
-        elif step.kind == "put data back":
-            self.lines += [numbered(number, "Put the saved data back:"), Line("put-back", "recipe")]
+        elif step.kind == "put data back" and not step.command:
+            command = self._replacement.sticky_script.command("put-back")
+            self.lines += [numbered(number, "Put the saved data back:"), Line(command, "command")]
         elif step.kind == "unpack":
             nodes = listed(sorted({each.node for each in group}), MAX_LISTED)
             blocks = node_blocks(NodeCommand(each.node, each.command) for each in group)
@@ -114,11 +115,14 @@ def _grouped(steps: Sequence[OperatorStep]) -> Iterator[list[OperatorStep]]:
 def _first_number(replacement: Replacement, checked: Checked, steps: Sequence[OperatorStep]) -> int:
     """Return where the list goes on. A repair ends the previous list, and a mere check repeats it."""
     if replacement.has_new_servers:
-        if client_status.need_restart(checked) or any(step.kind == "put data back" for step in steps):
+        kinds = [step.kind for step in steps]
+        # The plan's numbers don't fit a list that restarts agents after the data is back.
+        repeats_plan = "put data back" in kinds and kinds[kinds.index("put data back") + 1] == "repair"
+        if client_status.need_restart(checked) or repeats_plan:
             return RESTART_AGENTS
         after_plan = RESTART_AGENTS
     else:
-        after_plan = AFTER_SAVED_DISKS if _has_deleted_disks(replacement, checked) else 1
+        after_plan = _after_plan_on_old_servers(replacement)
     earlier = replacement.done_since_upload("end")
     if not earlier:
         return after_plan
@@ -127,7 +131,10 @@ def _first_number(replacement: Replacement, checked: Checked, steps: Sequence[Op
     return earlier[-1].details.get("next_step", after_plan)
 
 
-def _has_deleted_disks(replacement: Replacement, checked: Checked) -> bool:
+def _after_plan_on_old_servers(replacement: Replacement) -> int:
+    plan = replacement.run.plan
     if replacement.is_rollback:  # Its screen is not stored.
-        return any(finding.check == "check.data-lost" for finding in checked.report.finding_list)
-    return any(job.disks for job in replacement.run.plan.jobs)
+        return 1 if replacement.disk_record is None else AFTER_SAVED_DISKS
+    if not any(job.disks for job in plan.jobs):
+        return 1
+    return AFTER_TAR_COMMANDS if has_tar_commands(plan) else AFTER_SAVED_DISKS

@@ -30,7 +30,7 @@ from snapkit.client.upload_result import last_writes
 from snapkit.diff.compare import compare
 from snapkit.diff.result import Changes
 from snapkit.errors import SnapshotError, as_sentence
-from snapkit.findings import CLIENT_IGNORES, JOB_DOWN, JOB_FAILED, JOB_LOST, SEVERITIES, Finding, Report
+from snapkit.findings import CLIENT_IGNORES, JOB_DATA, JOB_DOWN, JOB_FAILED, JOB_LOST, SEVERITIES, Finding, Report
 from snapkit.restore.clients.client_probe import Probed, wait_for_connections
 from snapkit.restore.clients.job_findings import job_findings
 from snapkit.restore.clients.job_goals import Goals, JobKey
@@ -48,6 +48,7 @@ from snapkit.restore.planning.replication import is_replicated
 from snapkit.restore.planning.token_checks import way_to_access
 from snapkit.restore.state.absent_clients import stranded_jobs
 from snapkit.restore.state.collected import Collected
+from snapkit.restore.sticky.arrival import Arrival
 from snapkit.snapshot import Snapshot
 
 BLOCKED = "check.blocked"
@@ -75,15 +76,27 @@ class Checked:
     silent: Collection[str] = ()  # the IDs of those that were not connected before the restore, and do not respond
     orphans: Sequence[Orphan] = ()
     blocked: Sequence[JobKey] = ()  # the jobs that have a blocked evaluation, and had none in the snapshot
-    waiting_for_data: Collection[JobKey] = ()  # the jobs whose saved sticky data has to be put back first
+    arrivals: Sequence[Arrival] = ()  # of the saved disks
+    unchecked_data: Collection[JobKey] = ()  # the jobs that may have saved data to put back, which snapkit can't see
     newer: Mapping[JobKey, NewerTask] = field(default_factory=dict)  # the lost jobs that clients may still be stopping
     outlasting: Collection[JobKey] = ()  # the jobs that were not restarted, because that took too long
+
+    @property
+    def held_for_data(self) -> set[JobKey]:
+        """The jobs with a replica that no repair restarts, because its saved disk is not in place."""
+        return {arrival.job for arrival in self.arrivals if arrival.progress == "waiting"}
+
+    @property
+    def waiting_for_data(self) -> set[JobKey]:
+        """The jobs whose sticky data has to be put back before they are restarted."""
+        return self.held_for_data.union(self.unchecked_data)
 
     @property
     def verdict(self) -> str:
         """The verdict of the report. It counts the jobs that are not running as their summary does."""
         errors = {finding.check for finding in self.report.finding_list if finding.severity == "error"}
-        is_about_jobs = CLIENT_IGNORES not in errors and not errors.isdisjoint((JOB_LOST, JOB_FAILED, JOB_DOWN))
+        has_worse_error = CLIENT_IGNORES in errors or JOB_DATA in errors
+        is_about_jobs = not has_worse_error and not errors.isdisjoint((JOB_LOST, JOB_FAILED, JOB_DOWN))
         if self.workloads is None or not self.report.state_ok or not is_about_jobs:
             return self.report.verdict
         problems = []

@@ -1,4 +1,4 @@
-"""Finds the journal of a restore that was interrupted, for an operator who runs the same command again."""
+"""Finds the journal of a restore that is not finished, for an operator who begins another one."""
 
 from __future__ import annotations
 
@@ -8,12 +8,17 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
+from snapkit._internal.display.shell import shell_line
+from snapkit._internal.display.text import listed
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError
+from snapkit.restore.clients.stubs import list_allocations, should_run
 from snapkit.restore.journal import CHANGED_NOTHING, State, newest_restore, read, state_of
-from snapkit.restore.planning.plan import Plan
+from snapkit.restore.planning.plan import Plan, RestoreError
 from snapkit.restore.planning.preflight_inputs import live_server_ids
+from snapkit.restore.sticky.disk_list import SavedDisk, read_record
 
+MAX_LISTED = 10  # replicas in a message
 _UNFINISHED = ("uploading", "uploaded", "rolling back")
 
 
@@ -24,6 +29,7 @@ class EarlierRestore(NamedTuple):
     plan: Plan
     state: State
     uploaded: datetime  # the time of its last upload, which can be that of its rollback
+    disks: list[SavedDisk]  # those that have yet to be handed over after that upload
 
 
 def find_interrupted(client: Client, journal: Path) -> EarlierRestore | None:
@@ -31,11 +37,36 @@ def find_interrupted(client: Client, journal: Path) -> EarlierRestore | None:
     restores = list(_earlier_restores(journal))
     if not any(restore.state in _UNFINISHED for restore in restores):
         return None
+    latest = _latest_of_cluster(client, restores)
+    return latest if latest is not None and latest.state in _UNFINISHED else None
+
+
+def require_no_held_jobs(client: Client, journal: Path) -> None:
+    """Raise an error if replicas still wait for the disks that were saved for the cluster's latest restore.
+
+    Nomad lists them as running, so another plan would not know of their data.
+    """
+    restores = list(_earlier_restores(journal))
+    if journal.parent.resolve() != Path.cwd():
+        restores += _earlier_restores(Path(journal.name))
+    if not any(restore.disks for restore in restores):
+        return
+    latest = _latest_of_cluster(client, restores)
+    if latest is None:
+        return
+    running = {stub["ID"] for stub in list_allocations(client) if should_run(stub)}
+    if held := [disk.name for disk in latest.disks if disk.target in running]:
+        names = listed(held, MAX_LISTED)
+        message = f"The last restore has not finished handing the saved sticky data to {names}. Nothing was sent."
+        resume = shell_line(["snapkit", "restore", "--resume", str(latest.journal)])
+        advice = f"`{resume}` lists the steps that finish it. With `--restart-job JOB`, a job goes without its data."
+        raise RestoreError(message, "", advice)
+
+
+def _latest_of_cluster(client: Client, restores: list[EarlierRestore]) -> EarlierRestore | None:
     servers = live_server_ids(client)
-    for restore in sorted(restores, key=lambda restore: restore.uploaded, reverse=True):
-        if _is_for(restore.plan, servers, client.address):
-            return restore if restore.state in _UNFINISHED else None
-    return None
+    own = [restore for restore in restores if _is_for(restore.plan, servers, client.address)]
+    return max(own, key=lambda restore: restore.uploaded, default=None)
 
 
 def was_prompted(journal: Path) -> bool:
@@ -54,7 +85,9 @@ def _earlier_restores(journal: Path) -> Iterator[EarlierRestore]:
             state = state_of(entries)
             if uploads and state not in CHANGED_NOTHING:
                 plan = Plan.from_json(entries[0].details.get("plan"))
-                yield EarlierRestore(path, plan, state, datetime.fromisoformat(uploads[-1].time))
+                record = read_record(entries, is_rollback=state in ("rolling back", "rolled back"))
+                uploaded = datetime.fromisoformat(uploads[-1].time)
+                yield EarlierRestore(path, plan, state, uploaded, record.pending if record else [])
 
 
 def _is_for(plan: Plan, servers: frozenset[str], address: str) -> bool:

@@ -17,6 +17,7 @@ from snapkit.restore.options import Options, RestoreOptions
 from snapkit.restore.planning.confirmation import confirms_restore
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError, Plan, PlanChangedError, RestoreError
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal, require_cluster_of_plan
+from snapkit.restore.state.interrupted import require_no_held_jobs
 from snapkit.restore.state.raised_index import require_raisable
 from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.state.rollback import require_old_state
@@ -46,6 +47,7 @@ def begin(
     if options.raise_index:
         require_raisable(plan)
     require_cluster_of_plan(client, plan)
+    require_no_held_jobs(client, Path(journal))
     with RereadableSource(src) as source:
         if source.sha256 != plan.archive["sha256"]:
             raise PlanChangedError(

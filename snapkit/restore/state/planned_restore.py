@@ -12,11 +12,11 @@ from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import listed
 from snapkit._internal.files import temporary_name
 from snapkit._internal.remedies import remedy
-from snapkit.archive import RereadableSource
 from snapkit.client.transfer import Saved
 from snapkit.errors import SourceError, as_sentence
 from snapkit.findings import Finding, Report
 from snapkit.restore.planning.impact import effects
+from snapkit.restore.planning.node_effects import DATA_LOST, job_effects
 from snapkit.restore.planning.plan import Plan, PlanChangedError, RestoreError, plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
 from snapkit.restore.state.after_restore import Checked
@@ -24,6 +24,8 @@ from snapkit.restore.state.planned_stops import stopped_as_planned, without_obje
 from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.run_context import RestoreRun
 from snapkit.restore.state.safety_save import details_of
+from snapkit.restore.sticky.markers import with_saves
+from snapkit.restore.sticky.save_check import check_restore
 from snapkit.snapshot import Snapshot, open_snapshot
 
 
@@ -64,13 +66,15 @@ def confirm_plan_and_save(replacement: Replacement) -> dict[str, Any]:
     run = replacement.run
     if run.journal.state == "uploading":  # An earlier process has done both.
         with run.find_client().snapshot() as state:
-            return _require_planned_effects(run, state, replacement.sent)
+            details = _require_planned_effects(run, state, replacement.sent)
+            _check_disks_again(replacement, state)
+            return details
     if not run.safety:
-        live = _repeat_preflight(run, replacement.target)
+        live = _repeat_preflight(replacement)
         run.journal.write("safety-save", "done", refused=run.begun.refused_safety)
         return live
     if run.journal.last("safety-save", "done") is not None:  # by an earlier process
-        _repeat_preflight(run, replacement.target)
+        _repeat_preflight(replacement)
     elif (checked := _check_and_save(run, replacement)) is not None:
         return checked
     with open_snapshot(run.safety) as state:  # this is not the state that the preflight checks read
@@ -89,22 +93,23 @@ def _check_and_save(run: RestoreRun, replacement: Replacement) -> dict[str, Any]
                 downloaded = run.clients[0].save(path, overwrite=True)
             return open_snapshot(downloaded.path) if downloaded else run.clients[0].snapshot()
 
-        live = _repeat_preflight(run, replacement.target, download)
+        live = _repeat_preflight(replacement, download)
         replacement.saved.save(run.find_client(), run.safety, downloaded)
     return live if downloaded else None
 
 
-def _repeat_preflight(
-    run: RestoreRun, backup: RereadableSource, download: Callable[[], Snapshot] | None = None
-) -> dict[str, Any]:
+def _repeat_preflight(replacement: Replacement, download: Callable[[], Snapshot] | None = None) -> dict[str, Any]:
     """Raise an error if the plan has changed or has errors. Return the details of the current state."""
-    with run.journal.step("preflight") as details:
-        options = replace(run.options, folder=Path(run.safety or run.journal.path).parent)
-        with collect_inputs(run.clients[0], backup, options, download) as inputs:
-            current_plan = plan_from(inputs)
-            assert inputs.live is not None  # otherwise there is no plan
-            live = details_of(inputs.live, run.journal)
-            change = _change_since_plan(run, current_plan, inputs.live)
+    run = replacement.run
+    options = replace(run.options, folder=Path(run.safety or run.journal.path).parent)
+    with (
+        run.journal.step("preflight") as details,
+        collect_inputs(run.clients[0], replacement.target, options, download) as inputs,
+    ):
+        current_plan = plan_from(inputs)
+        assert inputs.live is not None  # otherwise there is no plan
+        live = details_of(inputs.live, run.journal)
+        change = _change_since_plan(run, current_plan, inputs.live)
         details["summary"] = current_plan.report.summary
         details["plan_id"] = current_plan.id
         details["autopilot"] = current_plan.live["autopilot"]
@@ -112,11 +117,21 @@ def _repeat_preflight(
         is_same_cluster = current_plan.live["cluster_id"] == run.plan.live["cluster_id"]
         if change and not (is_same_cluster and run.options.allow_changes):
             raise change
+        errors = current_plan.errors([*run.accepted, DATA_LOST])
+        errors = errors or check_restore(replacement, current_plan.jobs, inputs.live)
         if run.accepts:
             details["accepted"] = sorted(run.accepted)
-        if errors := current_plan.errors(run.accepted):
-            raise _preflight_error(current_plan.report, errors)
+        if errors:
+            raise preflight_error(current_plan.report, errors)
     return live
+
+
+def _check_disks_again(replacement: Replacement, live: Snapshot) -> None:
+    """Raise an error if a sticky disk is no longer saved when an interrupted upload is repeated."""
+    run = replacement.run
+    jobs = with_saves(run.find_client(), job_effects(live, replacement.sent, ()))
+    if errors := check_restore(replacement, jobs, live):
+        raise preflight_error(replace(run.plan.report, finding_list=tuple(errors)), errors)
 
 
 def _require_planned_effects(run: RestoreRun, live: Snapshot, backup: Snapshot) -> dict[str, Any]:
@@ -143,7 +158,7 @@ def _verdict(run: RestoreRun, checked: Checked) -> str:
     return f"{event}, but the backup was applied. {checked.verdict}"
 
 
-def _preflight_error(report: Report, errors: Sequence[Finding]) -> PreflightError:
+def preflight_error(report: Report, errors: Sequence[Finding]) -> PreflightError:
     first = errors[0]
     message = f"{first.check}: {as_sentence(first.message)}"
     if len(errors) > 1:

@@ -1,4 +1,4 @@
-"""Recognizes the stops that a plan asks for, so that they do not count as changes since the plan."""
+"""Lets a script stop the jobs with sticky disks after the plan, as the plans of version 0.9.0 asked it to."""
 
 from __future__ import annotations
 

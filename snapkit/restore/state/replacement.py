@@ -8,9 +8,9 @@ state, or `unreadable`.
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from functools import cached_property, partial
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Literal, Self, TypeAlias
 
@@ -22,9 +22,12 @@ from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
 from snapkit.client.upload_result import PAUSE, StateOrigin, detect_state, is_rejection, wait_for_snapshot
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.restore.journal import JournalEntry, newest_restore
+from snapkit.restore.planning.node_effects import client_names
 from snapkit.restore.planning.plan import RestoreError
 from snapkit.restore.state.run_context import RestoreRun
 from snapkit.restore.state.safety_save import SafetySave
+from snapkit.restore.sticky.disk_list import DiskRecord, read_record, write_record
+from snapkit.restore.sticky.script import StickyScript
 from snapkit.snapshot import Snapshot, open_snapshot
 
 REPLICATION_TIMEOUT = 5.0  # seconds for a follower to receive the restored state from the leader
@@ -62,10 +65,11 @@ class Replacement:
     def __exit__(self, *_: object) -> None:
         self._stack.close()
 
-    def send(self, live: Mapping[str, Any]) -> None:
+    def send(self, live: Mapping[str, Any], last_check: Callable[[], object]) -> None:
         """Upload the snapshot, and return once the cluster has applied it.
 
         `live` is recorded in the journal: the Raft index of the old state, and each client's running allocations.
+        `last_check` can abort the upload with an error, just before its last bytes.
         """
         journal = self.run.journal
         options = self.run.options
@@ -73,6 +77,11 @@ class Replacement:
         step = f"{self.prefix}upload"
         description = "the safety save" if self.is_rollback else "archive"
         journal.write(step, "begun", what=description, **live)
+
+        def before_end() -> None:
+            self.saved.save_again(client)
+            last_check()
+
         started = time.monotonic()
         error = None
         try:
@@ -82,7 +91,7 @@ class Replacement:
                 progress=options.progress,
                 identity=self._identity,
                 wait=0,  # `_resolve_ambiguous_upload()` does this
-                before_end=partial(self.saved.save_again, client),
+                before_end=before_end,
             )
         except SnapshotError as caught:
             error = caught
@@ -248,3 +257,19 @@ class Replacement:
         plan = self.run.plan
         known_states = (plan.live, plan.archive, self.saved.details)
         return max(int(state.get("index") or 0) for state in known_states)
+
+    # -- sticky disks
+
+    @cached_property
+    def sticky_script(self) -> StickyScript:
+        run = self.run
+        if self.is_rollback:
+            return StickyScript.of_rollback(run.safety, run.journal.path, client_names(self.sent))
+        return StickyScript.of_restore(run.plan, run.journal.path)
+
+    @property
+    def disk_record(self) -> DiskRecord | None:
+        return read_record(self.run.journal.entries, is_rollback=self.is_rollback)
+
+    def record_disks(self, record: DiskRecord) -> None:
+        write_record(self.run.journal, record, is_rollback=self.is_rollback)

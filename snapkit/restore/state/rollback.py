@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.remedies import remedy
@@ -13,23 +13,27 @@ from snapkit.archive import RereadableSource
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.errors import SnapshotError
+from snapkit.findings import Report
 from snapkit.restore.clients.client_probe import wait_for_connections
 from snapkit.restore.clients.stubs import list_allocations, should_run
-from snapkit.restore.journal import newest_restore
+from snapkit.restore.journal import newest_restore, read
 from snapkit.restore.planning.confirmation import confirms_rollback
 from snapkit.restore.planning.impact import Effect, effects
-from snapkit.restore.planning.node_effects import job_effects
+from snapkit.restore.planning.job_effect import JobEffect
+from snapkit.restore.planning.node_effects import client_names, job_effects
 from snapkit.restore.planning.plan import ConfirmationError, Plan, RestoreError, RollbackPrompt
-from snapkit.restore.planning.preflight import Predicted
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.screens.plan_layout import PlanScreen
 from snapkit.restore.screens.plan_screen import rollback_screen
 from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.planned_restore import preflight_error
 from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.run_context import RestoreRun
 from snapkit.restore.state.safety_save import details_of, unused_path
 from snapkit.restore.state.state_check import compare_named_servers
-from snapkit.restore.sticky.disk_commands import write_beside
+from snapkit.restore.sticky.save_check import check_rollback
+from snapkit.restore.sticky.script import StickyScript
+from snapkit.restore.sticky.undo_disks import inherited_record, undo_effects
 from snapkit.snapshot import Snapshot, open_snapshot
 
 MAX_LISTED = 10  # objects named in an error message
@@ -71,7 +75,18 @@ def confirm_and_save(replacement: Replacement, confirm: str | None) -> dict[str,
     require_cluster_of_journal(run.find_client(), run.plan, run.journal.path, run.safety)
     refuse_empty_state(run.find_client(), run.plan, replacement.sent)
     _begin(replacement, confirm, saved)
-    return _save_current_state(run, replacement, saved)
+    details = _save_current_state(run, replacement, saved)
+    _require_saved_disks(replacement, replacement.states["before"] if details else None)
+    return details
+
+
+def _require_saved_disks(replacement: Replacement, live: Snapshot | None) -> None:
+    try:
+        if errors := check_rollback(replacement, live):
+            raise preflight_error(Report(replacement.run.safety, tuple(errors), levels=("preflight",)), errors)
+    except SnapshotError:
+        replacement.run.journal.repeat_end()
+        raise
 
 
 def describe_result(replacement: Replacement, checked: Checked) -> str:
@@ -142,19 +157,24 @@ def _begin(replacement: Replacement, confirm: str | None, saved: Path) -> None:
     run.journal.write("rollback", "begun", confirmed=run.plan.confirmation, **prompted)
 
 
-def preview(client: Client, plan: Plan, before: Snapshot) -> tuple[PlanScreen, Predicted]:
-    """Return what a rollback to the state from before a plan's restore would do now."""
+class Preview(NamedTuple):
+    """What a rollback would do now."""
+
+    screen: PlanScreen
+    script: Path | None  # the file that saves the sticky disks, if one has to be saved
+    effects: tuple[Effect, ...]
+    jobs: tuple[JobEffect, ...]
+
+
+def preview(client: Client, plan: Plan, journal: Path, safety: str, before: Snapshot) -> Preview:
+    """Predict the rollback of a plan's restore, and write its script. `before` is the opened file `safety`."""
     with client.snapshot() as live:
         changes = tuple(effects(live, before))
         jobs = job_effects(live, before, changes)
-    return rollback_screen(plan, client.address, before.meta.created, changes, jobs), Predicted(changes, jobs)
-
-
-def write_commands(journal: Path, screen: PlanScreen) -> Path | None:
-    """Write the commands that save the disks. The file of the restore's own commands stays."""
-    if not screen.commands:
-        return None
-    return write_beside(journal.with_name(f"{journal.stem}-rollback.jsonl"), screen.commands)
+        script = StickyScript.of_rollback(safety, journal, client_names(live))
+    jobs = undo_effects(client, jobs, inherited_record(read(journal), before), before)
+    screen = rollback_screen(plan, client.address, before.meta.created, changes, jobs, script.lines())
+    return Preview(screen, script.write() if screen.commands else None, changes, jobs)
 
 
 def _not_confirmed(replacement: Replacement, confirm: str | None, saved: Path) -> ConfirmationError:
@@ -166,13 +186,13 @@ def _not_confirmed(replacement: Replacement, confirm: str | None, saved: Path) -
     screen = None
     file = None
     try:
-        screen, predicted = preview(run.find_client(), run.plan, replacement.sent)
+        screen, file, changes, _ = preview(run.find_client(), run.plan, run.journal.path, run.safety, replacement.sent)
     except SnapshotError:
         sentences.append("Its effects are unknown, because the state of the cluster can't be read.")
     else:
-        sentences += [screen.decision, _about_newer_writes(run.plan, predicted.effects), screen.data_loss]
-        if file := write_commands(run.journal.path, screen):
-            sentences.append(f"The commands that save them are in {file}.")
+        sentences += [screen.decision, _about_newer_writes(run.plan, changes), screen.data_loss]
+        if screen.unsaved_disks:
+            sentences.append(f"To save them, run `{replacement.sticky_script.command('save')}`.")
     sentences.append(f"The current state will be saved to {saved} first.")
     error = ConfirmationError(" ".join(filter(None, sentences)), "", remedy("confirm", text=run.plan.confirmation))
     error._prompt = RollbackPrompt(run.plan.confirmation, screen, file)

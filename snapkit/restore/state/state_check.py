@@ -88,7 +88,8 @@ def _deleted_data(replacement: Replacement) -> Iterator[Finding]:
     is_accepted = DATA_LOST in replacement.run.accepted and not replacement.is_rollback
     was_reported = bool(replacement.done_since_upload("end"))
     if before is not None and not is_accepted and not was_reported:
-        yield from deleted_data(before, replacement.sent)
+        record = replacement.disk_record
+        yield from deleted_data(before, replacement.sent, record.checked if record else ())
 
 
 def _unsaved_writes(replacement: Replacement) -> Iterator[Finding]:

@@ -1,4 +1,4 @@
-"""Finds the jobs that wait for their saved sticky data, and warns about those that a repair has restarted."""
+"""Warns about the sticky disks that snapkit can't check: it knows of no save, or version 0.9.0 wrote the commands."""
 
 from __future__ import annotations
 
@@ -7,41 +7,61 @@ from collections.abc import Collection, Iterator
 from itertools import dropwhile
 
 from snapkit._internal.display.text import key_text, listed
-from snapkit.findings import Finding
-from snapkit.restore.clients.job_findings import DATA_NOT_BACK
+from snapkit.findings import JOB_DATA, Finding
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.messages import CHECKS
-from snapkit.restore.planning.node_effects import LateDisk, late_disks
+from snapkit.restore.planning.node_effects import RemovedDisk, removed_disks
+from snapkit.restore.planning.plan_content import has_tar_commands
 from snapkit.restore.state.replacement import Replacement
 
 
-def disks_to_unpack(replacement: Replacement, dead: Collection[Allocation]) -> list[LateDisk]:
-    """Return the disks that the operator was told to save, and that these allocations get only after the upload."""
-    replaced = replacement.states.get("before") if dead else None
+def without_saved_disk(replacement: Replacement, dead: Collection[Allocation]) -> list[Allocation]:
+    """Return the allocations for which the journal has no saved disk."""
+    record = replacement.disk_record
+    targets = {disk.target for disk in record.disks} if record else set()
+    return [allocation for allocation in dead if allocation.id not in targets]
+
+
+def disks_to_unpack(replacement: Replacement, dead: Collection[Allocation]) -> list[RemovedDisk]:
+    """Return the disks that an earlier version had the operator save with tar, and unpack only after the upload."""
+    if not _was_saved_with_tar(replacement):
+        return []
+    return [disk for disk in _unsaved_disks(replacement, dead) if disk.is_late]
+
+
+def _was_saved_with_tar(replacement: Replacement) -> bool:
+    if replacement.is_rollback:  # Its screen is not stored.
+        return replacement.disk_record is None
+    return has_tar_commands(replacement.run.plan)
+
+
+def _unsaved_disks(replacement: Replacement, dead: Collection[Allocation]) -> list[RemovedDisk]:
+    heirs = {allocation.id for allocation in without_saved_disk(replacement, dead)}
+    replaced = replacement.states.get("before") if heirs else None
     if replaced is None:
         return []
-    heirs = {allocation.id for allocation in dead}
-    return [disk for disk in late_disks(replaced, replacement.sent) if disk.heir in heirs]
+    return [disk for disk in removed_disks(replaced, replacement.sent) if disk.heir in heirs]
 
 
 def jobs_to_put_back(replacement: Replacement, dead: Collection[Allocation]) -> list[JobKey]:
-    """Return the sticky jobs whose newer data the operator has to put back, because new servers can't find it."""
-    if not dead or not replacement.has_new_servers:
+    """Return the sticky jobs that may have saved data on new servers, if there is no list that would say so."""
+    if not dead or not replacement.has_new_servers or replacement.disk_record is not None:
         return []
     # A repair that follows an outcome comes after this step, even if it has left an allocation for the next one.
     left: set[str] = set()
     entries = replacement.done_since_upload("end", "restart-lost")
     for entry in dropwhile(lambda entry: entry.step != "end", entries):
         left.update(entry.details.get("left", ()))
-    return _sticky_jobs(replacement, [allocation for allocation in dead if allocation.id not in left])
+    return sticky_jobs(replacement, [allocation for allocation in dead if allocation.id not in left])
 
 
-def _sticky_jobs(replacement: Replacement, allocations: Collection[Allocation]) -> list[JobKey]:
-    jobs = {allocation.job for allocation in allocations}
-    return [job for job in sorted(jobs) if saved_traits(replacement.sent, job).is_sticky]
+def sticky_jobs(replacement: Replacement, allocations: Collection[Allocation]) -> list[JobKey]:
+    """Return the jobs of those allocations whose groups have a sticky disk."""
+    groups = {(allocation.job, allocation.group) for allocation in allocations}
+    return sorted({job for job, group in groups if group in saved_traits(replacement.sent, job).sticky_groups})
 
 
 def waiting_for_data(replacement: Replacement, workloads: Workloads) -> set[JobKey]:
@@ -60,16 +80,27 @@ def restart_warning(jobs: Collection[JobKey]) -> str:
 
 
 def data_warnings(replacement: Replacement, repair: Repair) -> Iterator[Finding]:
-    """Name the saved copy of each restarted job that had waited for its data. Nomad does not show whether it got it."""
+    """Warn about each restarted job that may lack its newer data, and name its saved copy if there may be one."""
     copies = defaultdict(list)
-    for disk in disks_to_unpack(replacement, repair.replaced):
-        copies[disk.job].append(f"$SAVE_DIR/{disk.saved_from}.tar on {disk.node_name}")
-    for job in _sticky_jobs(replacement, repair.replaced) if replacement.has_new_servers else ():
-        copies[job].append("$DATA_DIR/alloc/*.keep on the node that ran the newer task")
-    if not copies:
-        return
+    unsaved = set()
+    for disk in _unsaved_disks(replacement, repair.replaced):
+        if not _was_saved_with_tar(replacement):
+            unsaved.add(disk.job)
+        elif disk.is_late:
+            copies[disk.job].append(f"$SAVE_DIR/{disk.saved_from}.tar on {disk.node_name}")
+    if replacement.has_new_servers:
+        for job in sticky_jobs(replacement, without_saved_disk(replacement, repair.replaced)):
+            if replacement.disk_record is None:
+                copies[job].append("$DATA_DIR/alloc/*.keep on the node that ran the newer task")
+            else:
+                unsaved.add(job)
+
+    check = CHECKS[JOB_DATA]
+    for job in sorted(unsaved):
+        message = "It was restarted, and the script had saved no disk for it. So its disk may be old or empty."
+        yield check.finding(f"job {key_text(job)}", message, "If it needs its data, load the application's own dump")
     problem = "It was restarted before its data was put back, so its disk is old or empty."
     if replacement.done_since_upload("end"):  # An outcome has listed the step.
         problem = "It was restarted. Unless you had put its data back, its disk is old or empty."
     for job, paths in copies.items():
-        yield CHECKS[DATA_NOT_BACK].finding(f"job {key_text(job)}", f"{problem} Saved copy: {'; '.join(paths)}.")
+        yield check.finding(f"job {key_text(job)}", f"{problem} Saved copy: {'; '.join(paths)}.")

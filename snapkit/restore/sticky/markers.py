@@ -1,0 +1,99 @@
+"""Reads the marker files of the script through Nomad's API. It only lists directories.
+
+| file                                   | written by | shows that                                     |
+| -------------------------------------- | ---------- | ---------------------------------------------- |
+| snapkit-saved                          | save       | the client can delete only a link to this disk |
+| alloc/data/.snapkit_SOURCE_TARGET      | put-back   | this directory is a copy of the saved one      |
+| alloc/data/.snapkit_SOURCE_TARGET.TASK | put-back   | TASK/local has to have the marker too          |
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+
+from msgspec.structs import replace
+
+from snapkit.client.allocation_files import list_files
+from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ClusterError, ServerError
+from snapkit.restore.node_requests import for_each_node, impatient, is_forgotten, is_missing
+from snapkit.restore.planning.job_effect import JobEffect, SaveState
+from snapkit.restore.sticky.disk_list import SavedDisk
+
+SAVED = "snapkit-saved"
+
+
+def with_saves(client: Client, jobs: Sequence[JobEffect]) -> tuple[JobEffect, ...]:
+    """Ask the clients whether the disks of these jobs are saved."""
+    by_node = defaultdict(list)
+    for job in jobs:
+        for disk in job.disks:
+            by_node[disk.node].append(disk.allocation)
+    if not by_node:
+        return tuple(jobs)
+    stubs = client.get("/v1/allocations", namespace="*", task_states="false").value or ()
+    pending = {stub["ID"] for stub in stubs if stub["ClientStatus"] == "pending"}
+
+    def ask(node: str) -> dict[str, SaveState]:
+        return _save_states(client, by_node[node], pending)
+
+    states: dict[str, SaveState] = {}
+    for of_node in for_each_node("Looking for saved disks", ask, by_node).values():
+        states |= of_node
+    updated = []
+    for job in jobs:
+        disks = [replace(disk, save=states.get(disk.allocation, "unknown")) for disk in job.disks]
+        updated.append(replace(job, disks=tuple(disks)))
+    return tuple(updated)
+
+
+def _save_states(client: Client, allocations: Sequence[str], pending: Collection[str]) -> dict[str, SaveState]:
+    """Return the states that can be read of the disks on one node."""
+    states: dict[str, SaveState] = {}
+    for allocation in allocations:
+        try:
+            states[allocation] = _save_state(client, allocation, is_pending=allocation in pending)
+        except ServerError:
+            continue
+        except ClusterError:  # Each further request would wait as long.
+            break
+    return states
+
+
+def _save_state(client: Client, allocation: str, *, is_pending: bool) -> SaveState:
+    names = set(_names(client, allocation, "/"))
+    has_started = bool(names - {"alloc", SAVED})  # Each task gets a directory.
+    if not has_started or "data" not in _names(client, allocation, "alloc"):
+        return "unsaved" if is_pending else "gone"  # A pending one may take the data of its predecessor at any moment.
+    return "saved" if SAVED in names else "unsaved"
+
+
+def has_saved_data(client: Client, allocation: str, disk: SavedDisk) -> bool | None:
+    """Return whether an allocation has a saved disk, or None if its client does not show that."""
+    marker = f".snapkit_{disk.source}_{disk.target}"
+    try:
+        tasks = _names(client, allocation, "/")
+        in_data = _names(client, allocation, "alloc/data")
+        copied_tasks = [task for task in tasks if f"{marker}.{task}" in in_data]
+        return marker in in_data and all(marker in _names(client, allocation, f"{task}/local") for task in copied_tasks)
+    except ClusterError:
+        return None
+
+
+def uses_saved_directory(client: Client, allocation: str) -> bool:
+    """Whether the directory of an allocation is still a link to its `ID.keep`."""
+    try:
+        return SAVED in _names(client, allocation, "/")
+    except ClusterError:
+        return False
+
+
+def _names(client: Client, allocation: str, directory: str) -> list[str]:
+    """Return the names in a directory. It has none if it does not exist."""
+    try:
+        return list_files(impatient(client), allocation, directory)
+    except ServerError as error:
+        if is_missing(error) or is_forgotten(error):
+            return []
+        raise

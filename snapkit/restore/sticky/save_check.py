@@ -1,0 +1,128 @@
+"""Checks just before an upload that the sticky disks are saved, and records them in the journal."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from snapkit._internal.display.text import listed
+from snapkit._internal.remedies import remedy
+from snapkit.analysis.health.evidence import Evidence
+from snapkit.findings import Finding
+from snapkit.restore.dialog import Dialog
+from snapkit.restore.planning.job_effect import JobEffect, unsaved_allocations
+from snapkit.restore.planning.node_effects import DATA_LOST, MAX_LISTED, disk_holders, job_effects
+from snapkit.restore.planning.node_findings import lost_disks
+from snapkit.restore.planning.plan import Plan, PlanChangedError
+from snapkit.restore.planning.plan_content import has_tar_commands
+from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk, merged, without_earlier_disks
+from snapkit.restore.sticky.undo_disks import inherited_record, undo_effects
+from snapkit.snapshot import Snapshot
+
+
+def check_restore(replacement: Replacement, jobs: Sequence[JobEffect], live: Snapshot) -> list[Finding]:
+    """Return the errors about unsaved disks. If there is none, record the saved ones. `jobs`: see `with_saves()`."""
+    run = replacement.run
+    if _is_accepted_at_prompt(replacement, jobs):
+        run.accepts = {*run.accepts, DATA_LOST}
+    if unsaved_allocations(jobs) and DATA_LOST not in run.accepted:
+        return _errors(replacement, jobs)
+    in_list = replacement.sticky_script.listed()
+    unseen = _unknown_to_servers(in_list, live, has_new_servers=replacement.has_new_servers)
+    _record(replacement, jobs, merged(_saved_disks(jobs, in_list), unseen))
+    return []
+
+
+def check_rollback(replacement: Replacement, live: Snapshot | None) -> list[Finding]:
+    """Do the same for a rollback. `live` is None if the state can't be read after an interrupted restore."""
+    run = replacement.run
+    before = replacement.sent
+    inherited = inherited_record(run.journal.entries, before)
+    if live is None:
+        _record(replacement, (), [disk._replace(to_node=disk.node, target=disk.source) for disk in inherited.disks])
+        return []
+    jobs = undo_effects(run.find_client(), job_effects(live, before, ()), inherited, before)
+    in_list = replacement.sticky_script.listed()
+    if DATA_LOST not in run.accepts and not _is_accepted_at_prompt(replacement, jobs):
+        # Scripts have always rolled back without `accept`. So only data that somebody has saved once can stop one.
+        valued = {disk.replica for disk in (*inherited.disks, *in_list)}
+        at_risk = [job for job in jobs if any((job.namespace, disk.name) in valued for disk in job.unsaved_disks)]
+        if at_risk:
+            return _errors(replacement, at_risk)
+    disks = list(_saved_disks(jobs, in_list))
+    superseded = {disk.target for disk in disks} - inherited.waived
+    unused = [disk.without_target() for disk in inherited.disks if disk.source not in superseded]
+    _record(replacement, jobs, merged(disks, unused))
+    return []
+
+
+def require_no_move(replacement: Replacement) -> None:
+    """Abort an upload during which a saved replica got a new allocation. That takes the data out of the saved copy."""
+    record = replacement.disk_record
+    if record is None or not record.disks or "again" not in replacement.saved.details:
+        return
+    saved = {disk.source: disk.name for disk in record.disks}
+    moved = []
+    for holder in disk_holders(Evidence(replacement.states["before"]), Evidence(replacement.sent)):
+        is_checked = holder.ID in record.checked or holder.ID in saved
+        if holder.PreviousAllocation in saved and not is_checked:
+            moved.append(holder.Name)
+    if moved and DATA_LOST not in (replacement.run.accepts if replacement.is_rollback else replacement.run.accepted):
+        message = f"Nomad has replaced {listed(moved, MAX_LISTED)} since the save. So the upload was aborted."
+        advice = f"Save the sticky data again with `{replacement.sticky_script.command('save')}`, and repeat this step."
+        raise PlanChangedError(f"{message} It changed nothing.", "", advice)
+
+
+def accept_named_loss(plan: Plan, dialog: Dialog) -> list[str]:
+    """Note that a prompt has named the unsaved disks of a plan. Return the checks that this accepts as a whole."""
+    dialog.unsaved_disks = unsaved_allocations(plan.jobs)
+    # No marker shows what the commands of an earlier version have saved.
+    has_loss = any(error.check == DATA_LOST for error in plan.errors())
+    return [DATA_LOST] if has_loss and has_tar_commands(plan) else []
+
+
+def _is_accepted_at_prompt(replacement: Replacement, jobs: Sequence[JobEffect]) -> bool:
+    """Whether a prompt has named exactly the unsaved disks. Whoever has saved some since then has missed the others."""
+    unsaved = unsaved_allocations(jobs)
+    return bool(unsaved) and unsaved == replacement.dialog.unsaved_disks
+
+
+def _errors(replacement: Replacement, jobs: Sequence[JobEffect]) -> list[Finding]:
+    # The script's file may be older than some of these nodes.
+    nodes = sorted({disk.node for job in jobs for disk in job.unsaved_disks})
+    save = replacement.sticky_script.command("save", *nodes)
+    way_out = remedy("accept_loss_in_rollback" if replacement.is_rollback else "accept_data_loss")
+    advice = f"When its tasks have started, run `{save}`, and try again. To give the data up, {way_out}."
+    return list(lost_disks(jobs, advice))
+
+
+def _saved_disks(jobs: Sequence[JobEffect], in_list: Sequence[SavedDisk]) -> Iterator[SavedDisk]:
+    """Yield the disks with a marker. The list stands in for it if the client is silent, or has deleted the link."""
+    sources = {disk.source for disk in in_list}
+    for job in jobs:
+        for disk in job.disks:
+            if disk.save == "saved" or (disk.save != "unsaved" and disk.allocation in sources):
+                to_node = (disk.to_node or disk.node) if disk.to_allocation else ""
+                yield SavedDisk(job.namespace, disk.name, disk.node, disk.allocation, to_node, disk.to_allocation)
+
+
+def _unknown_to_servers(in_list: Sequence[SavedDisk], live: Snapshot, *, has_new_servers: bool) -> list[SavedDisk]:
+    """Return the lines of the list that the live state can't confirm, unless it shows that they are stale."""
+    if not in_list:
+        return []
+    now = Evidence(live)
+    unknown = [disk for disk in without_earlier_disks(in_list) if disk.source not in now.allocs_by_id]
+    if has_new_servers:
+        return unknown
+    targets = {disk.target for disk in unknown}
+    has_run_since = {(alloc.Namespace, alloc.Name) for alloc in now.allocs if alloc.is_live and alloc.ID not in targets}
+    return [disk for disk in unknown if disk.replica not in has_run_since]
+
+
+def _record(replacement: Replacement, jobs: Sequence[JobEffect], disks: Sequence[SavedDisk]) -> None:
+    at_risk = {disk.allocation for job in jobs for disk in job.disks}
+    if not (at_risk or disks or replacement.sticky_script.lists() or replacement.disk_record):
+        return
+    replacement.sticky_script.assign(disks)
+    checked = frozenset(at_risk - unsaved_allocations(jobs))
+    replacement.record_disks(DiskRecord(tuple(disks), checked))

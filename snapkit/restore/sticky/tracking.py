@@ -1,0 +1,86 @@
+"""Keeps the journal's record of the saved disks up to date, from the upload until each has arrived."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from snapkit._internal.display.text import key_text
+from snapkit.analysis.health.evidence import Evidence
+from snapkit.findings import JOB_DATA
+from snapkit.restore.clients.stubs import list_allocations
+from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.sticky.arrival import arrival_findings, read_arrivals
+from snapkit.restore.sticky.disk_list import DiskRecord, merged, without_earlier_disks
+from snapkit.restore.sticky.hand_over import HandOver
+from snapkit.restore.sticky.saved_data import data_warnings, waiting_for_data
+from snapkit.restore.sticky.script import StickyScript
+
+
+def prepare_hand_over(replacement: Replacement, named: Collection[str]) -> HandOver:
+    """Return the disks that a repair has to look for. The jobs that it restarts by name may go without theirs."""
+    run = replacement.run
+    record = _current_record(replacement)
+    if record.disks and named:
+        targets = Evidence(replacement.sent).allocs_by_id
+        waived = set(record.waived)
+        for disk in record.disks:
+            target = targets.get(disk.target)
+            if target is not None and (target.JobID in named or key_text((target.Namespace, target.JobID)) in named):
+                waived.add(disk.source)
+        record = record._replace(waived=frozenset(waived))
+        replacement.record_disks(record)
+    return HandOver(run.find_client(), run.journal, record.pending)
+
+
+def check_disks(replacement: Replacement, checked: Checked) -> Checked:
+    """Return a copy with the progress of the saved disks, the jobs that wait for data, and their findings."""
+    workloads = checked.workloads
+    assert workloads is not None
+    record = _current_record(replacement)
+    arrivals = []
+    if record.disks:
+        arrivals = read_arrivals(replacement.run.find_client(), record.disks, replacement.sent, workloads)
+    repair = checked.repair
+    findings = list(arrival_findings(arrivals, record, held=repair.without_data if repair else ()))
+    if repair is not None:
+        findings += data_warnings(replacement, repair)
+    checked = replace(checked, arrivals=arrivals, unchecked_data=waiting_for_data(replacement, workloads))
+    return checked.with_findings(findings, instead_of=[JOB_DATA])
+
+
+def retire_lists(replacement: Replacement, checked: Checked, *, has_steps: bool) -> None:
+    """Retire the list of a restore that is finished or rolled back. Otherwise, make sure that `put-back` has it."""
+    run = replacement.run
+    record = replacement.disk_record
+    if record is None or record.is_finished:
+        return
+    if replacement.is_rollback and not replacement.done_since_upload("end"):
+        StickyScript.of_restore(run.plan, run.journal.path).retire()
+    on_the_way = [each for each in checked.arrivals if each.progress != "arrived"]
+    if not has_steps and all(each.disk.source in record.waived for each in on_the_way):
+        replacement.sticky_script.retire()
+        replacement.record_disks(record._replace(is_finished=True))
+    elif checked.held_for_data:
+        replacement.sticky_script.assign(record.disks)
+
+
+def _current_record(replacement: Replacement) -> DiskRecord:
+    """Add the disks that were saved after the upload. That is possible until a client notices the restored state."""
+    record = replacement.disk_record or DiskRecord()
+    script = replacement.sticky_script
+    if record.is_finished or not script.lists():
+        return record
+    recorded = {disk.source for disk in record.disks}
+    later = [disk for disk in without_earlier_disks(script.listed()) if disk.source not in recorded]
+    if not replacement.has_new_servers:  # The check before the upload has left the lines without a target out.
+        later = [disk for disk in later if disk.target]
+    if later:
+        # An allocation that the servers list was started after the upload, so it was saved for another one.
+        listed = {stub["ID"] for stub in list_allocations(replacement.run.find_client())}
+        later = [disk for disk in later if disk.source not in listed]
+    if later:
+        record = record._replace(disks=tuple(merged(later, record.disks)))
+        replacement.record_disks(record)
+    return record
