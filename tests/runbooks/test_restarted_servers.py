@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -44,6 +45,7 @@ def test_a_dead_server_is_not_ok_and_restarted_survivors_get_a_quorum(tmp_path: 
         run.rescue(), run.prepare_directory()
         with pytest.raises(StepFailedError, match="has not joined"):
             run.check()
+        damaged = shutil.copytree(crashed.data, tmp_path / "damaged")
         paste(commands, check=True)
         assert sorted(path.name for path in (crashed.data / "server").iterdir()) == ["serf", "serf.keyring"]
 
@@ -52,6 +54,8 @@ def test_a_dead_server_is_not_ok_and_restarted_survivors_get_a_quorum(tmp_path: 
         for survivor in (with_snapshot, without_snapshot):
             survivor.start()
             until(lambda server=survivor: has_started(server.address))
+            with pytest.raises(StepFailedError, match=r"has no leader.*lost-quorum"):
+                run_cells("server-will-not-start", data_dir=damaged, address=survivor.address)
             work = tmp_path / f"work-{survivor.data.name}"
             given = {"address": survivor.address, "work": work, "timeout": 0}
             if survivor is without_snapshot:
