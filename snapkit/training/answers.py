@@ -46,6 +46,7 @@ class Solution(NamedTuple):
     letter: str
     expected_answer: Expected
     mistakes: Mapping[str, Expected] = MappingProxyType({})  # wrong answers, by the names of their replies
+    in_words: Sequence[str] = ()  # other correct answers, in lower case, such as `all` for a list of names
 
 
 def name(*parts: object, alone: bool = False) -> Name:

@@ -21,7 +21,7 @@ from snapkit._internal.schema.types import BY_BYTE
 from snapkit.errors import SnapshotError
 from snapkit.restore.planning.impact import Effect
 from snapkit.snapshot import Snapshot
-from snapkit.training.answers import Feedback, Name, Solution, judge_answer, name, record_name
+from snapkit.training.answers import Feedback, Name, Solution, judge_answer, name, only, record_name, text_of
 from snapkit.training.exercise_files import DAYS, shelf
 from snapkit.training.learner import ExerciseContent, Question
 
@@ -120,7 +120,9 @@ def _the_intruder(exercise: Any) -> Iterator[Solution]:
     yield Solution("d", [record_name("acl_policies", policy)])
     # e: Which of today's tokens must be replaced?
     management = _token_names(thursday.acl_tokens.query("Type == 'management'"))
-    yield Solution("e", _token_names(thursday.acl_tokens), {"deleted": used_token, "management": management})
+    tokens = _token_names(thursday.acl_tokens)
+    all_tokens = ("all", "all of them", "all tokens", f"all {len(tokens)}", "every token")
+    yield Solution("e", tokens, {"deleted": used_token, "management": management}, all_tokens)
     # f: When do you store the new password?
     too_early = {choice: [name(choice)] for choice in ("at once", "after the lock-out")}
     yield Solution("f", [name("after the check")], too_early)
@@ -158,18 +160,19 @@ SOLUTIONS = (_what_a_snapshot_is, _why_is_it_down, _damaged_backups, _the_intrud
 
 
 def judge(exercise: Any, letter: str, answer: Any) -> Feedback:
-    """Return the feedback on an answer, or "" if it is correct. Common mistakes get specific feedback."""
+    """Return the feedback on an answer, or "" if it is correct. Common mistakes get a reason, others a pointer."""
     plan: ExerciseContent = exercise.plan
     question = plan.questions[letter]
     if question.of_state:
         return str(exercise.judge_state())
     solution = next(each for each in plan.solutions(exercise) if each.letter == letter)
     feedback = judge_answer(answer, solution.expected_answer, question.what)
-    if feedback:
-        for mistake, expected_answer in solution.mistakes.items():
-            if mistake in question.mistakes and not judge_answer(answer, expected_answer):
-                return question.mistakes[mistake]
-    return feedback
+    if not feedback or text_of(only(answer)) in solution.in_words:
+        return ""
+    for mistake, expected_answer in solution.mistakes.items():
+        if mistake in question.mistakes and not judge_answer(answer, expected_answer):
+            return question.mistakes[mistake]
+    return f'{feedback} For a hint, run {exercise.variable}.hint("{letter}").'
 
 
 def read_content(file: str) -> dict[int, dict[str, Any]]:

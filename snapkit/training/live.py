@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import os
 import threading
+from collections import Counter
+from collections.abc import Collection
 from dataclasses import replace
 from datetime import datetime
 from functools import cached_property
@@ -33,6 +35,10 @@ from snapkit.training.tutor import Exercise
 LEADERLESS = 6.0  # seconds without a leader, after the first restore of the drill
 #: Nomad's error if a server loses leadership after accepting a restore. A real server responds after a minute.
 LEADER_LOST = "timed out waiting for re-run of leader actions"
+_RESTART_JOBS = (
+    "A restore does not restart them by itself. Follow the numbered steps of its outcome. In Python, that is "
+    "snapkit.resume_restore(client, journal, restart_lost=True, token_after=…), with the envelope's token."
+)
 
 #: A table, followed by the key of a record.
 Key = tuple[str, ...]
@@ -65,6 +71,11 @@ class LiveExercise(Exercise):
             self._responses = [_request(before, *request) for request in stories()[self.story]]
             self._initial = _archive(before)
         self._cluster = self.cluster_type(self._initial)
+
+    @property
+    def _start_again(self) -> str:
+        """The advice to reset the exercise. The new cluster has another address, so the old client fails."""
+        return f"To start again, run: {self.variable}.start(); client = {self.variable}.client"
 
     def stop(self) -> None:
         if self._cluster is not None:
@@ -146,10 +157,10 @@ class OneJob(LiveExercise):
         if others and is_recovered:
             return (
                 f"Both objects are recovered, but {len(others)} others changed, too. Today's other work is lost. "
-                "Start again with exercise.start()."
+                f"{self._start_again}"
             )
         if others:
-            return f"{len(others)} other objects changed, too. Start again with exercise.start()."
+            return f"{len(others)} other objects changed, too. {self._start_again}"
         if missing:
             return f"Still missing in the cluster: {len(missing)} of {len(lost)} objects."
         if not is_recovered:
@@ -254,7 +265,7 @@ class Drill(LiveExercise):
         return [self.folder / f"{day}.snap" for day in DAYS]
 
     def judge_state(self) -> Feedback:
-        """Check that the correct backup was restored, and that the previous state was saved first."""
+        """Check that the correct backup was restored, that the previous state was saved, and that the jobs run."""
         if self._cluster is None:
             return "The cluster is not running. To start it and the clock, run drill.start()."
         backup, initial, live = self.states()
@@ -267,10 +278,19 @@ class Drill(LiveExercise):
             return "You restored the backup, but something is missing again."
         if not any(_contains(initial, path) for path in self._saved()):
             return (
-                "The restore worked. But the earlier state of the cluster was not saved in this directory, so "
-                "you can't roll back. Start again with drill.start(), and save the state first."
+                "The restore worked. But the earlier state of the cluster was not saved in this directory "
+                f"(drill.folder), so you can't roll back. Next time, keep the journal there. {self._start_again}"
             )
+        if self.plan.is_first_edition:  # Its question is only about the state.
+            return ""
+        if down := self._jobs_down(backup, live):
+            return f"The state is back, but these jobs lack tasks: {', '.join(down)}. {_RESTART_JOBS}"
         return ""
+
+    def _jobs_down(self, backup: Snapshot, live: Snapshot) -> list[str]:
+        """Return the jobs that run fewer allocations than in the backup. Nomad lists the dead ones as running, too."""
+        missing = _running(backup) - _running(live, ended=self.cluster.server.ended or ())
+        return sorted("/".join(job) for job in missing)
 
     def _nearest(self, live: Snapshot, initial: Snapshot) -> str:
         """Return the backup with the fewest differences to the live state. Empty: the initial state has fewer."""
@@ -285,6 +305,14 @@ class Drill(LiveExercise):
         if self.place.private:  # then the notebooks run there, and save files beside themselves
             folder = self.place.folder
         return sorted(set(folder.rglob("*.snap")) - set(self.backups()))
+
+
+def _running(state: Snapshot, ended: Collection[str] = ()) -> Counter[Key]:
+    """Count the running allocations of each job that is not stopped. `ended` has the IDs of those without tasks."""
+    allocs = state.allocs.query("ClientStatus == 'running' and DesiredStatus == 'run'")
+    allocs = allocs[~allocs.index.isin(ended)]
+    stopped = set(state.jobs.query("Stop").index)
+    return Counter(job for job in zip(allocs["Namespace"], allocs["JobID"], strict=True) if job not in stopped)
 
 
 def _contains(state: Snapshot, path: Path) -> bool:

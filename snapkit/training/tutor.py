@@ -135,7 +135,7 @@ class Exercise:
         parts = [f"<p><b>Goal:</b> {escaped(self.plan.goal)} <b>Time:</b> about {self.plan.minutes} minutes.</p>"]
         given = files_of(self.plan.number, self.plan.is_first_edition)
         if files := [name for name in given if (self.folder / name).exists()]:
-            parts.append(f"<p><b>Files:</b> {escaped(', '.join(files))}</p>")
+            parts.append(f"<p><b>Files</b> in <code>{self.variable}.folder</code>: {escaped(', '.join(files))}</p>")
         questions = table(cells, ["", "Question", "State"])  # the notebook asks them again below
         parts.append(f"<details><summary>Your answers so far</summary>{questions}</details>")
         hint = f'<code>{self.variable}.hint("a")</code>'

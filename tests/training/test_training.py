@@ -295,7 +295,7 @@ TYPICAL = [
     (4, "f", 4, "It is clean"),
     (6, "a", "friday.snap", "is all of it there"),
     (6, "a", "wednesday", "newer good backup"),
-    (6, "a", "monday", "not that one"),
+    (6, "a", "monday", 'not that one. For a hint, run drill.hint("a")'),
 ]
 
 
@@ -308,6 +308,12 @@ def test_a_common_wrong_answer_gets_a_specific_reply(
     assert told in verdict.message
     assert not verdict
     assert "✗ Not yet." in verdict._repr_html_()
+
+
+def test_all_is_an_answer_only_where_all_are_meant(here: Path) -> None:
+    exercise = training.exercise("the-intruder")
+    assert all(exercise.check("e", answer).ok for answer in ("all", "All of them", ["all"]))
+    assert not exercise.check("b", "all").ok
 
 
 def test_html_in_an_answer_is_escaped(here: Path) -> None:
@@ -639,7 +645,7 @@ def test_exercise_6_can_be_solved_by_hand(drill: live.Drill, here: Path) -> None
         client.restore(backup)
     with pytest.raises(ClusterError, match="No cluster leader"):
         client.jobs()
-    assert drill.check("b").ok, "the error did not mean that nothing happened"
+    assert "The state is back" in drill.check("b").message, "the error did not mean that nothing happened"
     elect(drill)
     with pytest.raises(ClusterError, match="Permission denied"):
         client.jobs()
@@ -649,8 +655,16 @@ def test_exercise_6_can_be_solved_by_hand(drill: live.Drill, here: Path) -> None
         assert (after.meta.index or 0) > (before.meta.index or 0), "Raft's index goes on"
     assert not drill.check("c", "intern").ok
     assert drill.check("c", ["drill", "contractor"]).ok
-    assert drill.clock.ended is None
     assert drill.check("a", backup).ok
+    client = Client(drill.cluster.address, token=glass)
+    allocations = client.get("/v1/allocations", namespace="*").value
+    *others, last = (each for each in allocations if each["ClientStatus"] == "running")
+    for allocation in others:
+        client.put(f"/v1/allocation/{allocation['ID']}/stop", {})
+    assert f": {last['Namespace']}/{last['JobID']}." in drill.check("b").message
+    assert drill.clock.ended is None
+    client.put(f"/v1/allocation/{last['ID']}/stop", {})
+    assert drill.check("b").ok
     assert "The clock stopped at " in repr(drill.clock)
     assert repr(training.exercise("the-drill").clock) == repr(drill.clock)  # type: ignore[attr-defined]
     assert training.course().table["State"][6] == "done"

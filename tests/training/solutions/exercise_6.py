@@ -25,5 +25,6 @@ snapkit.apply_restore(
     confirm=planned.confirmation,
     token_after=after,
 )
+snapkit.resume_restore(client, drill.folder / "restore.journal", restart_lost=True, token_after=after)
 drill.check("b")
 drill.check("c", ended["Name"])
