@@ -82,7 +82,7 @@ def test_a_report_without_errors_is_ok() -> None:
     warned = Report("a", (DELETION, ORPHAN))
     assert (warned.ok, warned.worst, warned.summary) == (True, "warning", "OK; 1 warning, 1 note")
     assert (REPORT.ok, REPORT.worst, REPORT.summary) == (False, "error", "not OK; 2 errors, 1 warning, 1 note")
-    assert repr(REPORT) == "<Report backups/monday.snap: not OK; 2 errors, 1 warning, 1 note>"
+    assert repr(REPORT) == "<Report backups/monday.snap: not OK; 2 errors, 1 warning, 1 note; see .to_text()>"
 
 
 def test_the_findings_are_a_table() -> None:

@@ -12,6 +12,7 @@ from typing import Any
 
 import pandas as pd
 
+from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.frames import own_frame
 from snapkit._internal.display.html import escaped, plain_line, table
 from snapkit._internal.parameters import normalize_arguments, require_text
@@ -123,7 +124,8 @@ class ActionTable:
         positions = range(len(self._actions))
         earlier, later = ([shown(self.files(position)[side]) for position in positions] for side in (0, 1))
         changes = pd.Series([self.changes(position) for position in positions], index=self.frame.index, dtype="object")
-        return own_frame(self.frame.assign(Earlier=earlier, Later=later, Changes=changes))
+        frame = own_frame(self.frame.assign(Earlier=earlier, Later=later, Changes=changes))
+        return with_layout(frame, ("Time", "Author", "Summary"))
 
     def to_text(self) -> str:
         """Return each action, and below it the snapshots around it and the fields that it changed."""

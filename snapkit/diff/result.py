@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit._compat import with_old_attributes
 from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.html import BLUE, COLOURS, GREEN, RED, escaped, label, page, plain_line, render
 from snapkit._internal.display.text import counted, key_text
@@ -26,6 +27,7 @@ from snapkit._internal.shortening import shorten
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.diff.changed_object import ChangedObject
+from snapkit.diff.managed import by_table, has_new_ciphertext, main_paths
 from snapkit.errors import NotInSnapshotError
 from snapkit.findings import Finding, findings_frame
 from snapkit.snapshot import Meta
@@ -33,7 +35,7 @@ from snapkit.snapshot import Meta
 if TYPE_CHECKING:
     import pandas as pd
 
-MAX_OBJECTS = 100  # objects that a notebook cell shows; to_html() shows all
+MAX_OBJECTS = 100  # in a notebook: the managed objects of each table, and the folded records; to_html() shows all
 MAX_VALUE_LENGTH = 200  # characters of a value in HTML and text; the DataFrames have the complete values
 
 
@@ -156,7 +158,8 @@ class Changes:
             ""), Noise (str; why the change is routine; only with `noise=True`), KeyText (str), BeforeTime and AfterTime
             (datetime64[ns, UTC]; the values of a field such as SubmitTime, which Nomad stores as an integer).
         """
-        return self._fields_frame.join(self._times_frame)
+        frame = self._fields_frame.join(self._times_frame)
+        return with_layout(frame, ("Table", "KeyText", "Path", "Before", "After"), ("Change",))
 
     @cached_property
     def _times_frame(self) -> pd.DataFrame:
@@ -243,7 +246,7 @@ class Changes:
         return title
 
     def __repr__(self) -> str:
-        return plain_line(f"<Changes {self.a.source} to {self.b.source}: {self.headline}>")
+        return plain_line(f"<Changes {self.a.source} to {self.b.source}: {self.headline}; see .managed or .to_text()>")
 
     @cached_property
     def _by_job(self) -> dict[tuple[Any, ...], list[ChangedObject]]:
@@ -313,15 +316,47 @@ class Changes:
         return page("snapkit diff", [self._html(None)])
 
     def _repr_html_(self) -> str:
-        return self._html(MAX_OBJECTS)
+        if not self._objects:
+            return self._html(MAX_OBJECTS)
+        groups = by_table(self.managed_objects)
+        return render(
+            "managed_changes.html",
+            changes=self,
+            titles=(_title(self.a), _title(self.b)),
+            groups=groups,
+            rows=[self._managed_row(item) for objects in groups.values() for item in objects[:MAX_OBJECTS]],
+            most=MAX_OBJECTS,
+            records=self._html(MAX_OBJECTS, with_heading=False),
+            is_open=self._with_noise or not groups,
+        )
 
-    def _html(self, limit: int | None) -> str:
+    def _managed_row(self, item: ChangedObject) -> tuple[str, str, str, list[str]]:
+        """Return the change, the table and the name of an object, and its main fields as HTML."""
+        name = key_text(item.key)
+        if readable_name := _readable_name(item, self._mask):
+            name = f"{readable_name} ({key_text(item.key[-1:])[:8]})"
+        ranks = {path: rank for rank, path in enumerate(main_paths(item))}
+        rows = [row for row in self._readable_rows(item, with_noise=False) if row["Path"] in ranks]
+        rows.sort(key=lambda row: ranks[row["Path"]])
+        fields = [field_html(row) for row in rows]
+        if has_new_ciphertext(item):
+            fields.insert(0, "<div>Its encrypted items differ. See <code>snapkit.history()</code>.</div>")
+        return item.change, item.kind.table, short_value(name), fields
+
+    def _html(self, limit: int | None, *, with_heading: bool = True) -> str:
         """Return the changes as HTML, with at most `limit` objects."""
         rows = list(islice(self.cells(), limit))
         counts = self.summary.reset_index().to_numpy().tolist() if self._all else []
         titles = _title(self.a), _title(self.b)
         return render(
-            "changes.html", changes=self, titles=titles, counts=counts, rows=rows, count=len(self._objects), most=limit
+            "changes.html",
+            changes=self,
+            titles=titles,
+            counts=counts,
+            rows=rows,
+            count=len(self._objects),
+            most=limit,
+            with_heading=with_heading,
         )
 
     def cells(self, most: int | None = None) -> Iterator[list[str]]:
@@ -350,7 +385,7 @@ def _objects_frame(objects: Iterable[ChangedObject], mask: Mask) -> pd.DataFrame
     for item in objects:
         count = sum(not reason for reason in item.noise)
         rows.append((item.kind.table, item.key, item.change, _readable_name(item, mask), item.index or None, count))
-    return typed_frame(_OBJECTS, rows)
+    return typed_frame(_OBJECTS, rows, main=("Table", "Change", "KeyText", "Name"))
 
 
 def _with_masked_events(item: ChangedObject, mask: Mask) -> ChangedObject:

@@ -54,7 +54,7 @@ def report(
         "KeyID": "str", "State": "str", "CreateTime": TIME, "Age": "timedelta64[ns]", "Providers": "str",
         "Places": "str", "Material": "str", **dict.fromkeys(uses, "Int64"), "Orphaned": "str",
     }  # fmt: skip
-    return typed_frame(columns, rows).set_index("KeyID")
+    return typed_frame(columns, rows, main=("KeyID", "State", "Material", "Orphaned")).set_index("KeyID")
 
 
 def _orphaned(is_needed: bool, material: Material) -> str:

@@ -14,6 +14,8 @@ import pyarrow as pa
 
 from snapkit._internal.display import html
 from snapkit._internal.display.frame_html import to_html
+from snapkit._internal.display.frame_layout import Layout, combined_layout
+from snapkit._internal.display.frame_text import to_text
 from snapkit._internal.display.spreadsheets import sanitize_cell
 from snapkit._internal.display.text import key_text
 from snapkit._internal.schema.types import TYPES, fields
@@ -32,11 +34,22 @@ class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
     """A pandas DataFrame that can always be exported, and whose errors explain how to load a nested field.
 
     `to_json()` and `to_parquet()` convert cells only if pandas would fail. It pickles as an ordinary DataFrame.
+    The display of a whole table starts with its main columns.
     """
+
+    # pandas copies these attributes to derived frames. `attrs` would also end up in Parquet files.
+    _metadata = ["_layout"]  # noqa: RUF012
+    _layout: Layout | None = None
 
     @property
     def _constructor(self) -> type[DataFrame]:
         return DataFrame
+
+    def __finalize__(self, other: Any, method: str | None = None, **options: Any) -> Any:
+        super().__finalize__(other, method, **options)  # type: ignore[misc]
+        if method in ("merge", "concat"):
+            self._layout = combined_layout(self, _inputs(other))
+        return self
 
     def __reduce_ex__(self, protocol: Any) -> Any:
         return itemgetter(0), ([pd.DataFrame(self).__finalize__(self)],)  # type: ignore[operator]
@@ -51,15 +64,18 @@ class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
 
     def __getitem__(self, key: Any) -> Any:
         try:
-            return super().__getitem__(key)
+            result = super().__getitem__(key)
         except KeyError as error:
             for name in key if isinstance(key, list) else [key]:
                 if isinstance(name, str) and name not in self.columns and (hint := _hint(self, name)):
                     error.add_note(hint)
             raise
+        if isinstance(key, list | pd.Index) and len(key) > 0 and isinstance(key[0], str):
+            result._layout = None  # the user chose these columns, even if they are all
+        return result
 
     def __repr__(self) -> str:
-        return _printable(super().__repr__())
+        return _printable(to_text(self))
 
     def _repr_html_(self) -> str | None:
         page = to_html(self)
@@ -95,6 +111,15 @@ class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
             elif column.dtype.kind == "O":
                 _replace_column(frame, position, column.map(_for_sheet))
         frame.rename(index=_for_sheet, columns=_for_sheet).to_excel(*args, **options)
+
+
+def _inputs(operation: Any) -> list[pd.DataFrame]:
+    """Return the frames that pandas has merged or concatenated. Their names depend on its release."""
+    if hasattr(operation, "input_objs"):
+        return list(operation.input_objs)
+    if hasattr(operation, "left"):
+        return [operation.left, operation.right]
+    return list(getattr(operation, "objs", ()))
 
 
 def _printable(display: str) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.text import key_text
 
 if TYPE_CHECKING:
@@ -15,9 +16,14 @@ KEY_TEXT = "KeyText"  # the last column of a frame with tuples in Key: the same 
 
 
 def typed_frame(
-    columns: Mapping[str, str] | Sequence[str], rows: Iterable[Sequence[Any] | Mapping[str, Any]]
+    columns: Mapping[str, str] | Sequence[str],
+    rows: Iterable[Sequence[Any] | Mapping[str, Any]],
+    main: Sequence[str] = (),
 ) -> pd.DataFrame:
-    """Return rows as a DataFrame. `columns` has the dtype of each column, or only names if all are text."""
+    """Return rows as a DataFrame. `columns` has the dtype of each column, or only names if all are text.
+
+    `main` has the columns with which its display starts. Default: all, with KeyText in the place of Key.
+    """
     import pandas as pd
 
     from snapkit._internal.display.dataframe import STR
@@ -33,7 +39,10 @@ def typed_frame(
             frame[name] = times.astype(dtype)
         else:
             frame[name] = pd.Series(column, dtype=STR if dtype == "str" else dtype)
-    return own_frame(pd.DataFrame(frame, columns=list(columns)))
+    result = own_frame(pd.DataFrame(frame, columns=list(columns)))
+    if not main:
+        main = [KEY_TEXT if name == "Key" and KEY_TEXT in result else name for name in columns]
+    return with_layout(result, main)
 
 
 def own_frame(frame: pd.DataFrame) -> pd.DataFrame:

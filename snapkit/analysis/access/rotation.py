@@ -111,7 +111,7 @@ def all_secrets(snapshots: Iterable[Snapshot]) -> pd.DataFrame:
 
 
 def _frame(secrets: Iterable[Secret]) -> pd.DataFrame:
-    return typed_frame(_COLUMNS, [secret[: len(_COLUMNS)] for secret in secrets])
+    return typed_frame(_COLUMNS, [secret[: len(_COLUMNS)] for secret in secrets], main=("Kind", "Name", "What"))
 
 
 def exposed(

@@ -35,9 +35,8 @@ from snapkit.snapshot import Snapshot, enter_snapshot, opens_snapshots
 # -- permissions
 
 
-# Exported as `snapkit.permissions`.
 @opens_snapshots
-def subjects(snapshot: Snapshot, *, now: datetime | None = None) -> pd.DataFrame:
+def permissions(snapshot: Snapshot, *, now: datetime | None = None) -> pd.DataFrame:
     """Return all holders of permissions, with a summary of their permissions.
 
     Args:
@@ -61,7 +60,11 @@ def subjects(snapshot: Snapshot, *, now: datetime | None = None) -> pd.DataFrame
         )
         for holder in access.holders.all
     ]
-    return typed_frame(("Kind", "ID", "Name", "Through", "Rights", "May", "Valid", "Problem"), rows)
+    return typed_frame(
+        ("Kind", "ID", "Name", "Through", "Rights", "May", "Valid", "Problem"),
+        rows,
+        main=("Kind", "Name", "May", "Valid"),
+    )
 
 
 @opens_snapshots
@@ -115,7 +118,11 @@ def rights(snapshot: Snapshot, kind: str = ANONYMOUS, id: str = "", *, now: date
         (p.scope, p.name, "", "", p.capability, p.name if p.scope == "policy" else "", ", ".join(p.via), p.text)
         for p in access.problems(holder)
     ]
-    return typed_frame(("Scope", "Name", "Path", "Rule", "Capability", "Policy", "Via", "Problem"), rows)
+    return typed_frame(
+        ("Scope", "Name", "Path", "Rule", "Capability", "Policy", "Via", "Problem"),
+        rows,
+        main=("Scope", "Name", "Path", "Capability", "Policy"),
+    )
 
 
 @normalize_arguments
@@ -158,7 +165,11 @@ def rights_changes(
                 changes[policies] = list(frame.itertuples(index=False, name=None))
         name = next((each.name for each in reversed(holders) if each is not None), "")
         rows += [(*subject, name, *change) for change in changes[policies]]
-    return typed_frame(("Kind", "ID", "Subject", *columns), rows)
+    return typed_frame(
+        ("Kind", "ID", "Subject", *columns),
+        rows,
+        main=("Kind", "Subject", "Change", "Scope", "Name", "Path", "Capability"),
+    )
 
 
 def _differences(sides: Sequence[Access], old: Holder | None, new: Holder | None) -> list[tuple[Any, ...]]:
@@ -276,7 +287,9 @@ def who_could(
         if access.holders.tokens:  # otherwise ACLs are disabled, and everybody has a row
             rows = with_submitters(rows, required, partial(_actors, earlier, access))
     dtypes = {"Where": "object", "Expired": "boolean", "ExpirationTime": TIME, "CreateTime": TIME}
-    return typed_frame(dict.fromkeys(PossibleActor._fields, "str") | dtypes, rows)
+    return typed_frame(
+        dict.fromkeys(PossibleActor._fields, "str") | dtypes, rows, main=("Name", "Could", "Where", "Valid")
+    )
 
 
 def _actors(earlier: Access | None, access: Access, required: RequiredPermission) -> list[PossibleActor]:
@@ -341,4 +354,11 @@ def who_did(snapshot: Source | Snapshot) -> pd.DataFrame:
         for r in uses
     ]
     dtypes = {"Time": TIME, "Index": "UInt64", "Did": "str", "Table": "str", "Key": "object"}
-    return typed_frame(dtypes | dict.fromkeys(("By", "ID", "Name", "Type"), "str") | {"Certain": "bool"}, rows)
+    return typed_frame(
+        dtypes | dict.fromkeys(("By", "ID", "Name", "Type"), "str") | {"Certain": "bool"},
+        rows,
+        main=("Time", "Did", "KeyText", "Name", "Certain"),
+    )
+
+
+subjects = permissions  # its name in earlier releases

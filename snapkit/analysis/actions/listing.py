@@ -64,7 +64,7 @@ def frame_of(actions: Sequence[Action], tokens: Mapping[str, str], times: Action
          author_of(each, tokens))
         for each, (earliest, latest) in zip(actions, times.windows(actions), strict=True)
     ]  # fmt: skip
-    return typed_frame(columns, rows)
+    return typed_frame(columns, rows, main=("Time", "Author", "Summary"))
 
 
 def find_actions(

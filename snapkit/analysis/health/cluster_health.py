@@ -63,7 +63,8 @@ def health(snapshot: Source | Snapshot) -> pd.DataFrame:
         _, label = tone_of(job.state, job.is_down)
         rows.append((*key, job.state, job.why, " ".join(job.proof), job.type, job.parent, job.is_down, label))
     texts = dict.fromkeys(("Namespace", "ID", "State", "Why", "Proof", "Type", "ParentID"), "str")
-    return typed_frame(texts | {"Down": "bool", "Label": "str"}, rows).set_index(["Namespace", "ID"])
+    frame = typed_frame(texts | {"Down": "bool", "Label": "str"}, rows, main=("Namespace", "ID", "Label", "Why"))
+    return frame.set_index(["Namespace", "ID"])
 
 
 def ranked(jobs: Mapping[JobKey, JobHealth]) -> list[tuple[JobKey, JobHealth]]:

@@ -117,4 +117,4 @@ def read(path: str | os.PathLike[str]) -> tuple[pd.DataFrame, list[tuple[int, in
         strings = [line[name.lower()] for name in STRING_COLUMNS]
         author = line.get("sender") or line["token"] or line["accessor"][:8] or "unknown"
         writes.append((line["index"], pd.Timestamp(line["time"]), *strings, tuple(line["key"]), author))
-    return typed_frame(columns, writes).set_index("Index"), gaps
+    return typed_frame(columns, writes, main=("Time", "Author", "Summary")).set_index("Index"), gaps

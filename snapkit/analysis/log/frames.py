@@ -27,7 +27,7 @@ def frame_of(writes: Iterator[LogWrite]) -> pd.DataFrame:
             (entry.index, entry.time, token.name, token.id, str(write.action), write.table, write.key, summary,
              author.kind, type_, entry.recovered, name_of_author(author))
         )  # fmt: skip
-    return typed_frame(columns, rows).set_index("Index")
+    return typed_frame(columns, rows, main=("Time", "Author", "Summary")).set_index("Index")
 
 
 def select(

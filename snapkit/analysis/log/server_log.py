@@ -9,6 +9,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, overload
 
+from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
 from snapkit._internal.parameters import as_text, normalize_arguments
@@ -227,7 +228,8 @@ class Log:
             - Recovered (boolean): whether the entry was deleted from the log.
             - Author (str): the token's name, `task of shop/deployer`, `node c1` or `unknown`.
         """
-        return frame_of(self.rows(people=True)).drop(columns=["By", "Type"])
+        frame = frame_of(self.rows(people=True)).drop(columns=["By", "Type"])
+        return with_layout(frame, ("Time", "Author", "Summary"))
 
     @cached_property
     def entries(self) -> pd.DataFrame:

@@ -10,6 +10,7 @@ import numpy as np
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
+from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.frames import own_frame
 from snapkit._internal.display.text import told_apart
 from snapkit._internal.parameters import normalize_arguments
@@ -164,7 +165,8 @@ def _date(
         Author=pd.array([action and author_of(action, authors) for action in actions], dtype=STR),
         Object=pd.array([action and _object_path(action) for action in actions], dtype=STR),
     )
-    return frame.iloc[order].reset_index(drop=True)
+    frame = frame.iloc[order].reset_index(drop=True)
+    return with_layout(frame, ("Time", "Message"), ("Kind", "Job", "Node", "Author"))
 
 
 def _object_path(action: Action) -> str:

@@ -264,7 +264,7 @@ class Catalog:
              b.version, b.size, b.state_bytes, len(b.findings), b.cluster_id, b.sha256)
             for b in backups
         ]  # fmt: skip
-        return typed_frame(columns, rows).set_index("File")
+        return typed_frame(columns, rows, main=("File", "Cluster", "Created", "Verdict", "Error")).set_index("File")
 
     @property
     def findings(self) -> pd.DataFrame:

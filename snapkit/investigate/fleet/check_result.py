@@ -16,7 +16,7 @@ from snapkit._compat import with_old_attributes
 from snapkit._internal import formats
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.frames import typed_frame
-from snapkit._internal.display.html import plain_line
+from snapkit._internal.display.html import escaped, plain_line
 from snapkit._internal.display.text import aligned, counted, duration_text, listed, size_text, wrapped
 from snapkit._internal.files import atomic
 from snapkit._internal.formats import FLEET_CHECK_SCHEMA
@@ -82,7 +82,14 @@ class FleetCheck:
 
     def __repr__(self) -> str:
         counts = f"{counted(len(self.problems), 'problem')}, {counted(len(self.errors), 'error')}"
-        return f"<FleetCheck of {counted(len(self.clusters), 'cluster')}: {counts}>"
+        return f"<FleetCheck of {counted(len(self.clusters), 'cluster')}: {counts}; see .to_text()>"
+
+    def __str__(self) -> str:
+        return self.to_text().rstrip()
+
+    def _repr_html_(self) -> str:
+        lines = "\n".join(map(escaped, self.to_text().splitlines()))
+        return f"<pre>{lines}</pre>"
 
     @property
     def status(self) -> int:
@@ -254,6 +261,7 @@ class FleetCheck:
         return typed_frame(
             ("Cluster", "Kind", "File", "Message", "Advice"),
             [(p.cluster, p.kind, p.file, p.message, p.advice) for p in self.problems],
+            main=("Cluster", "Kind", "Message"),
         )
 
 

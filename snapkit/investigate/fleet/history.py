@@ -19,6 +19,7 @@ import msgpack
 import pandas as pd
 
 from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.html import plain_line, render
 from snapkit._internal.display.text import counted, key_text
@@ -139,7 +140,7 @@ class History:
                 (first.cluster, state.kind, after, first.created, last.created, state.count, index,
                  fields_changed, first.file, last.file)
             )  # fmt: skip
-        return typed_frame(_STATES, rows)
+        return typed_frame(_STATES, rows, main=("Cluster", "Change", "From", "To", "Snapshots"))
 
     @property
     def changes(self) -> pd.DataFrame:
@@ -150,9 +151,9 @@ class History:
             for row in self._changes(state)
         ]
         frame = typed_frame(_CHANGES, rows)
-        if self._noise:
-            return frame
-        return frame.drop(columns=["Noise"])
+        if not self._noise:
+            frame = frame.drop(columns=["Noise"])
+        return with_layout(frame, ("From", "Path", "Before", "After"))
 
     def _changes(self, state: State) -> Iterator[dict[str, Any]]:
         """Yield each field that differs from the previous state, as in `changes`."""

@@ -136,7 +136,8 @@ def failures(snapshot: Snapshot) -> pd.DataFrame:
         for a in failed_allocs(workload)
     ]
     names = ("ID", "Time", "Namespace", "JobID", "TaskGroup", "NodeName", "Why")
-    return typed_frame(dict.fromkeys(names, "str") | {"Time": TIME}, rows).set_index("ID")
+    frame = typed_frame(dict.fromkeys(names, "str") | {"Time": TIME}, rows, main=("ID", "JobID", "Why"))
+    return frame.set_index("ID")
 
 
 @opens_snapshots

@@ -73,7 +73,9 @@ def leaks(src: Source | Snapshot, against: Source | Snapshot | None = None) -> p
             known, quoted = collect_secrets(original), quoted_in_events(original)
         rows = list(find_leaks(snapshot, known, quoted))
     names = [name.capitalize() for name in Leak._fields]
-    return typed_frame(dict.fromkeys(names, "str") | {"Key": "object"}, rows)
+    return typed_frame(
+        dict.fromkeys(names, "str") | {"Key": "object"}, rows, main=("Table", "KeyText", "Path", "Detector")
+    )
 
 
 def quoted_in_events(original: Snapshot) -> dict[Any, KnownSecrets]:

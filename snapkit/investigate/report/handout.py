@@ -72,7 +72,7 @@ class Handout:
         return plain_line(" | ".join(results))
 
     def __repr__(self) -> str:
-        return f"<Handout {self.headline}>"
+        return f'<Handout {self.headline}; write the report with .save("report.html")>'
 
     def to_html(self) -> str:
         """Return the page, in ASCII."""

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from snapkit._compat import with_old_arguments
+from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted, numbered
@@ -35,7 +36,7 @@ class Triage(Report):
     lacks_authors: bool = False  # whether some authors are unknown, and a Raft log could name them
 
     def __repr__(self) -> str:
-        return plain_line(f"<Triage {self.source}: {self.summary}>")
+        return plain_line(f"<Triage {self.source}: {self.summary}; see .to_text()>")
 
     @property
     def ok(self) -> bool:
@@ -122,7 +123,8 @@ class Triage(Report):
         rows = [[shown(getattr(each, name.lower())) for name in names] for each in self.finding_list]
         more = [[list(each.checks), shown(each.trail), each.in_baseline] for each in self.finding_list]
         more_columns = {"Checks": "object", "Trail": "str", "InBaseline": "boolean"}
-        return typed_frame(names, rows).join(typed_frame(more_columns, more))
+        frame = typed_frame(names, rows).join(typed_frame(more_columns, more))
+        return with_layout(frame, ("Severity", "Place", "Title", "Who"), ("When", "What"))
 
     def _repr_html_(self) -> str:
         return triage_html(self)

@@ -97,7 +97,7 @@ def rotation_list(
     rows = [row for step in rotation.lock_out for row in _lock_out_rows(step)]
     rows += rotation.others
     rows = [_sparing_own_token(row, clients) for row in rows]
-    return typed_frame([name.capitalize() for name in RotationRow._fields], rows)
+    return typed_frame([name.capitalize() for name in RotationRow._fields], rows, main=("Step", "Label", "Instruction"))
 
 
 def _client_tokens(snapshots: Sequence[Snapshot]) -> set[str]:
