@@ -1,0 +1,33 @@
+"""A restore does not wait for the clients of a served snapshot, and does for all others."""
+
+from unittest import mock
+
+import pytest
+
+import snapkit
+from snapkit.client.cluster_errors import ClusterTimeoutError, ServerError
+from snapkit.client.served import is_served_snapshot
+from tests.conftest import DATA
+
+
+@pytest.mark.parametrize(
+    "error", [None, ServerError("Failed.", status=404, body="No path to node"), ClusterTimeoutError("No response.")]
+)
+def test_no_response_of_a_real_server_counts_as_served(error):
+    client = mock.Mock()
+    client.nodes.return_value = [{"ID": "n1"}]
+    client.get.side_effect = error
+    assert not is_served_snapshot(client)
+
+
+@pytest.mark.slow
+def test_a_served_restore_and_its_rollback_do_not_pause(tmp_path):
+    backup = DATA / "nightly/outage/monday.snap"
+    journal = tmp_path / "restore.jsonl"
+    with snapkit.serve(DATA / "nightly/outage/wednesday.snap") as cluster, mock.patch("time.sleep") as sleep:
+        client = snapkit.Client(cluster.address, token=cluster.token)
+        plan = snapkit.plan_restore(client, backup)
+        options = {"confirm": plan.confirmation, "timeout": 0}
+        assert snapkit.apply_restore(client, plan, backup, journal=journal, **options).status == "restored"
+        assert snapkit.rollback_restore(client, journal, **options).status == "rolled back"
+    assert [call for call in sleep.call_args_list if call.args[0] >= 1] == []
