@@ -92,22 +92,38 @@ class Chart:
 
         return own_frame(pd.DataFrame(self._data, copy=True))
 
+    def _repr_mimebundle_(self, include: object = None, exclude: object = None) -> dict[str, str | bytes]:
+        """Return all formats from one figure. IPython would otherwise draw it for each of them."""
+        with _styled():
+            figure = self._current_figure()
+        svg = self._svg_image(figure)  # first, because the PNG adds this machine's fonts to the figure
+        return {"text/html": self._img_element(svg), "image/svg+xml": svg, "image/png": self._png_image(figure)}
+
     def _repr_html_(self) -> str:
-        """Return the image in an element that shrinks to the cell's width. JupyterLab does not shrink a bare SVG."""
-        svg = " ".join(self._repr_svg_().split())
-        source = quote(svg, safe=' "/:;=,()')
-        return f'<img alt="{escaped(self._title)}" style="max-width:100%" src=\'data:image/svg+xml,{source}\'>'
+        return self._img_element(self._svg_image())
 
     def _repr_svg_(self) -> str:
+        return self._svg_image()
+
+    def _repr_png_(self) -> bytes:
+        return self._png_image()
+
+    def _img_element(self, svg: str) -> str:
+        """Return the image in an element that shrinks to the cell's width. JupyterLab does not shrink a bare SVG."""
+        one_line = " ".join(svg.split())
+        source = quote(one_line, safe=' "/:;=,()')
+        return f'<img alt="{escaped(self._title)}" style="max-width:100%" src=\'data:image/svg+xml,{source}\'>'
+
+    def _svg_image(self, figure: Figure | None = None) -> str:
         """Return the chart as an image. Its media query gets the colour scheme of the page that embeds it."""
-        svg = self._svg_for_browser()
+        svg = self._svg_for_browser(figure)
         paints = sorted(set(_PAINT.findall(svg)))
         rules = "".join(f'[style*="{name}: {light}"]{{{name}:{DARK[light]}!important}}' for name, light in paints)
         return svg.replace("</style>", f"@media screen and (prefers-color-scheme:dark){{{rules}}}</style>", 1)
 
-    def _repr_png_(self) -> bytes:
+    def _png_image(self, figure: Figure | None = None) -> bytes:
         """Return the chart as PNG, for viewers that show neither HTML nor SVG."""
-        rendered = self._rendered("png", dpi=PIXELS_PER_INCH)
+        rendered = self._rendered("png", figure, dpi=PIXELS_PER_INCH)
         from PIL import Image  # it comes with matplotlib
 
         file = BytesIO()  # with a palette, it takes a third of the space in a notebook
@@ -153,17 +169,18 @@ class Chart:
         problem = f"No installed font has {count} of this chart, such as {examples}, so a PNG shows boxes."
         warnings.warn(f"{problem} Install a font like Noto Sans CJK, or save the chart as SVG.", stacklevel=stacklevel)
 
-    def _svg_for_browser(self) -> str:
+    def _svg_for_browser(self, figure: Figure | None = None) -> str:
         """Return the SVG with the fonts of the page around it."""
-        svg = self._rendered("svg").decode("utf-8")
+        svg = self._rendered("svg", figure).decode("utf-8")
         families = ",".join(f"'{family}'" for family in theme.SANS)
         return _FAMILY.sub(f"{families},sans-serif", svg)
 
-    def _rendered(self, image_format: str, dpi: int = FILE_DPI) -> bytes:
+    def _rendered(self, image_format: str, figure: Figure | None = None, dpi: int = FILE_DPI) -> bytes:
         file = BytesIO()
         metadata = {"Date": None, "Creator": None} if image_format == "svg" else {"Software": None}
         with _styled():
-            figure = self._current_figure()
+            if figure is None:
+                figure = self._current_figure()
             if image_format == "png":  # The viewer of an SVG has its own fallbacks.
                 self._without_font = add_fallbacks(figure)
             figure.savefig(file, format=image_format, metadata=metadata, dpi=dpi)

@@ -214,3 +214,14 @@ def test_a_snapshot_in_place_of_a_result_gets_advice(draw, needed) -> None:
         for source in (path, str(path), snapshot):
             with pytest.raises(SnapshotError, match=f"Pass the result of snapkit.{needed}"):
                 draw(source)
+
+
+def test_a_notebook_draws_a_chart_once_for_all_formats() -> None:
+    formatter = pytest.importorskip("IPython.core.formatters").DisplayFormatter()
+    drawn = []
+    chart = Chart(drawn.append, 1, "Empty axes")
+    formats, _ = formatter.format(chart)
+    assert len(drawn) == 1
+    assert formats["text/plain"] == repr(chart)
+    assert formats["image/svg+xml"] == chart._repr_svg_()
+    assert formats.keys() == {"text/plain", "text/html", "image/svg+xml", "image/png"}
