@@ -8,8 +8,9 @@ adds the next step.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from difflib import get_close_matches
 from functools import partial
 
@@ -17,12 +18,12 @@ from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.parameters import as_text, normalize_arguments
 from snapkit._internal.progress import phase
 from snapkit.analysis.actions import frame_of
-from snapkit.analysis.health.cluster_health import ranked
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.log import LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.starting.working_jobs import jobs_at_risk
+from snapkit.archive.copy_marks import kind_of_copy
 from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError
 from snapkit.investigate.why.advice import next_step
 from snapkit.investigate.why.causes import suspects_of
@@ -33,8 +34,9 @@ from snapkit.investigate.why.explanation import Explanation, Moment, utc_time
 from snapkit.investigate.why.observations import Observation
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import SnapshotSeries, is_off
+from snapkit.investigate.why.survey import survey_of, worst_job
 from snapkit.investigate.why.suspects import Rank
-from snapkit.snapshot import Snapshots, enter_series
+from snapkit.snapshot import Snapshot, Snapshots, enter_series
 from snapkit.snapshot.ids import job_of_run, key_named, split_key
 
 MAX_CHANGES = 5
@@ -58,7 +60,8 @@ def why(
     Add `log` to learn which token made each change.
 
     Args:
-        job: `namespace/ID`, or the ID alone if it is unique. None or "": the worst job in the last snapshot.
+        job: `namespace/ID`, or the ID alone if it is unique. None or "": the worst job in the last snapshot. The
+            result's `survey` then has all jobs that need attention.
         snapshots: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
             Include one from before the outage.
         log: The Raft log of one of its servers: a data directory, or the result of `snapkit.open_log()`. It adds exact
@@ -69,15 +72,28 @@ def why(
         SnapshotError: No snapshot has the job, a snapshot can't be read, or they are from different clusters.
     """
     if not snapshots:
-        raise SnapshotError("why() needs a job and at least one snapshot.", "", 'Example: why("shop/web", "a.snap")')
+        example = 'Example: why("shop/web", "a.snap"), or why(None, "a.snap") for the worst job.'
+        raise SnapshotError("why() needs a job and at least one snapshot.", "", example)
     with ExitStack() as stack:
-        opened = enter_series(stack, snapshots)
+        opened = _prefer_originals(enter_series(stack, snapshots))
         opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
         log = enter_log(stack, log, opened)
         require_one_cluster(opened, log)
         series = SnapshotSeries(opened, log, reveal=reveal)
         name = key_text(job) if isinstance(job, tuple) else as_text(job)
-        return explain(series, _find(series, name) if name else _worst(series))
+        if name:
+            return explain(series, _find(series, name))
+        explanation = explain(series, worst_job(series.latest))
+        return replace(explanation, survey=survey_of(series.latest))
+
+
+def _prefer_originals(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
+    """Leave out each copy whose original is among the snapshots. It has no further facts, and may have made-up ones."""
+    copies = [snapshot for snapshot in snapshots if kind_of_copy(snapshot.archive.meta)]
+    originals = [snapshot for snapshot in snapshots if snapshot not in copies]
+    original_ids = {original.meta.id for original in originals}
+    needed_copies = [copy for copy in copies if copy.meta.id not in original_ids]
+    return [*originals, *needed_copies]
 
 
 def _find(series: SnapshotSeries, name: str) -> JobKey:
@@ -99,15 +115,6 @@ def job_named(name: str, keys: Iterable[Key]) -> JobKey:
     similar = get_close_matches(name, [key_text(job) for job in jobs if job_of_run(job[1]) == job[1]], n=3)
     advice = f"Did you mean {' or '.join(similar)}?" if similar else "Use NAMESPACE/ID, or add an earlier snapshot."
     raise NotInSnapshotError(f"No snapshot has the job {name!r:.60}.", "", advice)
-
-
-def _worst(series: SnapshotSeries) -> JobKey:
-    """Return the job in the worst state. A periodic or parameterized job stands for its runs."""
-    health = series.latest.jobs
-    jobs = [key for key, job in ranked(health) if (key[0], job.parent) not in health or job.parent == key[1]]
-    if not jobs:
-        raise SnapshotError("There is no job.", series.snapshots[-1].meta.source)
-    return jobs[0]
 
 
 def explain(series: SnapshotSeries, key: JobKey) -> Explanation:

@@ -17,6 +17,7 @@ from snapkit._internal.display.theme import tone_of
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.job_states import state_word
 from snapkit.errors import as_sentence
+from snapkit.investigate.why.survey import Survey
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -91,6 +92,7 @@ class Explanation:
     is_new: bool = False  # whether it was registered after the first snapshot, and none shows it working
     diagnosis: str = ""  # the most likely cause if it is no change, such as `node a was restarted at …`
     start_obstacle: str = ""  # why it would not start again, although it runs
+    survey: Survey | None = None  # the jobs that need attention, if the caller named no job
 
     @property
     def cause(self) -> Change | None:
@@ -158,7 +160,7 @@ class Explanation:
         moments = []
         for moment in self.moments:
             moments.append({**moment._asdict(), "time": moment.time.isoformat(), "is_down": moment.is_down})
-        return {
+        values: dict[str, Any] = {
             "job": self.job,
             "works": self.works,
             "last_worked": self.last_worked and self.last_worked.source,
@@ -173,6 +175,9 @@ class Explanation:
             "diagnosis": self.diagnosis,
             "start_obstacle": self.start_obstacle,
         }
+        if self.survey is not None:
+            values["survey"] = {"summary": self.survey.summary, "jobs": [job._asdict() for job in self.survey.jobs]}
+        return values
 
     def _facts(self) -> Iterator[tuple[str, str]]:
         now = self.moments[-1]
@@ -195,6 +200,15 @@ class Explanation:
 
     def to_text(self) -> str:
         """Return the explanation for a terminal."""
+        if self.survey is None:
+            lines = self._job_lines()
+        elif self.survey.jobs:
+            lines = [self.survey.summary, "", *self._job_lines(), *self.survey.others_lines()]
+        else:
+            lines = [self.survey.summary]
+        return "".join(f"{html.plain_line(line)}\n" for line in lines)
+
+    def _job_lines(self) -> list[str]:
         lines = [f"Job {self.job}"]
         for label, text in (("Answer", f"It {self._verdict()}"), *self._facts()):
             lines.append(f"{label + ':':<13} {text}")
@@ -203,13 +217,15 @@ class Explanation:
             lines += [f"   Why:   {change.link}", f"   When:  {change.when}", f"   Token: {change.token}"]
         if ending := self._ending():
             lines += ["", *ending]
-        return "".join(f"{html.plain_line(line)}\n" for line in lines)
+        return lines
 
     def __repr__(self) -> str:
         return self.to_text().rstrip("\n")
 
     def _repr_html_(self) -> str:
         """Return the answer, the picture, the facts, one command, and the evidence in a fold."""
+        if self.survey is not None and not self.survey.jobs:
+            return html.display(f"<p>{html.escaped(self.survey.summary)}</p>")
         axis = Axis([Column(moment.source, moment.time) for moment in self.moments])
         states = [State(*tone_of(moment.state, moment.is_down)) for moment in self.moments]
         changes = leading_changes(self)
@@ -224,7 +240,14 @@ class Explanation:
             others=len(self.changes) - len(changes) + self.left_out,
             evidence=self._evidence_html(),
         )
-        return html.display(body)
+        return html.display(body + self._other_jobs_html())
+
+    def _other_jobs_html(self) -> str:
+        if self.survey is None or not self.survey.others:
+            return ""
+        rows = [list(map(html.escaped, other)) for other in self.survey.others]
+        table = html.table(rows, ("Job", "Health", "Why"))
+        return f'<details><summary class="sk-small">{self.survey.others_heading}</summary>{table}</details>'
 
     def _evidence_html(self) -> str:
         facts = [(html.label(label), html.escaped(text)) for label, text in (("Job", self.job), *self._facts())]

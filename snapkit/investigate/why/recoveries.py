@@ -13,6 +13,7 @@ from snapkit._internal.procedures import BRING_KEYS
 from snapkit.analysis.access.task_reads import variables_read
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.records import Job, read
+from snapkit.archive.copy_marks import kind_of_copy
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.readiness import missing_node
 from snapkit.investigate.why.series import JobEdit, is_off
@@ -38,6 +39,8 @@ def recovery_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep
     source = _snapshot_before(outage, action)
     if source is None or action.table not in _AFFECTED:
         return None
+    if _is_redacted(source):
+        return _use_original(source, action)
     if action.table == "variables":
         return _variable_step(outage, suspects, source)
     text = f"If this change is wrong, undo it. That affects {_AFFECTED[action.table]}. {_PREVIEW}"
@@ -48,6 +51,16 @@ def _snapshot_before(outage: Outage, action: Action) -> Snapshot | None:
     """Return the last snapshot before an action, if it has the object."""
     earlier = outage.series.snapshots[: outage.series.position(action)]
     return earlier[-1] if earlier and action.key in earlier[-1].records(action.table) else None
+
+
+def _is_redacted(source: Snapshot) -> bool:
+    return kind_of_copy(source.archive.meta) == "redacted copy"
+
+
+def _use_original(source: Snapshot, action: Action) -> NextStep:
+    """Return a step without a command, which would write made-up values into the cluster."""
+    problem = f"{source.meta.source} is a redacted copy, whose secrets are made up."
+    return NextStep(f"{problem} To recover {_path(action.table, action.key)}, use the original backup.")
 
 
 def _path(table: str, key: Sequence[str]) -> str:
@@ -125,6 +138,8 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> NextStep | None:
     if has_failed and outage.last_good is not None:
         seen = outage.last_good
     source = next(snapshot for snapshot in outage.series.snapshots if (snapshot.meta.index or 0) == seen.index)
+    if _is_redacted(source):
+        return _use_original(source, cause.action)
     doubt = _doubt(outage, seen.index, cause)
     if outage.now.spec is None:
         doubt = doubt or missing_node(outage, seen.spec or outage.spec)
