@@ -160,6 +160,13 @@ class ChangesBrowser(Browser):
     def changes(self) -> Changes:
         return self._comparison.changes
 
+    def show_what_happened(self) -> None:
+        """Show the triage findings if one is an error or a warning. Notes alone say less than the user actions."""
+        if "first" not in dict(self.view.options).values():  # there are no user actions
+            return
+        is_suspicious = any(finding.severity != "note" for finding in self._comparison.findings.finding_list)
+        self.view.value = "first" if is_suspicious else "actions"
+
     def _update_dropdowns(self) -> None:
         """Fill the dropdowns with the tables and kinds of changes, and the number of objects for each."""
         objects = self._included_objects()

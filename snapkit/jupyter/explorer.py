@@ -388,7 +388,7 @@ class SnapshotBrowser(Browser):
         return self.browse(*by_index([self._snapshot, open_snapshot(other)]))
 
     def _what_happened(self) -> Any:
-        """Return the findings of the snapshots in the same directory, and the names of the skipped files."""
+        """Return what happened in the snapshots of the same directory, and the names of the skipped files."""
         snapshot = self._snapshot
         others = neighbours(snapshot)
         nearest = sorted(others, key=lambda path: abs(others[path] - (snapshot.meta.index or 0)))
@@ -398,7 +398,7 @@ class SnapshotBrowser(Browser):
         browser = browser_of_changes(by_index(snapshots))
         browser.browse = self.browse
         browser.use_case(self.case, is_open=True)
-        browser.view.value = "first"
+        browser.show_what_happened()
         note = f"<p>{counted(len(snapshots), 'snapshot')} in this directory."
         if skipped:
             names = escaped(listed(skipped, 5))

@@ -81,7 +81,9 @@ def _own_folder(names: Sequence[str]) -> Path:
 
 def _changes(names: Sequence[str], view: str) -> Browser:
     browser = browse_changes(names)
-    if view in dict(browser.view.options).values():  # snapshots of different clusters have only one view
+    if view == "first":
+        browser.show_what_happened()
+    elif view in dict(browser.view.options).values():  # snapshots of different clusters have only one view
         browser.view.value = view
     return browser
 

@@ -154,6 +154,16 @@ def test_an_encrypted_snapshot_is_opened_with_its_identity() -> None:
     run(write_notebook(), KEYFILE="../key.txt")
 
 
+def test_what_happened_begins_with_the_user_actions_if_nothing_is_suspicious(folder: Path) -> None:
+    for day in ("wednesday", "thursday"):
+        (folder / f"{day}.snap").write_bytes(path_of(f"nightly/outage/{day}").read_bytes())
+    assert show("week/wednesday.snap", "week/thursday.snap", view="first").view.value == "actions"
+    browser = show("week/thursday.snap")
+    buttons(browser.widget)["What happened"].click()
+    _, what_happened = browser.object.children[0].children
+    assert "Triage" not in what_happened.children[0].value
+
+
 def test_what_happened_begins_with_what_deserves_a_look(folder: Path) -> None:
     copy(folder, "tuesday", "wednesday")
     browser = show("week/wednesday.snap", "week/tuesday.snap", view="first")
