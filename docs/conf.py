@@ -1,4 +1,4 @@
-"""Sphinx configuration for `make docs`. The CLI and API references are generated from the code."""
+"""Sphinx configuration for `make docs`. The options of the commands are generated from the code."""
 
 from __future__ import annotations
 
@@ -6,13 +6,11 @@ import inspect
 import re
 import shutil
 from collections.abc import Iterator
-from importlib import import_module
 from pathlib import Path
 from typing import Any
 
 import typer
 from docutils import nodes
-from docutils.statemachine import StringList
 from pygments.lexers.special import TextLexer
 from sphinx.application import Sphinx
 from sphinx.util.docutils import SphinxDirective
@@ -27,7 +25,7 @@ WIDTH = 90  # columns of the help text
 project = "snapkit"
 author = "the snapkit authors"
 version = release = snapkit.__version__
-extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx.ext.napoleon"]
+extensions = ["myst_parser"]
 
 html_theme = "furo"
 html_title = f"snapkit {release}"
@@ -38,13 +36,6 @@ html_show_copyright = False
 html_show_sphinx = False
 
 myst_heading_anchors = 3
-
-autodoc_member_order = "bysource"
-autodoc_typehints_format = "short"
-autodoc_preserve_defaults = True
-napoleon_numpy_docstring = False
-napoleon_use_ivar = True
-python_use_unqualified_type_names = True
 
 
 class Commands(SphinxDirective):
@@ -92,29 +83,6 @@ def markdown(text: str) -> str:
     return "`".join(parts)
 
 
-class Names(SphinxDirective):
-    """Document the given names of a module, or its `__all__`."""
-
-    required_arguments = 1
-    optional_arguments = 20
-
-    def run(self) -> list[nodes.Node]:
-        module, *names = self.arguments
-        names = names or [name for name in import_module(module).__all__ if not name.startswith("__")]
-        lines: list[str] = []
-        for name in names:
-            found = getattr(import_module(module), name)
-            kind = "class" if inspect.isclass(found) else "function" if callable(found) else "data"
-            kind = "exception" if kind == "class" and issubclass(found, BaseException) else kind
-            lines += [f".. auto{kind}:: {module}.{name}"]
-            lines += ["   :members:", "   :inherited-members: Exception"] if kind == "exception" else []
-            lines += ["   :members:"] if kind == "class" else []
-            lines += [""]
-        section = nodes.Element()
-        self.state.nested_parse(StringList(lines, source=module), 0, section)
-        return section.children
-
-
 OUTSIDE = re.compile(r"\[([^\]]*)\]\(\.\./([^)#]+)\)")
 
 
@@ -133,22 +101,9 @@ def copy_outside(app: Sphinx, error: Exception | None) -> None:
             shutil.copyfile(ROOT / name, target)
 
 
-def skip_old_arguments(app: Sphinx, what: str, name: str, *_: object) -> bool | None:
-    """Skip the entries for deprecated arguments, such as `growth(top)`."""
-    return True if "(" in name else None
-
-
-def code(app: Sphinx, what: str, name: str, found: object, options: object, lines: list[str]) -> None:
-    """Convert backticks in docstrings to reStructuredText literals, before napoleon parses colons."""
-    lines[:] = re.sub(r"(?<!`)`([^`]+)`(?!`)", r"``\1``", "\n".join(lines)).split("\n")
-
-
 def setup(app: Sphinx) -> None:
     app.add_directive("commands", Commands)
-    app.add_directive("names", Names)
     for language in ("cron", "hcl"):  # Pygments' HCL lexer supports only Terraform
         app.add_lexer(language, TextLexer)
-    app.connect("autodoc-process-docstring", code, priority=400)
-    app.connect("autodoc-skip-member", skip_old_arguments)
     app.connect("source-read", link_outside)
     app.connect("build-finished", copy_outside)

@@ -78,11 +78,20 @@ def rule_tables() -> str:
     return "\n".join(lines) + "\n"
 
 
+def python_entries() -> str:
+    """Return the signature and the description of each public name."""
+    sys.path.append(str(DOCS.parent))
+    from docs.python_reference import python_reference
+
+    return python_reference()
+
+
 #: For each page, the function that returns what follows the line with `MARK`.
 PAGES: dict[str, Callable[[], str]] = {
     "procedures.md": procedure_sections,
     "reference/checks.md": partial(check_tables, "snapkit.checks"),
     "reference/preflight.md": partial(check_tables, "snapkit.restore"),
+    "reference/python.md": python_entries,
     "reference/triage-rules.md": rule_tables,
 }
 

@@ -14,7 +14,9 @@ from collections.abc import Iterator
 from functools import cache
 from html.parser import HTMLParser
 from pathlib import Path
+from pkgutil import resolve_name
 from tempfile import TemporaryDirectory
+from types import ModuleType
 from typing import Any, NamedTuple
 from unittest import mock
 from urllib.parse import unquote, urlsplit
@@ -28,6 +30,7 @@ from snapkit import cli
 from snapkit._internal.schema.types import STREAM_ORDER, TYPES
 from snapkit.cli.app import app
 from tests.support.agents import binary, bootstrap, real_client, servers, until
+from tests.support.reference import documented_names
 from tests.support.snippets import SHELLS, Reader, blocks
 
 from .cli import environment
@@ -193,17 +196,28 @@ def test_the_commands_page_describes_every_subcommand(built: Path) -> None:
     assert len(group.commands) > 15
 
 
-def test_every_subcommand_has_a_row_with_a_link_to_its_guide() -> None:
-    rows = re.findall(r"^\| ((?:`\w+`(?:, )?)+) \|.*\]\(\S+\.md\) \|$", read_page("reference/commands"), re.M)
-    assert set(re.findall(r"\w+", " ".join(rows))) == {name for names in cli.SUBCOMMANDS.values() for name in names}
+def test_every_subcommand_has_a_row_with_its_function_and_its_guide() -> None:
+    rows = dict(re.findall(r"^\| `(\w+)` \| (.*) \| .*\]\(\S+\.md\) \|$", read_page("reference/commands"), re.M))
+    assert rows.keys() == {name for names in cli.SUBCOMMANDS.values() for name in names}
+    assert {command for command, cell in rows.items() if "`" not in cell} == {"demo", "lab"}
+    for name in re.findall(r"`([\w.]+)", " ".join(rows.values())):
+        assert not isinstance(resolve_name(f"snapkit:{name.removeprefix('snapkit.')}"), ModuleType), name
 
 
-@pytest.mark.slow
-def test_the_api_page_has_every_public_name_and_no_private_one(built: Path) -> None:
-    documented = {name for name in read(built / "reference/python.html").ids if name.startswith("snapkit.")}
+def test_the_python_reference_has_every_public_name_and_no_private_one() -> None:
+    documented = set(documented_names())
     assert {f"snapkit.{name}" for name in snapkit.__all__ if not name.startswith("__")} <= documented
-    assert {"snapkit.Snapshot.get", "snapkit.Changes.fields", "snapkit.analysis.access.who.who_could"} <= documented
-    assert [name for name in documented if any(part.startswith("_") for part in name.split("."))] == []
+    assert "snapkit.analysis.access.who.who_could" in documented
+    page = read_page("reference/python")
+    assert re.findall(r"(?m)^(?:#+ \S*\.|- `)_\w+", page) == []
+    core = read_section("reference/python", "The core")
+    for part in (
+        "verify(\n    src: Source,\n",
+        snapkit.verify.__doc__.splitlines()[0],
+        "#### Snapshot.get",
+        "fields: pd.DataFrame",
+    ):
+        assert part in core
 
 
 # -- the snippets, run as a reader would run them

@@ -14,7 +14,8 @@ import pytest
 import snapkit
 from snapkit._internal.parameters import _evaluated, as_flag, as_list, as_path, expand_home, normalize_arguments
 from snapkit.errors import TargetExistsError
-from tests.conftest import DATA, ROOT
+from tests.conftest import DATA
+from tests.support.reference import documented_names
 
 
 @pytest.mark.parametrize("value", [False, np.False_, None, "", " ", 0, "0", "false", "FALSE", "No", "no\r\n"])
@@ -80,15 +81,11 @@ def test_only_a_leading_tilde_is_expanded(monkeypatch, tmp_path):
 
 def public_functions():
     """Yield the functions and methods of the library's reference, as users reach them."""
-    for module, *names in map(
-        str.split, re.findall(r"(?m)^\.\. names:: (.*)", (ROOT / "docs/reference/python.md").read_text("utf-8"))
-    ):
-        for name in names or resolve_name(module).__all__:
-            found = resolve_name(f"{module}:{name}")
-            members = inspect.getmembers(found) if inspect.isclass(found) else [("", found)]
-            for member, function in members:
-                if (member == "__init__" or member[:1] != "_") and inspect.isroutine(function):
-                    yield getattr(function, "__func__", function)
+    for found in map(resolve_name, documented_names()):
+        members = inspect.getmembers(found) if inspect.isclass(found) else [("", found)]
+        for member, function in members:
+            if (member == "__init__" or member[:1] != "_") and inspect.isroutine(function):
+                yield getattr(function, "__func__", function)
 
 
 def is_normalized(function):

@@ -8,6 +8,8 @@ from pathlib import Path
 import nbformat
 import pytest
 
+from tests.support.reference import documented_names
+
 ROOT = Path(__file__).parents[2]
 NOTEBOOKS = sorted((ROOT / "notebooks").rglob("*.ipynb"))
 ORACLES = ROOT / "tests" / "oracles" / "v2.0.5"
@@ -60,8 +62,7 @@ def test_links_lead_to_files_that_the_lab_has(path: Path) -> None:
 
 @pytest.mark.parametrize("path", sorted((ROOT / "notebooks").glob("*.ipynb")), ids=lambda p: p.stem)
 def test_a_notebook_uses_only_documented_names(path: Path) -> None:
-    listed = re.findall(r"(?m)^\.\. names:: (\S+) (.+)$", (ROOT / "docs/reference/python.md").read_text("utf-8"))
-    documented = {f"{module}.{name}" for module, names in listed for name in names.split()}
+    documented = set(documented_names())
     code = "\n".join(cell.source for cell in nbformat.read(path, 4).cells if cell.cell_type == "code")
     used = set(re.findall(r"\bsnapkit\.\w+(?=\()", code))
     for node in ast.walk(ast.parse(code)):

@@ -31,6 +31,7 @@ import typer
 import snapkit
 from snapkit import cli
 from snapkit._compat.old_names import NAMES
+from tests.support.reference import documented_names
 
 from ..cli import run
 from ..conftest import DATA, ROOT
@@ -101,7 +102,7 @@ def surface(wanted: Iterable[str]) -> dict[str, list[str]]:
     commands = dict(facts_of_options(typer.main.get_command(cli.app.app), "snapkit"))
     with (
         TemporaryDirectory() as folder,
-        chdir(copytree(DATA / "who-did-it", folder, dirs_exist_ok=True)),
+        chdir(copytree(DATA / "who-did-it", Path(folder, "backups"))),  # `fleet` names a cluster after its directory
         snapkit.open("monday.snap") as a,
         snapkit.open("friday.snap") as b,
         snapkit.open(EVERY_TABLE) as every,
@@ -126,12 +127,9 @@ def facts_of(name: str, commands: dict[str, list[str]], values: dict[str, Any]) 
 
 def everything() -> Iterator[str]:
     """Yield what a release has to keep: the names on the page about the library, and all commands and results."""
-    page = (ROOT / "docs/reference/python.md").read_text(encoding="utf-8")
-    listed = re.findall(r"^\.\. names:: (\S+) (.+)$", page, re.M)
-    for module, names in (("snapkit", " ".join(snapkit.__all__)), *listed):
-        for name in (f"{module}.{name}" for name in names.split()):
-            yield f"name {name}"
-            yield from (f"name {name}.{member}" for member in members(name, resolve_name(name)))
+    for name in ("snapkit.__version__", *documented_names()):
+        yield f"name {name}"
+        yield from (f"name {name}.{member}" for member in members(name, resolve_name(name)))
     cli.load()
     yield from (f"options {name}" for name, _ in facts_of_options(typer.main.get_command(cli.app.app), "snapkit"))
     yield from (f"result {line}" for line in RESULTS)

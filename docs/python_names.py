@@ -1,0 +1,109 @@
+"""The names of the Python reference. After a change, run `python docs/generate.py`."""
+
+CORE = "The core"
+#: Classes that only snapkit creates, so that their constructors are left out.
+RESULTS = {"Changes", "Log", "Recovery", "Snapshot"}
+
+#: A heading -> a module -> its names. An object with several paths is described at the first.
+SECTIONS = {
+    CORE: {
+        "snapkit": (
+            "verify open Snapshot compare Changes Client plan_restore apply_restore resume_restore "
+            "rollback_restore SnapshotError"
+        ),
+    },
+    "Errors and limits": {
+        "snapkit.errors": (
+            "SourceError ArchiveError RecordError LimitError NotInSnapshotError AmbiguousError TargetExistsError"
+        ),
+        "snapkit.snapshot.series_arguments": "SeriesWarning",
+        "snapkit": "Limits",
+    },
+    "Metadata, findings and salvage": {
+        "snapkit.snapshot": "Meta",
+        "snapkit.findings": "Report Finding document junit page",
+        "snapkit.archive.salvage": "Salvage LostRange",
+        "snapkit.snapshot.salvage": "write_salvaged",
+        "snapkit.snapshot.from_raft_directory": "write_raft_snapshot WrittenRaftSnapshot",
+    },
+    "Explore and export": {
+        "snapkit": "browse export plain",
+        "snapkit.snapshot.export": "export records",
+    },
+    "The steps of a restore": {
+        "snapkit": "preflight RestoreWizard",
+        "snapkit.restore.restore": (
+            "plan apply resume rollback journal_html Plan Outcome RestoreError PreflightError PlanChangedError "
+            "ConfirmationError SafetySaveError"
+        ),
+        "snapkit.restore.options": "PreflightOptions RestoreOptions",
+        "snapkit.jupyter.wizard": "RestoreWizard",
+    },
+    "Outages": {
+        "snapkit": "why health start_obstacles failures placements cluster_overview",
+    },
+    "What happened": {
+        "snapkit": "Backups actions timeline history triage",
+        "snapkit.investigate.backups": "Focus",
+        "snapkit.analysis.timeline": "select write",
+    },
+    "ACL permissions": {
+        "snapkit": (
+            "permissions who_could who_did rights rights_changes baseline_differences rotation_list secrets_to_rotate"
+        ),
+        "snapkit.analysis.access.who": "subjects rights rights_changes who_could folded Subject",
+    },
+    "The Raft log": {
+        "snapkit": "open_log follow_token",
+        "snapkit.investigate.backups": "Suspect",
+        "snapkit.analysis.log": "Log select as_timeline",
+        "snapkit.analysis.log.audit": "append read Appended",
+    },
+    "Many backups, and sizes": {
+        "snapkit": "Catalog check_backups sizes growth duplication",
+        "snapkit.analysis.sizes": "sizes growth duplication",
+        "snapkit.analysis.sizes.garbage": "collectable by_table Thresholds",
+    },
+    "Charts": {
+        "snapkit": (
+            "Chart allocation_chart bar_chart capacity_chart growth_chart placement_chart timeline_chart "
+            "token_chart why_chart"
+        ),
+    },
+    "Reports and evidence": {
+        "snapkit": "handout Case",
+        "snapkit.investigate.report.handout": "Handout Section",
+        "snapkit.investigate.case": "Mark Examined",
+        "snapkit.checks.evidence": "record check EvidenceEntry EvidenceProblem",
+    },
+    "Share a snapshot": {
+        "snapkit": "redact_snapshot leaks",
+        "snapkit.investigate.redact.redactor": "redact Redaction",
+        "snapkit.investigate.redact.leaks": "leaks Leak",
+    },
+    "Runbooks": {
+        "snapkit": (
+            "Runbook RestoreCluster UndoRestore RecoverObjects LostQuorum ServerWillNotStart LostToken RestoreDrill"
+        ),
+        "snapkit.runbooks.verdict": "Verdict StepFailedError",
+    },
+    "Single objects": {
+        "snapkit": "recover",
+        "snapkit.restore.recover": "recover matching Recovery Step RecoverError",
+        "snapkit.restore.objects.object_files": "write_files ObjectFile",
+        "snapkit.restore.options": "ObjectOptions",
+    },
+    "Servers and rehearsals": {
+        "snapkit": "rebuild write_peers rehearse",
+        "snapkit.restore.rebuild": "RebuiltState",
+        "snapkit.restore.rehearse": "rehearse run_rehearsal Rehearsal",
+        "snapkit.client.isolated_server": "IsolatedServer",
+    },
+    "Training": {
+        "snapkit": "PracticeCluster serve",
+        "snapkit.training.game_day.situation": "Situation",
+        "snapkit.training.game_day.workload": "Process",
+        "snapkit.training": "demo_client write_month RestoreLesson",
+        "snapkit.emulator.server": "ServedCluster Faults",
+    },
+}
