@@ -29,9 +29,9 @@ from snapkit.version import __version__
 if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit._internal.display.dataframe import plain as plain
     from snapkit.analysis.access.rotation import secrets_to_rotate as secrets_to_rotate
+    from snapkit.analysis.access.who import permissions as permissions
     from snapkit.analysis.access.who import rights as rights
     from snapkit.analysis.access.who import rights_changes as rights_changes
-    from snapkit.analysis.access.who import subjects as permissions  # noqa: F401
     from snapkit.analysis.access.who import who_could as who_could
     from snapkit.analysis.access.who import who_did as who_did
     from snapkit.analysis.actions import actions as actions
@@ -62,12 +62,12 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.investigate.charts.tokens import token_chart as token_chart
     from snapkit.investigate.charts.why import why_chart as why_chart
     from snapkit.investigate.fleet.catalog import Catalog as Catalog
-    from snapkit.investigate.fleet.check import check as check_backups  # noqa: F401
+    from snapkit.investigate.fleet.check import check_backups as check_backups
     from snapkit.investigate.overview.health_tables import failures as failures
     from snapkit.investigate.overview.health_tables import placements as placements
-    from snapkit.investigate.overview.overview import overview as cluster_overview  # noqa: F401
+    from snapkit.investigate.overview.overview import cluster_overview as cluster_overview
     from snapkit.investigate.redact.leaks import leaks as leaks
-    from snapkit.investigate.redact.redactor import redact as redact_snapshot  # noqa: F401
+    from snapkit.investigate.redact.redactor import redact_snapshot as redact_snapshot
     from snapkit.investigate.report.handout import handout as handout
     from snapkit.investigate.triage import triage as triage
     from snapkit.investigate.triage.net_differences import baseline_differences as baseline_differences
@@ -79,11 +79,11 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.restore.rebuild import rebuild as rebuild
     from snapkit.restore.recover import recover as recover
     from snapkit.restore.rehearse import rehearse as rehearse
-    from snapkit.restore.restore import apply as apply_restore  # noqa: F401
-    from snapkit.restore.restore import plan as plan_restore  # noqa: F401
+    from snapkit.restore.restore import apply_restore as apply_restore
+    from snapkit.restore.restore import plan_restore as plan_restore
     from snapkit.restore.restore import preflight as preflight
-    from snapkit.restore.restore import resume as resume_restore  # noqa: F401
-    from snapkit.restore.restore import rollback as rollback_restore  # noqa: F401
+    from snapkit.restore.restore import resume_restore as resume_restore
+    from snapkit.restore.restore import rollback_restore as rollback_restore
     from snapkit.runbooks.lost_quorum import LostQuorum as LostQuorum
     from snapkit.runbooks.lost_token import LostToken as LostToken
     from snapkit.runbooks.recover_objects import RecoverObjects as RecoverObjects
@@ -97,78 +97,81 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.snapshot.export import export as export
     from snapkit.training.game_day.cluster import PracticeCluster as PracticeCluster
 
-# The module and the name of each attribute. They are imported on first use, because pandas takes long to import.
+# The module of each top-level name. They are imported on first use, because pandas takes long to import.
 _LAZY = {
-    "Backups": ("snapkit.investigate.backups", "Backups"),
-    "Case": ("snapkit.investigate.case", "Case"),
-    "Catalog": ("snapkit.investigate.fleet.catalog", "Catalog"),
-    "Changes": ("snapkit.diff.result", "Changes"),
-    "Chart": ("snapkit.investigate.charts.chart", "Chart"),
-    "Client": ("snapkit.client.client", "Client"),
-    "Limits": ("snapkit.archive", "Limits"),
-    "LostQuorum": ("snapkit.runbooks.lost_quorum", "LostQuorum"),
-    "LostToken": ("snapkit.runbooks.lost_token", "LostToken"),
-    "PracticeCluster": ("snapkit.training.game_day.cluster", "PracticeCluster"),
-    "RecoverObjects": ("snapkit.runbooks.recover_objects", "RecoverObjects"),
-    "RestoreCluster": ("snapkit.runbooks.restore_cluster", "RestoreCluster"),
-    "RestoreDrill": ("snapkit.runbooks.restore_drill", "RestoreDrill"),
-    "RestoreWizard": ("snapkit.jupyter.wizard", "RestoreWizard"),
-    "ServerWillNotStart": ("snapkit.runbooks.server_will_not_start", "ServerWillNotStart"),
-    "Runbook": ("snapkit.runbooks.runbook", "Runbook"),
-    "Snapshot": ("snapkit.snapshot", "Snapshot"),
-    "UndoRestore": ("snapkit.runbooks.undo_restore", "UndoRestore"),
-    "actions": ("snapkit.analysis.actions", "actions"),
-    "allocation_chart": ("snapkit.investigate.charts.allocations", "allocation_chart"),
-    "apply_restore": ("snapkit.restore.restore", "apply"),
-    "bar_chart": ("snapkit.investigate.charts.frames", "bar_chart"),
-    "browse": ("snapkit.jupyter.browse", "browse"),
-    "capacity_chart": ("snapkit.investigate.charts.capacity", "capacity_chart"),
-    "check_backups": ("snapkit.investigate.fleet.check", "check"),
-    "cluster_overview": ("snapkit.investigate.overview.overview", "overview"),
-    "compare": ("snapkit.diff.compare", "compare"),
-    "duplication": ("snapkit.analysis.sizes", "duplication"),
-    "export": ("snapkit.snapshot.export", "export"),
-    "failures": ("snapkit.investigate.overview.health_tables", "failures"),
-    "follow_token": ("snapkit.investigate.backups", "follow_token"),
-    "growth": ("snapkit.analysis.sizes", "growth"),
-    "growth_chart": ("snapkit.investigate.charts.frames", "growth_chart"),
-    "handout": ("snapkit.investigate.report.handout", "handout"),
-    "health": ("snapkit.analysis.health.cluster_health", "health"),
-    "start_obstacles": ("snapkit.analysis.starting.working_jobs", "start_obstacles"),
-    "history": ("snapkit.diff.history", "history"),
-    "leaks": ("snapkit.investigate.redact.leaks", "leaks"),
-    "open": ("snapkit.snapshot", "open_snapshot"),
-    "open_log": ("snapkit.analysis.log", "open_log"),
-    "permissions": ("snapkit.analysis.access.who", "subjects"),
-    "placement_chart": ("snapkit.investigate.charts.placement", "placement_chart"),
-    "placements": ("snapkit.investigate.overview.health_tables", "placements"),
-    "plain": ("snapkit._internal.display.dataframe", "plain"),
-    "plan_restore": ("snapkit.restore.restore", "plan"),
-    "preflight": ("snapkit.restore.restore", "preflight"),
-    "rebuild": ("snapkit.restore.rebuild", "rebuild"),
-    "recover": ("snapkit.restore.recover", "recover"),
-    "redact_snapshot": ("snapkit.investigate.redact.redactor", "redact"),
-    "rehearse": ("snapkit.restore.rehearse", "rehearse"),
-    "resume_restore": ("snapkit.restore.restore", "resume"),
-    "rights": ("snapkit.analysis.access.who", "rights"),
-    "rights_changes": ("snapkit.analysis.access.who", "rights_changes"),
-    "rollback_restore": ("snapkit.restore.restore", "rollback"),
-    "baseline_differences": ("snapkit.investigate.triage.net_differences", "baseline_differences"),
-    "rotation_list": ("snapkit.investigate.triage.rotation_list", "rotation_list"),
-    "secrets_to_rotate": ("snapkit.analysis.access.rotation", "secrets_to_rotate"),
-    "serve": ("snapkit.emulator.server", "serve"),
-    "sizes": ("snapkit.analysis.sizes", "sizes"),
-    "timeline": ("snapkit.analysis.timeline", "timeline"),
-    "timeline_chart": ("snapkit.investigate.charts.frames", "timeline_chart"),
-    "token_chart": ("snapkit.investigate.charts.tokens", "token_chart"),
-    "triage": ("snapkit.investigate.triage", "triage"),
-    "verify": ("snapkit.checks", "verify"),
-    "who_could": ("snapkit.analysis.access.who", "who_could"),
-    "who_did": ("snapkit.analysis.access.who", "who_did"),
-    "why": ("snapkit.investigate.why", "why"),
-    "why_chart": ("snapkit.investigate.charts.why", "why_chart"),
-    "write_peers": ("snapkit.restore.data_directory.peers", "write_peers"),
+    "Backups": "snapkit.investigate.backups",
+    "Case": "snapkit.investigate.case",
+    "Catalog": "snapkit.investigate.fleet.catalog",
+    "Changes": "snapkit.diff.result",
+    "Chart": "snapkit.investigate.charts.chart",
+    "Client": "snapkit.client.client",
+    "Limits": "snapkit.archive",
+    "LostQuorum": "snapkit.runbooks.lost_quorum",
+    "LostToken": "snapkit.runbooks.lost_token",
+    "PracticeCluster": "snapkit.training.game_day.cluster",
+    "RecoverObjects": "snapkit.runbooks.recover_objects",
+    "RestoreCluster": "snapkit.runbooks.restore_cluster",
+    "RestoreDrill": "snapkit.runbooks.restore_drill",
+    "RestoreWizard": "snapkit.jupyter.wizard",
+    "ServerWillNotStart": "snapkit.runbooks.server_will_not_start",
+    "Runbook": "snapkit.runbooks.runbook",
+    "Snapshot": "snapkit.snapshot",
+    "UndoRestore": "snapkit.runbooks.undo_restore",
+    "actions": "snapkit.analysis.actions",
+    "allocation_chart": "snapkit.investigate.charts.allocations",
+    "apply_restore": "snapkit.restore.restore",
+    "bar_chart": "snapkit.investigate.charts.frames",
+    "browse": "snapkit.jupyter.browse",
+    "capacity_chart": "snapkit.investigate.charts.capacity",
+    "check_backups": "snapkit.investigate.fleet.check",
+    "cluster_overview": "snapkit.investigate.overview.overview",
+    "compare": "snapkit.diff.compare",
+    "duplication": "snapkit.analysis.sizes",
+    "export": "snapkit.snapshot.export",
+    "failures": "snapkit.investigate.overview.health_tables",
+    "follow_token": "snapkit.investigate.backups",
+    "growth": "snapkit.analysis.sizes",
+    "growth_chart": "snapkit.investigate.charts.frames",
+    "handout": "snapkit.investigate.report.handout",
+    "health": "snapkit.analysis.health.cluster_health",
+    "start_obstacles": "snapkit.analysis.starting.working_jobs",
+    "history": "snapkit.diff.history",
+    "leaks": "snapkit.investigate.redact.leaks",
+    "open": "snapkit.snapshot",
+    "open_log": "snapkit.analysis.log",
+    "permissions": "snapkit.analysis.access.who",
+    "placement_chart": "snapkit.investigate.charts.placement",
+    "placements": "snapkit.investigate.overview.health_tables",
+    "plain": "snapkit._internal.display.dataframe",
+    "plan_restore": "snapkit.restore.restore",
+    "preflight": "snapkit.restore.restore",
+    "rebuild": "snapkit.restore.rebuild",
+    "recover": "snapkit.restore.recover",
+    "redact_snapshot": "snapkit.investigate.redact.redactor",
+    "rehearse": "snapkit.restore.rehearse",
+    "resume_restore": "snapkit.restore.restore",
+    "rights": "snapkit.analysis.access.who",
+    "rights_changes": "snapkit.analysis.access.who",
+    "rollback_restore": "snapkit.restore.restore",
+    "baseline_differences": "snapkit.investigate.triage.net_differences",
+    "rotation_list": "snapkit.investigate.triage.rotation_list",
+    "secrets_to_rotate": "snapkit.analysis.access.rotation",
+    "serve": "snapkit.emulator.server",
+    "sizes": "snapkit.analysis.sizes",
+    "timeline": "snapkit.analysis.timeline",
+    "timeline_chart": "snapkit.investigate.charts.frames",
+    "token_chart": "snapkit.investigate.charts.tokens",
+    "triage": "snapkit.investigate.triage",
+    "verify": "snapkit.checks",
+    "who_could": "snapkit.analysis.access.who",
+    "who_did": "snapkit.analysis.access.who",
+    "why": "snapkit.investigate.why",
+    "why_chart": "snapkit.investigate.charts.why",
+    "write_peers": "snapkit.restore.data_directory.peers",
 }
+
+# Commands whose function has another name, because theirs is that of a package.
+_FUNCTION_OF_COMMAND = {"diff": "compare", "restore": "plan_restore"}
 
 __all__ = ["SnapshotError", "__version__", "open"]
 __all__ += [name for name in _LAZY if name != "open"]
@@ -181,12 +184,19 @@ if "ipykernel" in sys.modules:  # in a notebook
     show_progress()
 
 
-def __getattr__(name: str) -> Any:
+def _load(name: str) -> Any:
+    if name in _FUNCTION_OF_COMMAND:
+        hint = f"The function of the command `snapkit {name}` is snapkit.{_FUNCTION_OF_COMMAND[name]}()."
+        raise AttributeError(f"module 'snapkit' has no attribute {name!r}. {hint}")
     if name not in _LAZY:
         return _compat.moved_submodule(__name__, name)
-    module, attribute = _LAZY[name]
+    attribute = "open_snapshot" if name == "open" else name  # In its module, `open` would hide the built-in.
     # Cache the attribute, so that later lookups bypass this function.
-    return globals().setdefault(name, getattr(import_module(module), attribute))
+    return globals().setdefault(name, getattr(import_module(_LAZY[name]), attribute))
+
+
+if not TYPE_CHECKING:  # A type checker that sees it accepts every name, also a misspelled one.
+    __getattr__ = _load
 
 
 def __dir__() -> list[str]:

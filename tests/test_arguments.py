@@ -44,7 +44,7 @@ FUNCTIONS = functions_with_options()
 
 
 def test_the_search_finds_the_functions_that_write_to_a_cluster() -> None:
-    assert {"snapkit.restore.recover:recover", "snapkit.restore.restore:apply"} <= {*FUNCTIONS}
+    assert {"snapkit.restore.recover:recover", "snapkit.restore.restore:apply_restore"} <= {*FUNCTIONS}
 
 
 @pytest.mark.parametrize("name", FUNCTIONS)

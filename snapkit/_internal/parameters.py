@@ -116,6 +116,7 @@ def normalize_arguments(function: F, options: Mapping[str, object] | None = None
     """Decorate a public function, so that it receives flags as booleans, and paths with `~` expanded.
 
     The types of the parameters say which these are. `options` has the annotations of those in `**options`.
+    A parameter `src` can also be passed as `source`, which is its name in `snapkit.open()`.
     """
     parameters = inspect.signature(function).parameters.values()
     annotations = {one.name: one.annotation for one in parameters} | dict(options or {})
@@ -131,6 +132,7 @@ def normalize_arguments(function: F, options: Mapping[str, object] | None = None
     @wraps(function)
     def call(*args: Any, **kwargs: Any) -> Any:
         by_name = readers()
+        kwargs = _with_source_as_src(kwargs, annotations)
 
         def normalized(name: str, value: object) -> object:
             return by_name[name](value) if name in by_name else value
@@ -160,7 +162,7 @@ def check_arguments(options: Callable[..., Any]) -> Callable[[F], F]:
 
         @wraps(function)
         def call(*args: Any, **kwargs: Any) -> Any:
-            for name in kwargs:
+            for name in _with_source_as_src(kwargs, known):
                 if name not in known:
                     raise TypeError(f"{function.__name__}() has no argument {name!r}. {suggest(name, known)}")
             return normalized(*args, **kwargs)
@@ -168,6 +170,13 @@ def check_arguments(options: Callable[..., Any]) -> Callable[[F], F]:
         return with_old_arguments(cast("F", call))
 
     return decorate
+
+
+def _with_source_as_src(keywords: dict[str, Any], parameters: Collection[str]) -> dict[str, Any]:
+    """Rename the keyword `source` for a function that calls it `src`. With both, the call fails as usual."""
+    if "src" not in parameters or "source" in parameters or "src" in keywords:
+        return keywords
+    return {"src" if name == "source" else name: value for name, value in keywords.items()}
 
 
 def _evaluated(annotation: object, namespace: dict[str, Any]) -> object:

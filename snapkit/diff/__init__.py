@@ -1,1 +1,4 @@
-"""Compares snapshots object by object, and lists the history of an object."""
+"""Compares snapshots object by object, and lists the history of an object.
+
+This is a package. The function to call is `snapkit.compare()`.
+"""

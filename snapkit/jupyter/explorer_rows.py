@@ -17,7 +17,7 @@ import pandas as pd
 from snapkit._internal.display.frames import KEY_TEXT
 from snapkit._internal.display.text import counted
 from snapkit._internal.schema.types import fields, table_type
-from snapkit.analysis.access.who import subjects
+from snapkit.analysis.access.who import permissions
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.investigate.case import source_code
@@ -104,7 +104,7 @@ class RowReader:
         if place.table == PLACEMENTS:
             return self._placements()
         if place.table == PERMISSIONS:
-            return ShownRows(subjects(self._snapshot)[["Kind", "Name", "May", "Through", "Valid", "ID"]])
+            return ShownRows(permissions(self._snapshot)[["Kind", "Name", "May", "Through", "Valid", "ID"]])
         if place.table in FLAT_TABLES:
             frame = self._snapshot.table(place.table, reveal=self._reveal)
             ids = [name for name in frame if name in ("AllocID", "NodeID", "EvalID")]  # long and rarely needed, so last

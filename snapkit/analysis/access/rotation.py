@@ -13,6 +13,7 @@ import msgspec
 
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.text import key_text
+from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.schema.codec import MSGSPEC_ERRORS, Buffer, split_map
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.holders import Holder
@@ -65,6 +66,7 @@ class Secret(NamedTuple):
     command: str = ""  # with its arguments
 
 
+@normalize_arguments
 @opens_snapshots
 def secrets_to_rotate(
     src: Source | Snapshot,

@@ -12,6 +12,7 @@ from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.schema.codec import Buffer, decompress_payload, text
 from snapkit._internal.schema.types import ANY, BY_BYTE, BY_TABLE, SENSITIVE, record_type
 from snapkit.archive import Source
@@ -52,6 +53,7 @@ class Leak(NamedTuple):
     value: str
 
 
+@normalize_arguments
 def leaks(src: Source | Snapshot, against: Source | Snapshot | None = None) -> pd.DataFrame:
     """Find secrets in a snapshot.
 
