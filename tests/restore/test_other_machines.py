@@ -112,6 +112,7 @@ def test_what_nomad_places_on_another_machine_equals_the_plan(tmp_path):
         job("printer", Constraints=[{"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": "nuc"}]),
         job("postgres", Volumes={"data": {"Name": "data", "Type": "host", "Source": "data"}}),
         job("single", Disconnect={"LostAfter": 3600 * 10**9, "Replace": False}),
+        job("neighbor", Disconnect={"Replace": False}),
     ]
     names = {each["ID"] for each in jobs}
     backup = tmp_path / "night.snap"
@@ -131,7 +132,7 @@ def test_what_nomad_places_on_another_machine_equals_the_plan(tmp_path):
         assert all(need in reasons for need in ("datacenter home", "host volume data", "node.unique.name"))
 
         expected = {each.id for each in plan.jobs if each.relocations and each.relocations[0].nodes == ("minipc",)}
-        assert expected == {"resolver", "logs", "export", "waiting"}
+        assert expected == {"resolver", "logs", "export", "waiting", "neighbor"}
         until(lambda: placed_on(new, "minipc", "running", "complete") >= expected)
         until(
             lambda: (

@@ -92,6 +92,7 @@ class Relocation(_Value, frozen=True):
     node_count: int = 0  #: Of all that fit
     needs: tuple[str, ...] = ()  #: Its certain obstacles, such as `the datacenter home`
     leaves_data: bool = False  #: Whether it has a sticky disk or a writable host volume
+    doubt: str = ""  #: Why Nomad may do the opposite of `kind`. Empty if no reason is known
 
     @property
     def where(self) -> str:

@@ -5,37 +5,27 @@ A snapshot can't tell a client that is gone from one that is late, so every resu
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import cached_property
+from itertools import chain
 
-import msgspec
+from msgspec.structs import replace
 
-from snapkit.analysis.health.constraints import constraints_of
+from snapkit.analysis.health.constraints import Constraint, constraints_of, resolve
 from snapkit.analysis.health.evidence import Evidence
-from snapkit.analysis.health.records import Alloc, Job, JobGroup, Node, decoded
+from snapkit.analysis.health.records import Alloc, Job, JobGroup, Node, NodeEvent, decoded
 from snapkit.analysis.starting.obstacles import StartCheck
 from snapkit.analysis.starting.per_alloc import has_own_host_volumes, single_allocation
+from snapkit.restore.planning.disconnects import JobPolicy, has_disconnect_timeout
 from snapkit.restore.planning.job_effect import Relocation, RelocationKind
 
 MAX_NODES = 5  # names that a plan stores for each task group
-
-
-class _Disconnect(msgspec.Struct, gc=False):
-    Replace: bool | None = None
-
-
-class _GroupPolicy(msgspec.Struct, gc=False):
-    Name: str = ""
-    Disconnect: _Disconnect | None = None
-    PreventRescheduleOnLost: bool = False  # the older spelling of `replace = false`
-
-    @property
-    def replaces(self) -> bool:
-        return not self.PreventRescheduleOnLost and (self.Disconnect is None or self.Disconnect.Replace is not False)
-
-
-class _JobPolicy(msgspec.Struct, gc=False):
-    Status: str = ""
-    TaskGroups: list[_GroupPolicy] | None = None
+_SYSBATCH_STAYS_FINISHED = (1, 8, 4)  # Earlier, a change of a node evaluates it: createNodeEvals() in Nomad.
+_BATCH_STAYS_FINISHED = (1, 11, 2)  # Earlier, it counts as lost on a disconnected node: filterByTainted() in Nomad.
+_HAS_DEFAULT_INELIGIBLE = (2, 0, 3)
+_NEIGHBOR_HAS_TIMEOUT = "another allocation on its node has a disconnect timeout"
+_MORE_HOSTS = "more nodes for distinct_hosts"
 
 
 class Relocator:
@@ -48,7 +38,7 @@ class Relocator:
         self._absent = ready - present.keys()
         self._added = present.keys() - ready
         self._are_all_absent = self._absent == ready
-        self._has_clients = bool(present)
+        self._present = present
         self._check = StartCheck(restored, filter(self._will_be_eligible, present.values()))
 
     @property
@@ -56,57 +46,124 @@ class Relocator:
         """The names of those that are ready in the restored state, and not connected."""
         return sorted({self._restored.nodes[node].Name for node in self._absent})
 
+    @cached_property
+    def _lowest_server_release(self) -> tuple[int, ...]:
+        """A state has only the releases of the clients, and servers are upgraded before them."""
+        return max(map(_release, self._present.values()))
+
+    @cached_property
+    def _disconnecting(self) -> set[str]:
+        """The IDs of the absent nodes that may become `disconnected` instead of `down`."""
+        allocs = chain.from_iterable(self._restored.allocs_of.values())
+        return {alloc.NodeID for alloc in allocs if alloc.NodeID in self._absent and has_disconnect_timeout(alloc)}
+
+    @cached_property
+    def _maybe_ineligible(self) -> set[str]:
+        """The IDs of the nodes that register anew after the restore, and may then be ineligible."""
+        unknown = [node for node in self._present.values() if node.ID not in self._restored.nodes]
+        return {node.ID for node in unknown if _may_have_default_ineligible(node)}
+
     def _will_be_eligible(self, node: Node) -> bool:
-        # The restored state decides. A client that it lacks registers again as eligible.
+        # The restored state decides. A client that it lacks registers again, by default as eligible.
         saved = self._restored.nodes.get(node.ID)
         is_excluded = saved is not None and (saved.SchedulingEligibility == "ineligible" or saved.is_draining)
         return not is_excluded and not node.is_unreachable
 
     def by_job(self) -> dict[tuple[str, str], tuple[Relocation, ...]]:
         """Return what happens to each affected job. Servers without any client, as in a drill, place nothing."""
-        if not self._absent or not self._has_clients:
+        if not self._absent or not self._present:
             return {}
         found = {}
         for record in self._restored.snapshot.records("jobs").values():
             job = decoded(record, Job)
-            policy = decoded(record, _JobPolicy)
+            policy = decoded(record, JobPolicy)
             if job and policy and not job.Stop and (relocations := tuple(self._of_job(job, policy))):
                 found[job.key] = relocations
         return found
 
-    def _of_job(self, job: Job, policy: _JobPolicy) -> Iterator[Relocation]:
+    def _of_job(self, job: Job, policy: JobPolicy) -> Iterator[Relocation]:
         of_job = self._restored.allocs_of.get(job.key, ())
         for group, group_policy in zip(job.TaskGroups or (), policy.TaskGroups or (), strict=True):
             allocs = [alloc for alloc in of_job if alloc.TaskGroup == group.Name]
-            is_stranded = any(alloc.is_live and alloc.NodeID in self._absent for alloc in allocs)
+            stranded = [alloc for alloc in allocs if alloc.is_live and alloc.NodeID in self._absent]
             if not group.Count:
                 continue
             if _is_template(job):
                 if self._are_all_absent and _is_scheduled(job):
                     yield self._placed(job, group, "on schedule")
+            elif job.is_system and job.is_batch:
+                yield from self._repeated_sysbatch(job, group, allocs)
             elif job.is_system:
-                yield from self._on_each_node(job, group, is_stranded)
-            elif is_stranded and not group_policy.replaces:
-                yield Relocation("not replaced", group.Name)
-            elif is_stranded:
-                yield from self._replacements(job, group, [alloc for alloc in allocs if alloc.is_live])
+                yield from self._on_each_node(job, group, bool(stranded))
+            elif stranded and not group_policy.replaces:
+                yield self._not_replaced(job, group, stranded)
+            elif any(map(has_disconnect_timeout, stranded)):
+                doubt = "with a disconnect timeout, its reschedule block decides"
+                yield from (_doubted(each, doubt) for each in self._replacements(job, group, stranded))
+            elif stranded:
+                yield from self._replacements(job, group, stranded)
             elif _waits_for_node(job, policy, group, allocs):
                 yield from self._on_added_nodes(job, group)
+            elif job.is_batch:
+                yield from self._repeated_batch(job, group, allocs)
 
-    def _replacements(self, job: Job, group: JobGroup, live: Sequence[Alloc]) -> Iterator[Relocation]:
+    def _not_replaced(self, job: Job, group: JobGroup, stranded: Sequence[Alloc]) -> Relocation:
+        """Nomad ignores `replace = false` for the allocations that it counts as lost."""
+        doubt = ""
+        if any(alloc.NodeID in self._disconnecting and not has_disconnect_timeout(alloc) for alloc in stranded):
+            doubt = _NEIGHBOR_HAS_TIMEOUT
+        elif any(alloc.ClientStatus == "pending" for alloc in stranded):
+            doubt = "an allocation is pending in the backup"
+        for replacement in self._replacements(job, group, stranded) if doubt else ():
+            if replacement.nodes:
+                return replace(replacement, kind="not replaced", doubt=doubt)
+        return Relocation("not replaced", group.Name)
+
+    def _repeated_batch(self, job: Job, group: JobGroup, allocs: Sequence[Alloc]) -> Iterator[Relocation]:
+        if self._lowest_server_release >= _BATCH_STAYS_FINISHED:
+            return
+        if any(alloc.NodeID in self._disconnecting and not has_disconnect_timeout(alloc) for alloc in allocs):
+            relocation = self._placed(job, group, "runs again")
+            if relocation.nodes:
+                yield _doubted(relocation, _NEIGHBOR_HAS_TIMEOUT)
+
+    def _repeated_sysbatch(self, job: Job, group: JobGroup, allocs: Sequence[Alloc]) -> Iterator[Relocation]:
+        ran_on = {alloc.NodeID for alloc in allocs}
+        if self._lowest_server_release < _SYSBATCH_STAYS_FINISHED and ran_on & self._absent:
+            relocation = self._placed(job, group, "runs again", taken=ran_on)
+            if relocation.nodes:
+                yield _doubted(relocation, "servers before Nomad 1.8.4 repeat sysbatch jobs")
+
+    def _replacements(self, job: Job, group: JobGroup, stranded: Sequence[Alloc]) -> Iterator[Relocation]:
         kind: RelocationKind = "runs again" if job.is_batch else "placed"
         if has_own_host_volumes(group):
-            names = sorted(alloc.Name for alloc in live if alloc.NodeID in self._absent)
+            names = sorted(alloc.Name for alloc in stranded)
             singles = [single_allocation(group, name[name.rfind("[") :]) for name in names]
             yield from dict.fromkeys(self._placed(job, single, kind) for single in singles)
-        elif _has_distinct_hosts(job, group) and not job.is_batch:  # batch work frees its node when it ends
-            yield self._placed(job, group, kind, taken={alloc.NodeID for alloc in live})
         else:
-            yield self._placed(job, group, kind)
+            taken = {alloc.NodeID for alloc in self._staying(job, _kept_apart(job, group))}
+            yield self._placed(job, group, kind, taken)
+
+    def _staying(self, job: Job, groups: Iterable[JobGroup]) -> list[Alloc]:
+        """Return the live allocations of some groups, except those on absent nodes."""
+        names = {group.Name for group in groups}
+        live = (alloc for alloc in self._restored.allocs_of.get(job.key, ()) if alloc.is_live)
+        return [alloc for alloc in live if alloc.TaskGroup in names and alloc.NodeID not in self._absent]
+
+    def _competes_for_hosts(self, job: Job, group: JobGroup, nodes: Sequence[Node]) -> bool:
+        """Whether the job's `distinct_hosts` lets its other groups take nodes that this group needs."""
+        ids = {node.ID for node in nodes}
+        rivals = []
+        for other in _kept_apart(job, group):
+            if other.Name != group.Name and any(node.ID in ids for node in self._check.fitting_nodes(job, other)):
+                rivals.append(other)
+        if not rivals:
+            return False
+        groups = [group, *rivals]
+        to_place = sum(each.Count for each in groups) - len(self._staying(job, groups))
+        return to_place > len(nodes)
 
     def _on_each_node(self, job: Job, group: JobGroup, is_stranded: bool) -> Iterator[Relocation]:
-        if job.is_batch:  # No change of a node evaluates a sysbatch job: createNodeEvals() in nomad/node_endpoint.go.
-            return
         if is_stranded and not self._check.fitting_nodes(job, group):
             yield self._placed(job, group, "no client")
         yield from self._on_added_nodes(job, group)
@@ -123,12 +180,47 @@ class Relocator:
     def _relocation(self, job: Job, group: JobGroup, kind: RelocationKind, nodes: Sequence[Node]) -> Relocation:
         names = sorted(node.Name for node in nodes)
         needs = tuple(obstacle.need for obstacle in self._check.obstacles(job, group, group.Count))
+        if not nodes and not needs:  # Some nodes fit, but other groups of the job have them.
+            needs = (_MORE_HOSTS,)
         leaves_data = kind in ("placed", "runs again") and _has_local_data(group)
-        return Relocation(kind, group.Name, tuple(names[:MAX_NODES]), len(names), needs, leaves_data)
+        relocation = Relocation(kind, group.Name, tuple(names[:MAX_NODES]), len(names), needs, leaves_data)
+        if self._competes_for_hosts(job, group, nodes):
+            relocation = _doubted(relocation, f"its groups together need {_MORE_HOSTS}")
+        if all(node.ID in self._maybe_ineligible for node in nodes):
+            relocation = _doubted(relocation, "a new client with default_ineligible becomes ineligible again")
+        return relocation
 
 
-def _has_distinct_hosts(job: Job, group: JobGroup) -> bool:
-    return any(each.operand == "distinct_hosts" and each.distinct_limit for each in constraints_of(job, group))
+def _doubted(relocation: Relocation, doubt: str) -> Relocation:
+    """Add a reason why Nomad may decide otherwise. That no client fits stays certain."""
+    if not relocation.nodes:
+        return relocation
+    return replace(relocation, doubt=f"{doubt}; {relocation.doubt}" if relocation.doubt else doubt)
+
+
+def _release(node: Node) -> tuple[int, ...]:
+    match = re.match(r"(\d{1,4})\.(\d{1,4})\.(\d{1,4})", resolve("${attr.nomad.version}", node) or "")
+    return tuple(map(int, match.groups())) if match else ()
+
+
+def _may_have_default_ineligible(node: Node) -> bool:
+    """No record has this setting. But such a node is ineligible until somebody enables it."""
+    events = decoded(node.Events, list[NodeEvent]) or ()
+    was_enabled = any(event.Message == "Node marked as eligible for scheduling" for event in events)
+    return _release(node) >= _HAS_DEFAULT_INELIGIBLE and (was_enabled or node.SchedulingEligibility == "ineligible")
+
+
+def _kept_apart(job: Job, group: JobGroup) -> Sequence[JobGroup]:
+    """Return the groups with whose allocations `distinct_hosts` lets an allocation of this group share no node."""
+    if job.is_batch or job.is_system:  # Batch work frees its node when it ends.
+        return []
+    if _has_distinct_hosts(decoded(job.Constraints, list[Constraint]) or ()):
+        return job.TaskGroups or []
+    return [group] if _has_distinct_hosts(constraints_of(job, group)) else []
+
+
+def _has_distinct_hosts(constraints: Iterable[Constraint]) -> bool:
+    return any(each.operand == "distinct_hosts" and each.distinct_limit for each in constraints)
 
 
 def _is_template(job: Job) -> bool:
@@ -144,7 +236,7 @@ def _is_scheduled(job: Job) -> bool:
     return bool(schedule.get("Enabled")) and not _is_parameterized(job)
 
 
-def _waits_for_node(job: Job, policy: _JobPolicy, group: JobGroup, allocs: Sequence[Alloc]) -> bool:
+def _waits_for_node(job: Job, policy: JobPolicy, group: JobGroup, allocs: Sequence[Alloc]) -> bool:
     if job.is_batch:
         return policy.Status == "pending"
     return policy.Status != "dead" and sum(alloc.is_live for alloc in allocs) < group.Count

@@ -19,6 +19,13 @@ _IF_GONE: Mapping[RelocationKind, str] = {
     "placed": "will be placed",
 }
 _IN_ANY_CASE: Mapping[RelocationKind, str] = {"at once": "will start", "on schedule": "will be launched on schedule"}
+_IN_DOUBT: Mapping[RelocationKind, str] = {
+    "not replaced": "MAY START despite replace = false",
+    "runs again": "batch work MAY RUN AGAIN",
+    "placed": "may be placed",
+    "at once": "may start",
+    "on schedule": "may be launched on schedule",
+}
 
 
 def is_on_other_machines(plan: PlanContent) -> bool:
@@ -47,21 +54,29 @@ def relocation_lines(jobs: Sequence[JobEffect], absent: Sequence[str], *, every_
         yield Line("Without waiting for any client:")
         yield from in_any_case
     if if_gone or in_any_case:
-        yield Line("Free capacity and free ports were not checked.")
+        yield Line("Free capacity, free ports and the new clients' eligibility after the restore were not checked.")
 
 
 def _lines(jobs: Sequence[JobEffect], headings: Mapping[RelocationKind, str], every_job: bool) -> Iterator[Line]:
     for kind, heading in headings.items():
-        groups = list(_by_result(jobs, kind).items())
-        shown = groups if every_job else groups[:MAX_LISTED]
-        for (where, remark), names in shown:
-            most = len(names) if every_job else MAX_LISTED
-            yield Line(f"{heading}{where}: {listed(names, most)}{remark}", "item")
-        if omitted := sum(len(names) for _, names in groups[len(shown) :]):
-            yield Line(f"{heading}: {counted(omitted, 'more job')}", "item")
+        yield from _items(heading, _by_result(jobs, kind, in_doubt=False), every_job)
+        if kind in _IN_DOUBT:
+            yield from _items(_IN_DOUBT[kind], _by_result(jobs, kind, in_doubt=True), every_job)
 
 
-def _by_result(jobs: Sequence[JobEffect], kind: RelocationKind) -> Mapping[tuple[str, str], list[str]]:
+def _items(heading: str, by_result: Mapping[tuple[str, str], list[str]], every_job: bool) -> Iterator[Line]:
+    groups = list(by_result.items())
+    shown = groups if every_job else groups[:MAX_LISTED]
+    for (where, remark), names in shown:
+        most = len(names) if every_job else MAX_LISTED
+        yield Line(f"{heading}{where}: {listed(names, most)}{remark}", "item")
+    if omitted := sum(len(names) for _, names in groups[len(shown) :]):
+        yield Line(f"{heading}: {counted(omitted, 'more job')}", "item")
+
+
+def _by_result(
+    jobs: Sequence[JobEffect], kind: RelocationKind, *, in_doubt: bool
+) -> Mapping[tuple[str, str], list[str]]:
     """Return the names of jobs by their clients and their remark. A job whose groups differ is named by group."""
     names = job_names(jobs)
     groups = defaultdict(list)
@@ -69,7 +84,7 @@ def _by_result(jobs: Sequence[JobEffect], kind: RelocationKind) -> Mapping[tuple
         results = {(each.kind, each.where, _remark(each)) for each in job.relocations}
         is_uniform = len(results) == 1
         for each in job.relocations[:1] if is_uniform else job.relocations:
-            if each.kind == kind:
+            if each.kind == kind and bool(each.doubt) == in_doubt:
                 name = names[job.key] if is_uniform else f"{names[job.key]} (group {each.group})"
                 groups[each.where, _remark(each)].append(name)
     return groups
@@ -77,6 +92,8 @@ def _by_result(jobs: Sequence[JobEffect], kind: RelocationKind) -> Mapping[tuple
 
 def _remark(relocation: Relocation) -> str:
     remarks = [f"needs {need}" for need in relocation.needs]
+    if relocation.doubt:
+        remarks.append(relocation.doubt)
     if relocation.leaves_data:
         remarks.append("WITHOUT the data on the old node")
     return f" ({'; '.join(remarks)})" if remarks else ""

@@ -263,7 +263,7 @@ def _without_clients(jobs: Sequence[JobEffect]) -> Iterator[str]:
     down = sum(any(not each.nodes for each in job.relocations) for job in jobs)
     parts = []
     if starting:
-        parts.append(f"{_subject(starting, 'job', 'start')} on the connected ones")
+        parts.append(f"{counted(starting, 'job')} may start on the connected ones")
     if down:
         parts.append(f"{_subject(down, 'job', 'stay')} DOWN")
     if parts:

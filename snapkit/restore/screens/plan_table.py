@@ -110,8 +110,10 @@ def _is_deleted(job: JobEffect) -> bool:
 
 
 def _without_client(job: JobEffect) -> str:
-    kinds = {relocation.kind for relocation in job.relocations}
-    return next((text for kind, text in _WITHOUT_CLIENT.items() if kind in kinds), "")
+    kinds = {relocation.kind for relocation in job.relocations if not relocation.doubt}
+    doubted = {relocation.kind for relocation in job.relocations if relocation.doubt}
+    possibly = "MAY RUN AGAIN without its client" if doubted & {"not replaced", "runs again"} else ""
+    return next((text for kind, text in _WITHOUT_CLIENT.items() if kind in kinds), possibly)
 
 
 def _mark(job: JobEffect) -> str:

@@ -43,6 +43,9 @@ def _result(relocation: Relocation, *, is_pending: bool) -> str:
     needs = " and ".join(relocation.needs)
     if relocation.kind == "no client":
         return f"no client fits: it needs {needs}"
+    if relocation.doubt and is_pending:
+        outcome = "may run again" if relocation.kind in ("runs again", "not replaced") else "may not start"
+        return f"it {outcome}{relocation.where}: {relocation.doubt}"
     if relocation.kind == "runs again" and is_pending:
         return f"this batch work runs again{relocation.where}"
     if relocation.kind == "not replaced" and is_pending:

@@ -1,0 +1,71 @@
+"""The forecast for other machines says "may" where Nomad's decision depends on more than it can read."""
+
+import pytest
+
+import snapkit
+from snapkit.analysis.health.evidence import Evidence
+from snapkit.restore.planning.job_effect import JobEffect
+from snapkit.restore.planning.relocation import Relocator
+from snapkit.restore.screens.plan_relocations import relocation_lines
+from tests.support import samples
+
+TIMEOUT = {"Disconnect": {"LostAfter": 10**12}}
+ONCE = {"Disconnect": {"Replace": False}}
+ENABLED = [{"Message": "Node marked as eligible for scheduling"}]
+
+
+def node(name, release="2.0.5", **fields):
+    state = {"Status": "ready", "SchedulingEligibility": "eligible", "Attributes": {"nomad.version": release}}
+    return {"ID": name, "Name": name, "Datacenter": "dc1"} | state | fields
+
+
+def job(name="app", kind="service", groups="g", **settings):
+    task_groups = [{"Name": group, "Count": 1} | settings for group in groups]
+    return {"Namespace": "default", "ID": name, "Type": kind, "Datacenters": ["dc1"], "TaskGroups": task_groups}
+
+
+def forecast(jobs, connected):
+    """Return the line about the job `app`. Each group ran on the node of its name, and batch work has finished."""
+    allocs = []
+    for each in jobs:
+        status = {"DesiredStatus": "run", "ClientStatus": "running" if each["Type"] == "service" else "complete"}
+        for group in each["TaskGroups"]:
+            place = {"Namespace": "default", "JobID": each["ID"], "TaskGroup": group["Name"], "NodeID": group["Name"]}
+            allocs.append({"ID": str(len(allocs)), "Job": each} | place | status)
+    saved = samples.archive({"jobs": jobs, "allocs": allocs, "nodes": [node("g"), node("h")]})
+    with snapkit.open(saved) as backup, snapkit.open(samples.archive({"nodes": connected})) as live:
+        by_job = Relocator(Evidence(backup), Evidence(live).nodes.values()).by_job()
+    effect = JobEffect(
+        "default", "app", "service", "unknown", "running", relocations=by_job.get(("default", "app"), ())
+    )
+    return " ".join(line.text for line in relocation_lines([effect], ["g"]) if "app" in line.text)
+
+
+PAIR = job(groups="gh") | {"Constraints": [{"Operand": "distinct_hosts"}]}
+NEW = [node("new")]
+
+
+@pytest.mark.parametrize(
+    ("jobs", "connected", "heading"),
+    [
+        ([job(**ONCE), job("edge", **TIMEOUT)], NEW, "MAY START despite replace = false on new"),
+        ([job(**ONCE), job("edge", groups="h", **TIMEOUT)], NEW, "NOT REPLACED until you purge its node"),
+        ([job(Disconnect={"Replace": False, "LostAfter": 10**12})], NEW, "NOT REPLACED until you purge its node"),
+        ([job(**TIMEOUT)], NEW, "may be placed on new"),
+        ([job(), job("edge", **TIMEOUT)], NEW, "will be placed on new"),
+        ([PAIR], NEW, "may be placed on new"),
+        ([PAIR], [node("a"), node("b")], "will be placed on a or b"),
+        ([PAIR], [node("h")], "NO CLIENT FITS"),
+        ([PAIR], [node("h"), *NEW], "will be placed on new"),
+        ([job()], [node("new", Events=ENABLED)], "may be placed on new"),
+        ([job()], [node("new", "1.11.3", Events=ENABLED)], "will be placed on new"),
+        ([job()], [node("h", Events=ENABLED)], "will be placed on h"),
+        ([job(kind="sysbatch")], [node("new", "1.8.3")], "batch work MAY RUN AGAIN on new"),
+        ([job(kind="sysbatch")], [node("new", "1.8.4")], ""),
+        ([job(kind="batch"), job("edge", **TIMEOUT)], [node("new", "1.11.1")], "batch work MAY RUN AGAIN on new"),
+        ([job(kind="batch"), job("edge", **TIMEOUT)], [node("new", "1.11.2")], ""),
+        ([job(kind="batch")], [node("new", "1.7.7")], ""),
+    ],
+)
+def test_only_what_is_certain_is_promised(jobs, connected, heading):
+    assert forecast(jobs, connected).partition(":")[0] == heading
