@@ -9,7 +9,8 @@ from pkgutil import resolve_name
 import pytest
 
 import snapkit
-from tests.conftest import DATA, ROOT
+from tests.conftest import DATA
+from tests.support.reference import documented_names
 
 MAX_LENGTH = 300
 #: `a` and `b` are snapshots of two days, `week` has the files of five.
@@ -83,11 +84,21 @@ def test_a_result_has_a_short_repr_without_secrets(expression, names):
 
 
 def test_no_documented_class_has_the_repr_of_object():
-    page = (ROOT / "docs/reference/python.md").read_text(encoding="utf-8")
     without_repr = []
-    for module, names in re.findall(r"^\.\. names:: (\S+) (.+)$", page, re.M):
-        for name in names.split():
-            value = resolve_name(f"{module}.{name}")
-            if inspect.isclass(value) and value.__repr__ is object.__repr__:
-                without_repr.append(name)
+    for name in documented_names():
+        value = resolve_name(name)
+        if inspect.isclass(value) and value.__repr__ is object.__repr__:
+            without_repr.append(name)
     assert without_repr == []
+
+
+@pytest.mark.parametrize("expression", ["snapkit.verify(week[0])", "snapkit.compare(a, b)", "snapkit.triage(a, b)"])
+def test_a_result_that_programs_log_prints_one_line_with_the_way_to_its_text(expression, names):
+    [line] = str(eval(expression, names)).splitlines()
+    assert ".to_text()" in line
+
+
+def test_a_check_of_backups_shows_its_report(names):
+    check = snapkit.check_backups(names["catalog"])
+    assert "tuesday.snap" in str(check)
+    assert "tuesday.snap" in check._repr_html_()

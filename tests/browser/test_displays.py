@@ -51,3 +51,19 @@ def test_an_untrusted_notebook_shows_them_without_their_style_sheet(lab, browser
         outputs = check_in_both_themes(page, "displays-untrusted")
         assert page.locator(f"{PANEL} .jp-RenderedHTML style").count() == 0
         expect(outputs.first.get_by_role("cell").last).to_have_text("down")
+
+
+@pytest.mark.slow
+def test_a_table_has_low_rows_and_a_click_selects_a_whole_id(lab, browser):
+    code = "import snapkit\n\nsnapkit.open('data/larger/larger.snap').allocs"
+    with snapkit.open(DATA / "larger/larger.snap") as snapshot:
+        first_id = snapshot.allocs.index[0]
+    with lab.page(browser, lab.write("table", code)) as page:
+        run_all(page)
+        table = page.locator(f"{PANEL} table.dataframe")
+        expect(table.get_by_text("ClientStatus")).to_be_in_viewport(ratio=1)
+        cell = table.locator("tbody th").first
+        assert cell.bounding_box()["height"] < 35
+        assert cell.bounding_box()["width"] < 120
+        cell.click()
+        assert page.evaluate("getSelection().toString()") == first_id

@@ -21,7 +21,7 @@ EXPECTED = {
     "03-compare-snapshots": ["analytics", "checkout-db", "AddedMB"],
     "04-restore": ["Restore plan", "rolled back", "analytics"],
     "05-forensics": ["svc-backup", "Anonymous requests were granted write access", "break glass", "DB_PASSWORD"],
-    "06-fleet": ["2026-11-28.snap", "too-old", "shop"],
+    "06-fleet": ["2026-11-28.snap", "No recent good backup", "shop"],
     "07-who-did-it": ["carol (contractor)", "svc-metrics"],
     "08-why-is-it-down": ["default/checkout", "trigger"],
 }
@@ -29,7 +29,7 @@ EXPECTED = {
 SHOWN = {
     "01-open-and-verify": "1. Fetch",
     "02-explore-state": "Is there room elsewhere?",
-    "03-compare-snapshots": "What did users do?",
+    "03-compare-snapshots": "What is different?",
     "04-restore": "1. Plan",
     "05-forensics": "What looks suspicious?",
     "06-fleet": "Which nights",

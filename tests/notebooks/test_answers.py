@@ -65,7 +65,7 @@ def test_05_follows_a_change_and_lists_the_ways_in_although_nothing_is_urgent(sh
 
 def test_05_shows_the_change_beside_the_token(shell):
     text = run(shell, "05-forensics", {"backups": str(DATA / "v2.0.5/[tw]*.snap")})
-    assert re.search(r"<th[^>]*>registered job default/metrics-agent[^<]*</th>[^<]*<th>svc-backup</th>", text)
+    assert re.search(r"<th[^>]*>registered job default/metrics-agent[^<]*</th>[^<]*<th[^>]*>svc-backup</th>", text)
 
 
 def test_suspects_come_with_their_action():

@@ -26,7 +26,7 @@ def with_layout(
     frame: pd.DataFrame, main: Iterable[Hashable], secondary: Iterable[Hashable] = (), hint: str = ""
 ) -> pd.DataFrame:
     """Set the columns with which the display of one of snapkit's DataFrames starts, and return the frame."""
-    frame._layout = Layout(tuple(frame.columns), tuple(main), tuple(secondary), hint)
+    frame._layout = Layout(tuple(frame.columns), tuple(main), tuple(secondary), hint)  # type: ignore[attr-defined]
     return frame
 
 
