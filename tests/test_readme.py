@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import doctest
 import re
 import shutil
 from collections.abc import Iterator
 
-import pandas as pd
 import pytest
 
 import snapkit
@@ -36,15 +36,16 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
 
 def test_every_code_block_of_the_readme_can_be_tested() -> None:
     assert README.count("```") == 2 * len(BLOCKS)
-    assert {block.language for block in BLOCKS} <= {*SHELLS, "python"}
+    assert {block.language for block in BLOCKS} <= {*SHELLS, "pycon"}
 
 
-def test_the_commands_and_python_snippets_run(reader: Reader) -> None:
-    values = reader.names["values"]
-    assert isinstance(reader.names["snap"], snapkit.Snapshot)
-    [restarts] = values.values()
-    assert isinstance(restarts, pd.Series)
-    assert restarts.iloc[0] > 0
+def test_the_python_session_has_the_real_output(reader: Reader, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "100")
+    [session] = [block.text for block in BLOCKS if block.language == "pycon"]
+    examples = doctest.DocTestParser().get_doctest(session, {}, "README.md", None, 0)
+    result = doctest.DocTestRunner(optionflags=doctest.NORMALIZE_WHITESPACE).run(examples)
+    assert result.attempted > 0
+    assert result.failed == 0
 
 
 def make_targets() -> set[str]:
