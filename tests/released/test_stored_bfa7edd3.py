@@ -119,6 +119,11 @@ def test_the_answers_in_a_released_course_stay_correct(monkeypatch, number):
     training.prepare_training(".")
     values = runpy.run_path(str(HERE / "course-bfa7edd3" / f"exercise_{number}.py"))
     exercise = values.get("exercise") or values["drill"]
+    if "drill" in values:  # That release let a learner win while the jobs were down.
+        assert not exercise.solved
+        journal = exercise.folder / "restore.journal"
+        snapkit.resume_restore(values["client"], journal, restart_lost=True, token_after=values["after"])
+        exercise.check("b")
     assert exercise.solved
-    if hasattr(exercise, "close"):
-        exercise.close()
+    if hasattr(exercise, "stop"):
+        exercise.stop()
