@@ -396,7 +396,7 @@ class RestoreSteps(Runbook):
     def _remaining_steps(self) -> list[Detail]:
         """Return the outcome if it has steps. Stop once for disks to put back, unless the run is unattended."""
         steps = list(outcome_details(self.outcome)) if self.outcome.next_steps else []
-        has_disks = self._checked.held_for_data or any(step.kind == "unpack" for step in self.outcome.next_steps)
+        has_disks = any(step.kind in ("unpack", "put data back") and step.command for step in self.outcome.next_steps)
         if has_disks and self._may_unpack and self._confirm == "":
             self._may_unpack = self._awaits_data = False
             message = "Saved sticky data has to be put back before its jobs are restarted."

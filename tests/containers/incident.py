@@ -97,9 +97,6 @@ class Incident:
     def time_passes(self):
         self.witness.visit()
 
-    def stop_writes(self):
-        self.witness.is_writing = False
-
     def restart_agent(self, name, signal):
         """Restart an agent, and return only when it has acted on the state. This makes a rolling restart slow."""
         node = self.cluster.nodes[name]

@@ -1,9 +1,8 @@
-"""Finds the commands of a section of the manual."""
+"""Finds a section of the manual."""
 
 import re
 
 from tests.conftest import ROOT
-from tests.support.snippets import blocks
 
 PAGES = (ROOT / "docs" / "restore-new-servers.md", ROOT / "docs" / "sticky-data.md")
 
@@ -16,14 +15,3 @@ def section(anchor):
         if re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") == anchor:
             return text
     raise AssertionError(f"the manual has no section #{anchor}")
-
-
-def pastes(anchor):
-    """Return what a reader copies from each block of a section: all of it, or the command after its prompt."""
-    found = []
-    for block in blocks(section(anchor)):
-        text = block.text.strip()
-        if text.startswith("$ "):
-            text = text.splitlines()[0].removeprefix("$ ")
-        found.append(text)
-    return found

@@ -1,23 +1,18 @@
-"""Plays the person on call, who has the manual, the screen, and the name of the backup.
+"""Plays the person on call, who has the screen and the name of the backup.
 
-Nothing here reads the scenario or Nomad's API. Each ID and path comes from the screen, or from a file that it names.
+Nothing here reads the scenario or Nomad's API. Each ID and path comes from the screen.
 """
 
 import re
 import shlex
 from dataclasses import dataclass
 
-from tests.containers import manual
-
-SAVE = "save-the-sticky-data"
-PUT_BACK = "put-the-sticky-data-back"
+SAVE = "save-the-sticky-data"  # in a reminder of the plan's step
+IN_PLACE = "The agent restart below starts"  # in the reason for a later step
 #: What the output asks the operator to set on a node. The first is the `data_dir` of the usual packages.
 DIRECTORIES = "export DATA_DIR=/var/lib/nomad SAVE_DIR=/var/lib/saved"
 ON_NODES = f"{DIRECTORIES}; mkdir -p $SAVE_DIR"
 LIST_TITLE = "What is left to do, in this order:"
-COMMANDS_FILE = re.compile(r"\S+\.disks\.txt")
-#: The commands for one machine, in that file.
-BLOCK = re.compile(r"^: 'On (.+)'\n((?:.+\n)+)", re.M)
 
 
 @dataclass(frozen=True)
@@ -35,34 +30,23 @@ def steps_in(text):
 class OnCall:
     """Pastes commands into a `Terminal`. What goes wrong with them is in `problems`.
 
-    `incident` does what needs no command of ours: `restart_agent(node, signal)` and `stop_writes()`. Its
-    `time_passes()` is called after each paste.
+    `incident` does what needs no command of ours: `restart_agent(node, signal)`. Its `time_passes()` is called after
+    each paste.
     """
 
     def __init__(self, terminal, incident):
         self.problems = []
         self._terminal = terminal
         self._incident = incident
-        self._file = ""  # of the commands, as the plan has named it
         self._knows_of_drains = False  # whether the current list has warned of them
 
     def plan(self, backup):
         return self._paste(f"snapkit restore {shlex.quote(backup)} --plan -o plan.json")
 
-    def save_data(self, screen, *, stops_jobs=True):
-        """Do what a plan or a prompt says about sticky data. The writes can also stop while the jobs run."""
-        if "Stop the writes" in screen.text:
-            self._incident.stop_writes()
-        commands = screen.text
-        if file := COMMANDS_FILE.search(screen.text):
-            self._file = file[0]
-            commands += (self._terminal.folder / self._file).read_text()
-        for command in re.findall(r"^ *(nomad job stop .*|bash \S+ save)$", commands, re.M):
-            if stops_jobs or command.startswith("bash"):
-                self._run(command)
-        for machine, lines in BLOCK.findall(commands):
-            for line in lines.splitlines():
-                self._run(f"{DIRECTORIES}; {line}" if machine == "your machine" else _over_ssh(machine, line))
+    def save_data(self, screen):
+        """Do what a plan or a prompt says about sticky data."""
+        for command in re.findall(r"^ *(bash \S+ save)$", screen.text, re.M):
+            self._run(command)
 
     def restore_at_prompt(self, backup):
         """Restore without a saved plan, and return the outcome."""
@@ -111,10 +95,7 @@ class OnCall:
             self._knows_of_drains = True
         elif step.command:
             self._run(_over_ssh(on_node[1], step.command) if on_node else step.command)
-        elif PUT_BACK in step.text:
-            (example,) = manual.pastes(PUT_BACK)
-            self._run(COMMANDS_FILE.sub(self._file, example))
-        elif SAVE not in step.text:  # a reminder of the plan's step
+        elif SAVE not in step.text and IN_PLACE not in step.text:
             self.problems.append(f"this step has nothing to paste: {step.text}")
 
     def _drains(self, node):

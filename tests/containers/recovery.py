@@ -42,12 +42,9 @@ class Recovery(Incident):
         planned = Plan.load(self.terminal.folder / "plan.json")
         judge = Judge(day, planned.report.finding_list, new_servers=way != "in-place")
         self.complain("the plan", judge.plan())
-        if way != "in-place":  # The recipe lets the tasks run.
-            operator.save_data(plan)
+        operator.save_data(plan)
         if all_tasks(self.cluster) != day.at_end.tasks:
             self.complain("the plan", ["processes have changed before the restore"])
-        if way == "in-place":
-            operator.save_data(plan)
 
         is_attended = way == "restart-clients"
         if is_attended:

@@ -80,11 +80,10 @@ def test_the_data_survives_a_restore_in_place_and_its_rollback(incident):
     at_backup = stage(incident)
     operator = incident.operator
     plan = operator.plan("backup.snap")
-    operator.save_data(plan, stops_jobs=False)  # A rollback would leave them stopped.
+    operator.save_data(plan)
     outcome = incident.finish(incident.repair(operator.restore(plan)))
     check(incident, "after the restore", at_backup, IN_BACKUP)
 
-    incident.witness.is_writing = True
     incident.time_passes()
     incident.finish(incident.repair(operator.roll_back(outcome)))
     check(incident, "after the rollback", at_backup, NEWEST)

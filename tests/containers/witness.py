@@ -11,7 +11,6 @@ class Witness:
     def __init__(self, cluster, jobs, *, with_canaries=()):
         self.rows = defaultdict(list)  #: By `slot()`, the rows that its tasks have accepted
         self.twice = []  #: A sentence for each time that a replica ran twice, although it must not
-        self.is_writing = True
         self._cluster = cluster
         self._jobs = {job.name: job for job in jobs}
         self._with_canaries = with_canaries
@@ -33,7 +32,7 @@ class Witness:
             is_singleton = job.sticky or (job.type == "service" and job.count == 1)
             if len(tasks) > 1 and is_singleton and name not in self._with_canaries:
                 self.twice.append(f"{replica} runs twice: on {' and '.join(task.node for task in tasks)}")
-            if job.sticky and self.is_writing:
+            if job.sticky:
                 for task in tasks:
                     self._write_row(task)
 

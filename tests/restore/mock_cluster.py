@@ -65,7 +65,9 @@ class MockCluster(Client):
         self.addresses = defaultdict(dict)  # by service, then by allocation
         self.ended = set()  # the allocations without a process
         self.with_data = set()  # the allocations whose alloc/data exists
+        self.files = defaultdict(dict)  # by allocation and directory, the names of further files
         self.collected = set()
+        self.collecting = set()  # the nodes that delete the directory of a probe at once
         self.checks = {}  # the status of the check of each job that has one
         self.statistics = {}  # by allocation
         self.silent = set()  # nodes
@@ -168,6 +170,10 @@ class MockCluster(Client):
         return ApiResponse(value, 1, True, 200)
 
     def _on_client(self, words, query):
+        if words[-1].startswith("probe-"):
+            if words[-1].removeprefix("probe-") in self.collecting:
+                raise _error("no such file or directory")
+            return []
         alloc = next((word for word in words if word in self.allocs), None)
         node = self.allocs[alloc]["NodeID"] if alloc else query["node_id"]
         if node in self.silent:
@@ -177,6 +183,8 @@ class MockCluster(Client):
             return {"Timestamp": int(time.monotonic() + 1000) * 10**9}
         if words[0] == "fs":
             return self._list(alloc, query["path"])
+        if words[-1] == "restart":
+            return None
         if words[-1] == "stats":
             return self.statistics.get(alloc, dict)()
         if words[-1] == "checks":
@@ -190,8 +198,9 @@ class MockCluster(Client):
 
     def _list(self, alloc, directory):
         path = f"{self.data_dir}/alloc/{alloc:36}/{directory}"
-        if directory == "alloc/data" and alloc in self.with_data:
-            return []
+        disk = {"/": ["alloc", "t"], "alloc": ["data"], "alloc/data": [], "t/local": []}
+        if directory in disk and alloc in self.with_data:
+            return [{"Name": name} for name in (*disk[directory], *self.files[alloc].get(directory, ()))]
         if directory.endswith("/secrets") and alloc not in self.collected:
             has_socket = alloc not in self.ended and len(f"{path}/api.sock") <= 107
             return [{"Name": "api.sock"}] if has_socket else []
@@ -214,7 +223,7 @@ class MockCluster(Client):
             case ["job", name]:
                 return self.job_specs[name]
             case ["job", _, "allocations"]:
-                return [{"NodeID": node, "ClientStatus": "failed"} for node in self._probed]
+                return [{"ID": f"probe-{node}", "NodeID": node, "ClientStatus": "failed"} for node in self._probed]
         return None
 
     def _write(self, words, body):
@@ -249,6 +258,7 @@ class MockCluster(Client):
                 self.ended.add(new)
             elif is_linked:
                 self.with_data.discard(old["ID"])
+                self.files[new] = self.files.pop(old["ID"], {})
             return True
         return False
 

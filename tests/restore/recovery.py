@@ -14,6 +14,7 @@ from snapkit.restore.outcome.next_steps import next_steps
 from snapkit.restore.state import client_status
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
+from tests.conftest import path_of
 from tests.restore.mock_cluster import MockCluster
 from tests.restore.test_node_effects import alloc, job
 from tests.support import samples
@@ -32,6 +33,7 @@ class Recovery:
         self.stack = stack
         self.has_new_servers = True
         self.is_rollback = False
+        self.has_tar_commands = False  # whether the plan is one of version 0.9.0
         self.newer = []  # the allocations of the replaced state
 
     def lose(self, name, nodes=("n0",), *, group=None, **options):
@@ -62,12 +64,15 @@ class Recovery:
         backup = self.stack.enter_context(
             snapkit.open(samples.archive({"jobs": jobs, "allocs": allocs, "nodes": nodes}))
         )
-        plan = SimpleNamespace(has_new_servers=self.has_new_servers, live={}, jobs=(), archive={"index": len(allocs)})
+        archive = {"index": len(allocs), "source": "/backups/night.snap", "sha256": "0" * 64}
+        live = {} if self.has_tar_commands else {"clients": list(cluster.node_stubs)}
+        plan = SimpleNamespace(has_new_servers=self.has_new_servers, live=live, jobs=(), archive=archive)
         run = SimpleNamespace(
             journal=self.journal, plan=plan, options=Options(), timeout=10, find_client=lambda: cluster
         )
         run.resume_command = "snapkit restore --resume j"
-        run.begun = SimpleNamespace(source="/backups/night.snap", archive="0" * 64)
+        run.safety = str(path_of("v2.0.5/friday"))  # Only its checksum is read.
+        run.accepts = run.accepted = ()
         self.replacement = self.stack.enter_context(Replacement(run, None, backup, is_rollback=self.is_rollback))
         if self.newer:
             path = self.journal.path.with_name("before.snap")

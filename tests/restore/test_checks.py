@@ -249,7 +249,9 @@ def _repaired_jobs(opened):
 @example("check", "job-data")
 def _restarted_without_data(opened):
     replacement = mock.MagicMock(sent=opened({"jobs": [DB]}), states={})
-    return data_warnings(replacement, Repair(replaced=[Allocation("old", ("default", "db"), "service", "lost")]))
+    return data_warnings(
+        replacement, Repair(replaced=[Allocation("old", ("default", "db"), "service", "lost", group="g")])
+    )
 
 
 @example("check", "data-lost lost-write unsaved-entries")

@@ -5,7 +5,7 @@ import pytest
 import snapkit
 from snapkit.restore import procedure
 from snapkit.restore.clients.unreachable import find_orphans, orphan_findings
-from snapkit.restore.planning.node_effects import LateDisk
+from snapkit.restore.planning.node_effects import RemovedDisk
 from snapkit.restore.state.replacement import Replacement
 from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
 from tests.restore.test_node_effects import WRITTEN, alloc, job
@@ -101,14 +101,16 @@ def test_on_the_old_servers_no_data_has_to_be_put_back(recovery):
     assert recovery.check(FOLLOWS) == []
 
 
-def test_a_saved_disk_is_unpacked_before_the_repair_and_never_after_it(recovery, monkeypatch):
+def test_a_disk_that_an_earlier_plan_saved_is_unpacked_before_the_repair_and_never_after_it(recovery, monkeypatch):
+    recovery.has_tar_commands = True
     recovery.has_new_servers = False
     recovery.lose("db", sticky=True)
     (dead,) = recovery.cluster.allocs
     recovery.upload()
     monkeypatch.setattr(Replacement, "states", {"before": recovery.replacement.sent})
     monkeypatch.setattr(
-        "snapkit.restore.sticky.saved_data.late_disks", lambda *_: [LateDisk(("default", "db"), "new", dead, "n0")]
+        "snapkit.restore.sticky.saved_data.removed_disks",
+        lambda *_: [RemovedDisk(("default", "db"), "new", dead, "n0", True)],
     )
     unpack, repair = recovery.check()
     assert (unpack.node, repair.command) == ("n0", REPAIR)

@@ -1,6 +1,5 @@
 """The plan predicts what a restore does on the nodes, and the loss of sticky data has to be accepted."""
 
-import os
 from pathlib import Path
 from unittest import mock
 
@@ -9,16 +8,14 @@ import pytest
 import snapkit
 from snapkit.restore.journal import read
 from snapkit.restore.planning import impact, preflight
-from snapkit.restore.planning.node_effects import DATA_LOST, job_effects, late_disks
+from snapkit.restore.planning.node_effects import DATA_LOST, job_effects, removed_disks
 from snapkit.restore.planning.node_findings import node_findings
 from snapkit.restore.planning.plan import prompt_of
 from snapkit.restore.restore import ConfirmationError, PreflightError
-from snapkit.restore.sticky.disk_commands import save_commands
 from snapkit.runbooks.verdict import StepFailedError
 from tests.conftest import ROOT
 from tests.restore.restoring import CONFIRM, THURSDAY, client_of
 from tests.support import samples
-from tests.support.shells import paste
 
 pytestmark = pytest.mark.essential
 
@@ -53,6 +50,12 @@ def effects(live, backup, *, are_new_servers=False):
     return list(node_findings(jobs, has_unknown_clients=are_new_servers))
 
 
+def heirs(live, backup):
+    """Return the restored allocation that gets each disk."""
+    with snapkit.open(live) as now, snapkit.open(backup) as then:
+        return {disk.allocation: disk.to_allocation for job in job_effects(now, then, ()) for disk in job.disks}
+
+
 def of_check(findings, check):
     return {each.place.removeprefix("job default/"): each for each in findings if each.check == check}
 
@@ -79,26 +82,17 @@ def test_each_newer_allocation_that_holds_sticky_data_is_named(allocs, holder):
     if holder:
         (finding,) = found.values()
         assert finding.severity == "error"
-        assert "/alloc/new " in finding.advice
-        assert "mid" not in finding.advice
+        assert heirs(state(allocs), BACKUP) == {holder: "old"}
 
 
-def test_the_printed_commands_hand_over_the_whole_disk(tmp_path):
-    files = {"alloc/data/rows": "1 2 3", "my task/local/queue": "4 5"}
-    for name, text in (files | {"my task/secrets/token": "x"}).items():
-        file = tmp_path / "data dir/alloc/new" / name
-        file.parent.mkdir(parents=True)
-        file.write_text(text)
-    stale = tmp_path / "data dir/alloc/old/alloc/data/stale"
-    stale.parent.mkdir(parents=True)
-    stale.touch()
-    live = state([alloc("old", DB, runs=False), alloc("new", DB)])
-    (finding,) = of_check(effects(live, BACKUP), DATA_LOST).values()
-    directories = {"DATA_DIR": str(tmp_path / "data dir"), "SAVE_DIR": str(tmp_path)}
-    paste(finding.advice.split("`")[1], env=os.environ | directories, check=True)
-    heir = tmp_path / "data dir/alloc/old"
-    assert {str(file.relative_to(heir)): file.read_text() for file in heir.rglob("*") if file.is_file()} == files
-    assert (tmp_path / "new.tar").stat().st_mode & 0o077 == 0
+def test_neither_a_canary_nor_a_pending_allocation_has_the_data():
+    assert heirs(state([alloc("canary", DB, CreateIndex=9), alloc("new", DB)]), BACKUP) == {"canary": "", "new": "old"}
+    waiting = alloc("next", DB, ClientStatus="pending", CreateIndex=9)
+    assert heirs(state([waiting, alloc("new", DB, runs=False)]), BACKUP) == {"next": "", "new": "old"}
+
+
+def test_a_running_allocation_that_has_ended_in_the_restored_state_loses_its_disk():
+    assert heirs(BACKUP, state([alloc("old", DB, runs=False), alloc("new", DB)])) == {"old": "new"}
 
 
 @pytest.mark.parametrize(
@@ -113,21 +107,14 @@ def test_a_disk_is_unpacked_after_the_upload_if_the_client_may_empty_the_directo
     backup = state([alloc("old", db, PreviousAllocation=previous)])
     newer = [alloc("mid", db, runs=False), alloc("new", db, node="two")]
     live = state([alloc("old", db, runs=False), *newer] if is_listed else newer)
-    (finding,) = of_check(effects(live, backup), DATA_LOST).values()
-    assert finding.advice.count(" -xpf ") == (0 if is_late else 1)
-    assert "Copy that file into SAVE_DIR of one." in finding.advice
-    assert ("Leave out" in finding.advice) == is_late
     with snapkit.open(live) as replaced, snapkit.open(backup) as restored:
-        commands = save_commands(job_effects(replaced, restored, ()))
-        assert sum("--recursive-unlink" in line for line in commands) == (0 if is_late else 1)
-        assert late_disks(replaced, restored) == ([(("default", "db"), "new", "old", "one")] if is_late else [])
+        assert removed_disks(replaced, restored) == [(("default", "db"), "new", "old", "one", is_late)]
 
 
 def test_the_disk_of_a_system_job_is_not_handed_to_another_node():
     logs = job("logs", sticky=True, kind="system")
     live = state([alloc("old", logs, runs=False), alloc("new", logs, node="two")])
-    (finding,) = of_check(effects(live, state([alloc("old", logs)])), DATA_LOST).values()
-    assert "alloc/old" not in finding.advice
+    assert heirs(live, state([alloc("old", logs)])) == {"new": ""}
 
 
 @pytest.mark.parametrize(("disk", "count"), [({"sticky": True}, 2), ({"migrate": True}, 1)], ids=["sticky", "migrate"])
@@ -253,15 +240,15 @@ def test_a_restore_needs_acceptance_and_a_rollback_only_warns(friday, tmp_path):
     plan = snapkit.plan_restore(client, THURSDAY)
     with pytest.raises(PreflightError, match=DATA_LOST):
         snapkit.apply_restore(client, plan, THURSDAY, **options)
-    assert list(tmp_path.iterdir()) == []
+    assert list(tmp_path.iterdir()) == [tmp_path / "j.disks.txt"]
     snapkit.apply_restore(client, plan, THURSDAY, accept=[DATA_LOST], restart_lost=True, **options)
 
-    with pytest.raises(ConfirmationError, match=r"sticky disks of shop/web\. .*/j-rollback\.disks\.txt") as caught:
+    with pytest.raises(ConfirmationError, match=r"sticky disks of shop/web, .*/j-rollback\.disks\.txt") as caught:
         snapkit.rollback_restore(client, tmp_path / "j", timeout=0)
     confirmation, screen, file = prompt_of(caught.value)
     assert confirmation == CONFIRM
     assert screen.table.rows[0][:2] == ("!", "shop/web")
-    assert "Disks that the restore deleted do NOT come back." in screen.lines()
+    assert "Only those sticky disks come back that were saved for the restore." in screen.lines()
     assert " tar -cf " in file.read_text()
     outcome = snapkit.rollback_restore(client, tmp_path / "j", confirm=CONFIRM, timeout=0)
     assert (outcome.status, outcome.state_ok) == ("rolled back", True)
@@ -295,8 +282,8 @@ def test_only_a_prompt_that_names_the_groups_accepts_the_loss_in_the_runbook(fri
         return
     assert run.plan().status == "warning"
     run.restore()
-    assert "sticky disks of shop/web." in " ".join(prompts[0].split())
-    assert read(run.journal)[0].about["accepted"] == [DATA_LOST]
+    assert "sticky disks of shop/web," in " ".join(prompts[0].split())
+    assert [DATA_LOST] in [entry.about.get("accepted") for entry in read(run.journal)]
 
 
 def test_a_restore_changes_only_the_record_of_a_volume():

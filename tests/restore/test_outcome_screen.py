@@ -31,6 +31,7 @@ def shown(recovery, steps, findings=()):
 
 
 def test_each_job_has_one_row_and_data_comes_before_the_restart(recovery):
+    recovery.has_tar_commands = True
     recovery.release("web")
     recovery.release("ingress", kind="system", port=443)
     recovery.release("db", sticky=True)
@@ -54,9 +55,9 @@ def test_each_job_has_one_row_and_data_comes_before_the_restart(recovery):
 def test_on_new_servers_the_steps_keep_the_numbers_of_the_plan(recovery, sticky):
     recovery.lose("db", sticky=sticky)
     recovery.upload()
-    lines, commands = shown(recovery, recovery.check(IGNORES))
+    lines, _ = shown(recovery, recovery.check(IGNORES))
     assert [line[0] for line in lines if line[1:2] == "."] == ["3", "4", "5"]
-    assert ("backup=/backups/night.snap nodes=(n0 n1)" in commands) is sticky
+    assert recovery.journal.path.with_name("j.disks.txt").exists() is sticky
     assert "0 not running, 0 unknown, 1 may still run in a newer version" in recovery.checked.workloads.summary
     assert "not running" not in recovery.checked.verdict
 
@@ -81,7 +82,8 @@ def test_a_repair_continues_the_numbers_and_a_check_repeats_them(recovery):
     recovery.upload()
     recovery.replacement.dialog.was_prompted = True
     lines, _ = shown(recovery, recovery.check(IGNORES))
-    assert lines.index("bash FILE save") < lines.index("bash FILE put-back") < lines.index(REPAIR)
+    script = recovery.replacement.sticky_script
+    assert lines.index(script.command("save")) < lines.index(script.command("put-back")) < lines.index(REPAIR)
     assert numbers(shown(recovery, recovery.check(FOLLOWS))[0]) == ["6.", "7."]
     assert numbers(shown(recovery, recovery.check())[0]) == ["6."]
 
@@ -116,7 +118,9 @@ def test_each_check_reaches_the_last_screen(recovery):
     assert any(line.startswith("Later: restart proxies") for line in without), "this stands for check.index"
     for name, check in CHECKS.items():
         # `check.restart-clients` is a numbered step, so no last screen has it. Only the first one has counts.
-        if name.startswith("check.") and name not in ("check.restart-clients", "check.index", "check.counts"):
+        # The servers that were not compared are left to the journal.
+        elsewhere = ("check.restart-clients", "check.index", "check.counts", "check.server-not-compared")
+        if name.startswith("check.") and name not in elsewhere:
             lines, _ = shown(recovery, [], [check.finding("here", "MESSAGE.")])
             assert any("MESSAGE" in line or line.startswith("Later:") for line in set(lines) - set(without)), name
 

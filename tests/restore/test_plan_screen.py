@@ -1,7 +1,6 @@
 """A plan is one table with a row for each job, no warning gets lost, and what is to be pasted can be pasted."""
 
 import json
-import os
 import re
 import shlex
 from contextlib import chdir
@@ -17,6 +16,7 @@ from snapkit.checks.registry import CHECKS as FILE_CHECKS
 from snapkit.cli import restore_plan
 from snapkit.findings import Finding, Report
 from snapkit.restore import messages
+from snapkit.restore.dialog import Dialog
 from snapkit.restore.planning import preflight
 from snapkit.restore.planning.impact import MANAGED, Effect, effects
 from snapkit.restore.planning.node_effects import job_effects
@@ -24,24 +24,32 @@ from snapkit.restore.planning.node_findings import JOB_CHECKS, node_findings
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.screens.plan_screen import plan_screen, rollback_screen
 from snapkit.restore.sticky.disk_commands import HEADER, write_beside
+from snapkit.restore.sticky.script import StickyScript
 from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.verdict import Verdict
 from tests.containers import manual
 from tests.restore.test_node_effects import BACKUP, DB, WRITTEN, alloc, job, of_check, state
 from tests.support import samples
-from tests.support.shells import paste
 
 pytestmark = pytest.mark.essential
 
 ARCHIVE = {"source": "/b/night.snap", "sha256": "0", "id": "", "index": 1, "created": None, "cluster_id": "c" * 8}
 LIVE = {"address": "http://nomad", "region": "", "cluster_id": "c" * 8, "index": 2, "taken": "", "servers": []}
+NEW_VARIABLE = Effect("variables", ("default", "new"), "goes away", "", 2, "")
 RECORDED = Path(__file__).with_name("snapshots")
 
 
 def plan_with(jobs=(), changes=(), findings=(), *, are_new_servers=False):
     found = (*node_findings(jobs, has_unknown_clients=are_new_servers), *preflight._effects(changes), *findings)
     archive = ARCHIVE | {"clients": ["one", "two"]}
-    return Plan(archive, LIVE | {"new_servers": are_new_servers}, tuple(changes), (), Report("", found), tuple(jobs))
+    return Plan(
+        archive,
+        LIVE | {"new_servers": are_new_servers, "clients": ["two"]},
+        tuple(changes),
+        (),
+        Report("", found),
+        tuple(jobs),
+    )
 
 
 def plan_of(live, backup, *, are_new_servers=False):
@@ -107,13 +115,10 @@ def test_deleted_and_overwritten_objects_are_marked_and_stand_above_the_jobs(bus
     assert plan_screen(plan_with(changes=changes[:2])).losses
 
 
-@pytest.mark.parametrize("count", [2, 6])
-def test_the_printed_commands_stop_the_writers_of_the_deleted_disks(count):
-    names = [f"db {number}!$(id)" for number in range(count)]
-    plan = released(job("api"), *(job(name, sticky=True) for name in names))
-    stops = re.findall(r"^ *nomad job stop .*", plan.to_text(details=True), re.M)
-    pasted = paste("\n".join(['nomad() { echo "$5"; }', *stops]))
-    assert pasted.stdout.splitlines() == names
+def test_a_plan_states_the_limit_once_before_its_first_step_and_stops_no_job():
+    for display in displays(released(job("api"), DB)):
+        assert (display.count("best-effort"), "job stop" in display) == (1, False)
+        assert display.index("best-effort") < display.index("1. Save")
 
 
 def test_an_allocation_that_has_ended_in_the_restored_state_does_not_keep_running():
@@ -178,7 +183,7 @@ def test_jobs_with_the_same_consequences_share_a_row_and_no_kind_of_loss_is_fold
     many = []
     for number in range(40):
         many += [msgspec.structs.replace(each, id=f"{each.id}-{number:02}") for each in busy.jobs]
-    assert len(plan_with(many).to_text().split()) < 180
+    assert len(rows(plan_with(many))) <= len(busy.jobs)
     plan = plan_with([*many, *recorded("csi").jobs, *recorded("disconnected").jobs])
     assert rows(plan)["db-00 and 79 more"][4] == "DELETED: 80 sticky disks"
     for loss in ("MAY RUN TWICE", "stale CSI claim", "host volume", "Nomad forgets this volume", "definition"):
@@ -222,7 +227,7 @@ def test_no_job_is_told_to_restart_while_one_waits_for_its_data(busy):
     assert told_to_restart(released(job("api"), DB, job("export", kind="batch"))) == {"api"}
 
 
-def test_recover_is_printed_only_if_it_reverts_all_that_the_restore_would(busy):
+def test_recover_is_printed_only_if_it_reverts_all_that_the_restore_would():
     def commands(plan):
         return [shlex.split(line.text) for line in plan_screen(plan).alternative if line.kind == "command"]
 
@@ -233,16 +238,23 @@ def test_recover_is_printed_only_if_it_reverts_all_that_the_restore_would(busy):
     assert not commands(plan_with(plan.jobs, plan.effects, are_new_servers=True))
     assert not commands(replace(plan, archive=ARCHIVE | {"source": "standard input"}))
     assert not commands(released(job("export", kind="batch")))
-    assert not commands(busy)
+    assert not commands(plan_with(plan.jobs, [*plan.effects, NEW_VARIABLE]))
+
+
+def test_with_a_disk_at_risk_recover_is_printed_with_its_warning_and_what_it_leaves():
+    plan = released(DB)
+    leaves, command, warning = plan_screen(plan_with(plan.jobs, [*plan.effects, NEW_VARIABLE])).alternative
+    assert "variables/default/new" in leaves.text
+    assert (command.text, warning.kind) == ("snapkit recover /b/night.snap jobs/default/db --overwrite", "warning")
 
 
 def test_a_narrow_terminal_wraps_cells_and_sentences_but_no_command(busy):
     screen = plan_screen(busy)
     assert not any("tar " in line for line in screen.lines(width=72)), "they would push the table off the screen"
     narrow = screen.lines(width=72, all_commands=True)
-    assert sorted(" ".join(narrow).split()) == sorted(" ".join(screen.lines()).split())
+    assert sorted(" ".join(narrow).split()) == sorted(" ".join(screen.lines(all_commands=True)).split())
     assert set(screen.commands) <= set(narrow)
-    assert max(len(line) for line in narrow if line not in screen.commands) <= 72
+    assert max(len(line) for line in narrow if line not in screen.commands and "snapkit recover" not in line) <= 72
 
 
 def test_a_rollback_names_the_jobs_that_were_stopped_for_the_restore():
@@ -258,42 +270,34 @@ def test_names_stay_text():
     assert sum(line.startswith("Plan: ") for line in plan.to_text().splitlines()) == 1
 
 
-def test_the_file_beside_a_plan_carries_a_disk_to_another_node(tmp_path, capsys):
-    restore_plan.print_plan(released(job("$(false) db", sticky=True)), ["night.snap"], tmp_path / "plan.json", False)
-    screen = capsys.readouterr().out
-    assert screen.endswith(" --confirm cccccccc --accept preflight.data-lost\n")
-    commands = Path(re.search(r"The commands are in (.*)", screen)[1]).read_text()
-    for name in ("alloc/data", "task/local"):
-        directory = tmp_path / "two/data/alloc/new-$(false) db" / name
-        directory.mkdir(parents=True)
-        (directory / "rows").write_text("1 2 3")
-    (tmp_path / "two/saved").mkdir()
-    # A directory stands for each machine.
-    ssh = 'ssh() ( cd "../${1#root@}" && shift && sh -c "$*" )\n'
-    for machine in ("one", "your machine"):
-        (tmp_path / machine).mkdir()
-    for machine, block in re.findall(r"^: 'On (.+)'\n(.+)", commands, re.M):
-        saved = "saved" if machine == "your machine" else str(tmp_path / machine / "saved")
-        environment = os.environ | {"DATA_DIR": "data", "SAVE_DIR": saved}
-        paste(ssh + block, cwd=tmp_path / machine, env=environment, check=True)
-    assert [file.read_text() for file in (tmp_path / "one/data/alloc/old-$(false) db").rglob("rows")] == ["1 2 3"] * 2
+def test_the_next_command_accepts_no_loss_and_its_restore_keeps_the_script_of_the_plan(tmp_path, capsys):
+    plan, file = restore_plan.with_script(released(DB), tmp_path / "plan.json")
+    restore_plan.print_plan(plan, ["night.snap"], tmp_path / "plan.json", file, False)
+    assert capsys.readouterr().out.endswith(" --confirm cccccccc\n")
+    edited = file.read_text().replace("ssh ", "my-ssh ")
+    file.write_text(edited)
+    script = StickyScript.of_restore(Plan.from_json(plan.to_json()), tmp_path / "journals" / "restore.jsonl")
+    assert (shlex.split(script.command("put-back"))[1], file.read_text()) == (str(file), edited)
 
 
 def test_at_a_terminal_the_next_command_stands_alone_and_leads_to_the_prompt(busy, tmp_path, capsys, monkeypatch):
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     monkeypatch.setattr("sys.stdin.isatty", lambda: True)
     with chdir(tmp_path):
-        restore_plan.print_plan(busy, ["night.snap"], Path("plan.json"), False)
+        restore_plan.print_plan(busy, ["night.snap"], Path("plan.json"), None, False)
     assert capsys.readouterr().out.splitlines()[-1].strip() == "snapkit restore night.snap --apply plan.json"
 
 
 @pytest.mark.parametrize("is_saved", [True, False])
-def test_a_prompt_accepts_only_a_loss_that_it_has_named(busy, is_saved, tmp_path, capsys, monkeypatch):
+def test_a_prompt_accepts_only_a_loss_that_it_has_named(is_saved, tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(restore_plan, "ask_for_id", lambda question: question.split()[1])
-    for plan, accepted in (busy, ["preflight.data-lost"]), (released(job("api")), []):
-        answer = restore_plan.prompt_for_restore(plan, ["night.snap"], "", [], tmp_path / "j", is_saved=is_saved)
-        assert answer == (plan.confirmation, accepted)
-        assert ("DELETE" in capsys.readouterr().err) == bool(accepted)
+    monkeypatch.setattr(restore_plan, "with_saves", lambda _, jobs: jobs)
+    client = snapkit.Client("http://127.0.0.1:1")
+    for plan, named in (released(DB), {"new-db"}), (released(job("api")), set()):
+        dialog = Dialog()
+        answer = restore_plan.prompt_for_restore(client, plan, ["n"], [], tmp_path / "j", dialog, is_saved=is_saved)
+        assert (answer, dialog.unsaved_disks) == ((plan.confirmation, []), named)
+        assert ("DELETE" in capsys.readouterr().err) == bool(named)
 
 
 def test_new_servers_get_the_recipe_filled_in():
@@ -322,6 +326,7 @@ def test_a_file_of_commands_replaces_only_its_own_kind(tmp_path):
 def test_references_to_the_manual_resolve_from_any_directory(tmp_path):
     advice = " ".join(check.finding("", "").advice for check in messages.CHECKS.values())
     references = [messages.SAVE_THE_DATA, messages.PUT_THE_DATA_BACK, messages.CLIENT_DOES_NOT_CONNECT]
+    references += [messages.RUNS_WITHOUT_DATA, messages.DELETE_THE_COPIES]
     assert " docs/" not in advice
     assert messages.CLIENT_DOES_NOT_CONNECT in advice
     for reference in references:
@@ -329,10 +334,8 @@ def test_references_to_the_manual_resolve_from_any_directory(tmp_path):
         assert manual.section(anchor)[:40] in (tmp_path / page).read_text(encoding="utf-8")
 
 
-def test_the_commands_of_an_outcome_do_not_replace_those_of_the_prompt(tmp_path, monkeypatch):
-    plan = released(*(job(f"db-{number}", migrate=True) for number in range(20)))
+def test_the_script_does_not_replace_the_commands_that_an_earlier_version_wrote_for_a_journal(tmp_path):
     journal = tmp_path / "restore.jsonl"
-    monkeypatch.setattr(restore_plan, "ask_for_id", lambda question: "")
-    restore_plan.prompt_for_restore(plan, ["night.snap"], "http://nomad", [], journal, is_saved=False)
-    (of_prompt,) = tmp_path.iterdir()
-    assert write_beside(journal, ["unpack"]) != of_prompt
+    earlier = write_beside(journal, ["unpack"])
+    assert StickyScript.of_restore(released(DB), journal).write() != earlier
+    assert earlier.read_text() == f"{HEADER}\nunpack\n"

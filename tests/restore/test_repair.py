@@ -59,8 +59,11 @@ def repaired(cluster, journal, named=(), *, hands_over=True):
 
 def in_place(cluster):
     """Stand in for the `Replacement` of a restore."""
-    run = SimpleNamespace(timeout=60, find_client=lambda: cluster)
-    return SimpleNamespace(run=run, index_before=len(cluster.allocs), following=set(), sent=None, has_new_servers=False)
+    run = SimpleNamespace(timeout=60, plan=SimpleNamespace(live={}), find_client=lambda: cluster)
+    no_disks = {"disk_record": None, "sticky_script": SimpleNamespace(lists=list), "is_rollback": False}
+    return SimpleNamespace(
+        **no_disks, run=run, index_before=len(cluster.allocs), following=set(), sent=None, has_new_servers=False
+    )
 
 
 # -- looking

@@ -13,7 +13,7 @@ from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.singleton_wait import MIN_STOP_TIMEOUT, NewerTasks
 from snapkit.restore.clients.stop_times import CLEANUP, POSTSTOP, queue_time, stop_time
 from snapkit.restore.clients.unreachable import Orphan
-from snapkit.restore.dialog import Dialog
+from snapkit.restore.dialog import Dialog, RestartOffer
 from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
 
 pytestmark = pytest.mark.essential
@@ -203,10 +203,10 @@ def test_the_offer_has_only_safe_jobs_and_comes_after_their_newer_tasks(recovery
     recovery.release("report", kind="batch")
     recovery.cluster.stopping_until["n1"] = 50
     operator = offered(recovery)
-    assert operator.offers == [((("default", "web"),), (), True)]
+    assert operator.offers == [RestartOffer((("default", "web"),), (), default=True, is_data_first=True)]
     assert operator.asked_at >= 50
     assert recovery.restarted == {"web"}
-    assert [step.kind for step in recovery.steps] == ["unpack", "repair"]
+    assert [step.kind for step in recovery.steps] == ["repair"]
 
 
 def test_each_job_that_was_stopped_has_its_own_question_and_enter_leaves_it_down(recovery):
@@ -217,7 +217,9 @@ def test_each_job_that_was_stopped_has_its_own_question_and_enter_leaves_it_down
     recovery.release("stopped")
     recovery.newer[-1]["Job"]["Stop"] = True
     _, *others = offered(recovery, answer="Enter").offers
-    assert others == [((), (("default", name),), False) for name in ("deleted", "scaled", "stopped")]
+    assert others == [
+        RestartOffer((), (("default", name),), default=False) for name in ("deleted", "scaled", "stopped")
+    ]
     assert recovery.restarted == {"web"}
 
 
@@ -280,10 +282,18 @@ def test_there_is_no_offer_unless_it_is_safe(recovery, obstacle):
     assert offered(recovery, IGNORES if obstacle == "ignoring client" else FOLLOWS, counts_down=True).offers == []
 
 
-# -- jobs that wait for their data
+def test_the_offer_names_the_jobs_that_a_static_port_may_keep_down(recovery):
+    recovery.release("web")
+    recovery.release("ingress", kind="system", port=443)
+    (offer,) = offered(recovery).offers
+    assert offer.with_static_ports == (("default", "ingress"),)
+
+
+# -- jobs that wait for data that was saved with the commands of version 0.9.0
 
 
 def test_a_script_that_restarts_a_job_without_its_data_gets_the_name_of_the_copy(recovery):
+    recovery.has_tar_commands = True
     recovery.release("db", sticky=True)
     recovery.release("web")
     first_stop(recovery)
@@ -295,6 +305,7 @@ def test_a_script_that_restarts_a_job_without_its_data_gets_the_name_of_the_copy
 
 @pytest.mark.parametrize("sticky", [True, False])
 def test_the_advice_to_restart_another_job_by_name_puts_the_data_first(recovery, sticky):
+    recovery.has_tar_commands = True
     recovery.release("db", sticky=sticky)
     recovery.release("report", kind="batch")
     first_stop(recovery, None)

@@ -1,74 +1,181 @@
-"""The script that keeps sticky data on new servers. A directory stands for each node."""
+"""The script that keeps sticky data. A directory stands for each node."""
 
 import json
 import os
 import shutil
+import subprocess
 
 import pytest
 
-from snapkit.restore.sticky.disk_commands import HEADER, PASTED_FILE, NodeCommand, node_blocks, sticky_recipe, to_paste
+from snapkit.restore.sticky.disk_commands import HEADER, PASTED_FILE, NodeCommand, node_blocks, to_paste
+from snapkit.restore.sticky.script import StickyScript
 from tests.support.shells import each_shell, paste
 
 pytestmark = pytest.mark.skipif(not shutil.which("jq"), reason="jq is not installed")
 
 NOW = "web 1"
 THEN = "it's $(touch wrong)"
+OLD = "old; id"
 PROGRAMS = {
-    "ssh": 'cd "./${1#root@}" && shift && sh -c "$*"',
-    "nomad": 'if [ "$1" = operator ]; then cat "$3/state.db"; else echo run; fi',
+    "ssh": 'echo "${1%%@*} ${2%% *}" >>logins; cd "./${1#*@}" && exec sh -c "${2#sudo -n }"',
+    "nomad": 'if [ "$2" = api ]; then cat listed; else cat "$3/state.db"; fi',
     "snapkit": 'cat "$2"',
 }
+JOB = {"Type": "service", "TaskGroups": [{"Name": "g", "EphemeralDisk": {"Sticky": True}}]}
+REPLICA = {"Namespace": "default", "Name": "db.g[0]", "TaskGroup": "g", "Job": JOB}
+REPLICA |= {"DesiredStatus": "run", "ClientStatus": "running"}
+
+
+class Site:
+    """A cluster whose `db` has moved since the backup."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        for name, program in PROGRAMS.items():
+            (folder / name).write_text(f"#!/bin/sh\n{program}\n")
+            (folder / name).chmod(0o755)
+        self.clients = {NOW: {}, THEN: {}}
+        self.old = self.add(THEN, OLD, "dead", 1)
+        self.listed = [self.add(NOW, "new", "running", 5)]
+        self.write("last night", [self.old])
+        self.script = StickyScript("last night", "0" * 64, [NOW, THEN], False, folder / "restore.jsonl")
+
+    def write(self, name, value):
+        (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.folder / name).write_text(json.dumps(value))
+
+    def add(self, node, name, state, created):
+        """Add an allocation whose files have its name."""
+        alloc = REPLICA | {"ID": name, "NodeName": node, "CreateTime": created}
+        self.clients[node][name] = {"Alloc": alloc, "Tasks": {"t": {"RemoteState": state and {"State": state}}}}
+        for part in "alloc/data", "my task/local":
+            self.write(f"{node}/data/alloc/{name}/{part}/rows", name)
+        return alloc
+
+    def path(self, node, name):
+        return self.folder / node / "data/alloc" / name
+
+    def rows(self, node, pattern):
+        return [json.loads(file.read_text()) for file in self.path(node, "").glob(f"{pattern}/*/*/rows")]
+
+    def restore(self):
+        self.listed = [self.old]
+        self.path(NOW, "new").unlink()
+        del self.clients[NOW]["new"]
+
+    def run(self, *arguments, status=0, **variables):
+        self.write("listed", self.listed)
+        for node, allocations in self.clients.items():
+            self.write(f"{node}/data/client/state.db", {"Allocations": allocations})
+        environment = os.environ | {"PATH": f"{self.folder}:{os.environ['PATH']}", "DATA_DIR": "data"} | variables
+        command = ["bash", self.script.write(), *arguments]
+        done = subprocess.run(command, cwd=self.folder, env=environment, capture_output=True, text=True, check=False)
+        assert done.returncode == status, done
+        return done.stdout + done.stderr
+
+    @property
+    def targets(self):
+        return {disk.source: disk.target for disk in self.script.listed()}
 
 
 @pytest.fixture
-def run(tmp_path):
-    """Return a function that pastes a command on a cluster whose `db` has moved since the backup."""
-    for name, script in PROGRAMS.items():
-        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
-        (tmp_path / name).chmod(0o755)
-    job = {"Type": "service", "TaskGroups": [{"Name": "g", "EphemeralDisk": {"Sticky": True}}]}
-    replica = {"Namespace": "default", "Name": "db.g[0]", "TaskGroup": "g", "Job": job, "CreateIndex": 1}
-    old = replica | {"ID": "old; id", "NodeName": THEN, "DesiredStatus": "run", "ClientStatus": "running"}
-    new = {"Alloc": replica | {"ID": "new", "NodeName": NOW}, "Tasks": {"t": {"RemoteState": {"State": "running"}}}}
-    files = {
-        "last night": [old],
-        f"{NOW}/data/client/state.db": {"Allocations": {"new": new}},
-        f"{NOW}/data/alloc/new/alloc/data/rows": 1,
-        f"{NOW}/data/alloc/new/t/local/rows": 2,
-        f"{THEN}/data/client/state.db": {"Allocations": {}},
-        f"{THEN}/data/alloc/old; id/alloc/data/stale": 0,
-    }
-    for name, value in files.items():
-        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / name).write_text(json.dumps(value))
-    environment = os.environ | {"PATH": f"{tmp_path}:{os.environ['PATH']}", "DATA_DIR": "data"}
-    paste("\n".join(to_paste(sticky_recipe("last night", "0" * 64, [NOW, THEN]))), cwd=tmp_path, check=True)
-    return lambda arguments: paste(f"bash {PASTED_FILE} {arguments}", cwd=tmp_path, env=environment)
+def site(tmp_path):
+    return Site(tmp_path)
 
 
-def test_a_disk_reaches_its_node_whatever_the_names_are_and_even_after_a_late_second_save(run, tmp_path):
-    assert run("save").returncode == 0
-    (tmp_path / NOW / "data/alloc/new").unlink()
-    (tmp_path / NOW / "data/client/state.db").write_text('{"Allocations": {}}')
-    assert (run("save").returncode, run("put-back").returncode) == (0, 0)
-    disk = tmp_path / THEN / "data/alloc/old; id"
-    assert sorted(file.read_text() for file in disk.rglob("*") if file.is_file()) == ["1", "2"]
-    assert list(tmp_path.rglob("wrong")) == []
+@pytest.mark.essential
+def test_a_disk_reaches_its_node_whatever_the_names_are_and_nothing_is_deleted(site):
+    site.run("save", SSH_USER="admin")
+    site.restore()
+    site.run("save")
+    assert f"{OLD}.old." in site.run("put-back")
+    site.run("put-back")
+    assert site.rows(THEN, OLD) == site.rows(NOW, "new.keep") == ["new", "new"]
+    assert site.rows(THEN, "*.old.*") == [OLD, OLD]
+    assert set((site.folder / "logins").read_text().splitlines()) == {"admin sudo"}
+    assert list(site.folder.rglob("wrong")) == []
 
 
-def test_a_node_that_cannot_be_read_is_an_error_and_the_others_are_saved(run, tmp_path):
-    assert run("put-back").returncode == 1
-    done = run("save gone")
-    assert (done.returncode, "NOT READ: gone" in done.stderr) == (1, True)
-    assert (tmp_path / NOW / "data/alloc/new").is_symlink()
+@pytest.mark.essential
+def test_the_disk_that_runs_wins_over_a_canary_and_over_a_task_without_state(site):
+    site.add(THEN, "collected", None, 2)
+    site.add(THEN, "canary", "running", 9)
+    site.run("save")
+    assert site.targets == {"new": OLD, "collected": "", "canary": ""}
 
 
-@pytest.mark.parametrize("missing", ["last night", f"{NOW}/data/client/state.db"], ids=["backup", "node"])
-def test_a_save_that_failed_does_not_look_like_one_without_disks(run, tmp_path, missing):
-    (tmp_path / missing).unlink()
-    saved = run("save")
-    assert (saved.returncode, saved.stdout) == (1, "")
-    assert "NOT FOUND" in run("put-back").stderr
+def test_a_second_save_follows_a_reschedule(site):
+    site.run("save")
+    site.add(NOW, "new", "dead", 5)
+    site.add(THEN, "newer", "running", 6)
+    site.run("save")
+    assert site.targets == {"newer": OLD, "new": ""}
+
+
+def test_nothing_of_an_earlier_restore_passes_for_this_save(site):
+    marker = site.path(THEN, f"{OLD}/alloc/data/.snapkit_new_{OLD}")
+    marker.touch()
+    site.write(f"{NOW}/data/alloc/new.keep/alloc/data/rows", "stale")
+    site.run("save")
+    assert (site.rows(NOW, "new.keep"), site.rows(NOW, "new.old.*")) == (["new", "new"], ["stale"])
+    assert not marker.exists()
+
+
+@pytest.mark.essential
+def test_no_data_is_put_back_before_the_restore_or_under_a_running_task(site):
+    site.run("save")
+    assert "not restored yet" in site.run("put-back", status=1)
+    site.restore()
+    site.add(THEN, OLD, "running", 1)
+    assert "already runs" in site.run("put-back", status=1)
+    assert site.rows(THEN, "*") == [OLD, OLD]
+
+
+def test_a_failed_transfer_leaves_the_target_as_it_was(site):
+    site.run("save")
+    site.restore()
+    shutil.rmtree(site.path(NOW, "new.keep/alloc/data"))
+    assert "has no alloc/data" in site.run("put-back", status=1)
+    assert [path.name for path in site.path(THEN, "").iterdir()] == [OLD]
+
+
+@pytest.mark.essential
+def test_a_cancel_undoes_the_save_but_not_after_an_upload(site):
+    site.run("save")
+    before_upload = site.listed
+    site.listed = [site.old]
+    site.run("cancel", status=1)
+    assert site.path(NOW, "new").is_symlink()
+    site.listed = before_upload
+    site.run("cancel")
+    assert (site.rows(NOW, "*"), site.path(NOW, "new").is_symlink(), site.targets) == (["new", "new"], False, {})
+
+
+def test_what_the_script_of_version_0_9_0_has_saved_holds_nothing_back_and_can_be_put_back(site):
+    site.path(NOW, "new").rename(site.path(NOW, "new.keep"))
+    (site.folder / "sticky-disks-00000000.tsv").write_text(f"default\tdb.g[0]\t{NOW}\tnew\t{THEN}\t{OLD}\n")
+    site.listed = [site.old]
+    assert site.targets == {}
+    site.run("put-back")
+    assert site.rows(THEN, OLD) == ["new", "new"]
+
+
+def test_a_node_that_cannot_be_read_is_an_error_and_the_others_are_saved(site):
+    assert "NOT READ: gone" in site.run("save", "gone", status=1)
+    assert site.path(NOW, "new").is_symlink()
+
+
+@pytest.mark.parametrize("missing", ["last night", f"{NOW}/data/alloc"], ids=["backup", "node"])
+def test_a_save_that_failed_does_not_look_like_one_without_disks(site, missing):
+    (site.folder / missing).rename(site.folder / "elsewhere")
+    site.run("save", status=1)
+    assert "NOT FOUND" in site.run("put-back", status=1)
+
+
+@each_shell
+def test_a_paste_writes_the_script(shell, site):
+    paste("\n".join(to_paste(site.script.lines())), shell, cwd=site.folder, check=True)
+    assert (site.folder / PASTED_FILE).read_text().splitlines() == site.script.lines()
 
 
 @each_shell

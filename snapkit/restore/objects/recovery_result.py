@@ -18,6 +18,7 @@ from snapkit._internal.remedies import remedy
 from snapkit._internal.schema.codec import Mask
 from snapkit.analysis.records.changed_fields import noun
 from snapkit.errors import SnapshotError, as_sentence
+from snapkit.restore.messages import STICKY_LIMIT
 from snapkit.restore.objects.api_objects import NO_JOB_FILE, ApiObject, Object
 from snapkit.restore.objects.comparison import described_differences
 
@@ -34,9 +35,6 @@ _DRY_RUN = {
 }
 #: The action of a step without a result -> how it is counted.
 _COUNTED_AS = {"create": "to write", "update": "to write", "same": "already equal"}
-STICKY_LIMIT = (
-    "Nomad keeps sticky disks only on a best-effort basis, so data that matters needs its application's own dump first"
-)
 
 
 class RecoverError(SnapshotError):

@@ -15,9 +15,10 @@ from snapkit._internal.display.text import listed
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ServerError
 from snapkit.restore.clients.job_traits import has_sticky_disk
+from snapkit.restore.messages import STICKY_LIMIT
 from snapkit.restore.objects.api_objects import ApiObject, Object
 from snapkit.restore.objects.live_objects import plan_job
-from snapkit.restore.objects.recovery_result import STICKY_LIMIT, SharedNote, Step, joined
+from snapkit.restore.objects.recovery_result import SharedNote, Step, joined
 
 #: Without a cluster, it is unknown what the job replaces.
 STICKY_FILE_NOTE = (

@@ -166,7 +166,7 @@ class JobEffect(_Value, frozen=True):
     @property
     def waits_for_data(self) -> bool:
         """Whether a restart right after the upload would give it an old or empty disk, even if its data was saved."""
-        return self.gets_saved_data
+        return any(disk.is_late for disk in self.disks)
 
     @property
     def unsaved_disks(self) -> tuple[StickyDisk, ...]:

@@ -33,7 +33,8 @@ def steps_on_old_servers(jobs: Sequence[JobEffect], upload: str) -> Iterator[Lin
     if any(job.gets_saved_data for job in jobs):
         yield numbered(AFTER_SAVED_DISKS, "Put the saved data back, before you restart any agent.")
         yield numbered(AFTER_SAVED_DISKS + 1, "Restart the lost jobs.")
-    yield from _way_back()
+    if unsaved_allocations(jobs):
+        yield from _way_back()
 
 
 def _save_step() -> Iterator[Line]:

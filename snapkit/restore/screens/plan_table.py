@@ -206,7 +206,7 @@ def _downtime_in_place(job: JobEffect) -> Iterator[_Phrase]:
     if job.is_batch:
         yield _Phrase("not restarted", footnote=_BATCH_NOTE)
     elif restart and restart.reason != "csi-claim":
-        yield _until_agents_restart(restart, job.waits_for_data)
+        yield _until_agents_restart(restart, job.gets_saved_data)
     elif job.gets_saved_data:
         yield _Phrase("until data is back")
     elif not (job.csi_claims or job.starts_again or job.disconnected):

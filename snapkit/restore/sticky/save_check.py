@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from snapkit._internal.display.text import listed
 from snapkit._internal.remedies import remedy
@@ -25,11 +25,11 @@ def check_restore(replacement: Replacement, jobs: Sequence[JobEffect], live: Sna
     run = replacement.run
     if _is_accepted_at_prompt(replacement, jobs):
         run.accepts = {*run.accepts, DATA_LOST}
-    if unsaved_allocations(jobs) and DATA_LOST not in run.accepted:
+    elif unsaved_allocations(jobs) and DATA_LOST not in run.accepted:
         return _errors(replacement, jobs)
     in_list = replacement.sticky_script.listed()
     unseen = _unknown_to_servers(in_list, live, has_new_servers=replacement.has_new_servers)
-    _record(replacement, jobs, merged(_saved_disks(jobs, in_list), unseen))
+    _record(replacement, merged(_saved_disks(jobs, in_list), unseen), jobs, unsaved_allocations(jobs))
     return []
 
 
@@ -39,9 +39,10 @@ def check_rollback(replacement: Replacement, live: Snapshot | None) -> list[Find
     before = replacement.sent
     inherited = inherited_record(run.journal.entries, before)
     if live is None:
-        _record(replacement, (), [disk._replace(to_node=disk.node, target=disk.source) for disk in inherited.disks])
+        _record(replacement, [disk._replace(to_node=disk.node, target=disk.source) for disk in inherited.disks])
         return []
-    jobs = undo_effects(run.find_client(), job_effects(live, before, ()), inherited, before)
+    predicted = job_effects(live, before, ())
+    jobs = undo_effects(run.find_client(), predicted, inherited, before)
     in_list = replacement.sticky_script.listed()
     if DATA_LOST not in run.accepts and not _is_accepted_at_prompt(replacement, jobs):
         # Scripts have always rolled back without `accept`. So only data that somebody has saved once can stop one.
@@ -52,7 +53,7 @@ def check_rollback(replacement: Replacement, live: Snapshot | None) -> list[Find
     disks = list(_saved_disks(jobs, in_list))
     superseded = {disk.target for disk in disks} - inherited.waived
     unused = [disk.without_target() for disk in inherited.disks if disk.source not in superseded]
-    _record(replacement, jobs, merged(disks, unused))
+    _record(replacement, merged(disks, unused), predicted, unsaved_allocations(jobs))
     return []
 
 
@@ -119,10 +120,12 @@ def _unknown_to_servers(in_list: Sequence[SavedDisk], live: Snapshot, *, has_new
     return [disk for disk in unknown if disk.replica not in has_run_since]
 
 
-def _record(replacement: Replacement, jobs: Sequence[JobEffect], disks: Sequence[SavedDisk]) -> None:
+def _record(
+    replacement: Replacement, disks: Sequence[SavedDisk], jobs: Sequence[JobEffect] = (), unsaved: Collection[str] = ()
+) -> None:
     at_risk = {disk.allocation for job in jobs for disk in job.disks}
     if not (at_risk or disks or replacement.sticky_script.lists() or replacement.disk_record):
         return
     replacement.sticky_script.assign(disks)
-    checked = frozenset(at_risk - unsaved_allocations(jobs))
+    checked = frozenset(at_risk.difference(unsaved))
     replacement.record_disks(DiskRecord(tuple(disks), checked))

@@ -99,6 +99,8 @@ def data_warnings(replacement: Replacement, repair: Repair) -> Iterator[Finding]
     for job in sorted(unsaved):
         message = "It was restarted, and the script had saved no disk for it. So its disk may be old or empty."
         yield check.finding(f"job {key_text(job)}", message, "If it needs its data, load the application's own dump")
+    if not copies:
+        return
     problem = "It was restarted before its data was put back, so its disk is old or empty."
     if replacement.done_since_upload("end"):  # An outcome has listed the step.
         problem = "It was restarted. Unless you had put its data back, its disk is old or empty."

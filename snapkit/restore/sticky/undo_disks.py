@@ -40,7 +40,8 @@ def undo_effects(
     client: Client, jobs: Sequence[JobEffect], inherited: DiskRecord, before: Snapshot
 ) -> tuple[JobEffect, ...]:
     """Return the effects of a rollback, with the disks that it hands over, and whether each is saved."""
-    idle = _without_processes(client, {disk.target for disk in inherited.disks})
+    targets = set() if inherited.is_finished else {disk.target for disk in inherited.disks}
+    idle = _without_processes(client, targets)
     allocs = Evidence(before).allocs_by_id
     by_job = defaultdict(list)
     for saved in inherited.disks:
@@ -76,4 +77,7 @@ def _without_processes(client: Client, allocations: Collection[str]) -> set[str]
     stubs = [stub for stub in list_details(client) if stub["ID"] in allocations and stub["ClientStatus"] != "pending"]
     ready = {node["ID"]: node for node in client.nodes() if node["Status"] == "ready"}
     observations = observe(client, stubs, ready, without_checks=allocations)
-    return {allocation for allocation, seen in observations.items() if seen.sign in ("ended", "forgotten")}
+    ended = [stub for stub in stubs if observations[stub["ID"]].sign in ("ended", "forgotten")]
+    # A task that has only just exited has its own data. Its client has reported that exit by now.
+    indexes = {stub["ID"]: stub["ModifyIndex"] for stub in list_details(client)}
+    return {stub["ID"] for stub in ended if indexes.get(stub["ID"]) == stub["ModifyIndex"]}

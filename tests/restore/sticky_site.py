@@ -1,0 +1,129 @@
+"""A real cluster on loopback with sticky jobs, and an `ssh` that reaches the directories of its clients.
+
+Each start of a task appends its release to two files, in alloc/data and in local. So a disk tells its whole history.
+"""
+
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+import snapkit
+from tests.cli import run
+from tests.support.agents import agent, binary, servers, until, wait_for_key
+
+#: The clients collect as by default, but regardless of this machine's disk. `full` is always above its limit.
+LIMITS = {"one": 100, "two": 100, "full": 0.0001}
+WRITER = "echo $RELEASE | tee -a $NOMAD_ALLOC_DIR/data/rows >> $NOMAD_TASK_DIR/rows; exec sleep 900"
+RESUME = ("restore", "--resume", "restore.jsonl")
+needs_clients = pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("jq"), reason="sticky data needs root and jq")
+
+
+@contextmanager
+def sticky_site(folder, monkeypatch, *names):
+    """Start a server and these clients. `folder` becomes the current directory."""
+    common = {"enable_debug": True, "acl": {"enabled": False}}
+    with ExitStack() as stack:
+        (server,) = stack.enter_context(servers(folder, 1, **common))
+        wait_for_key(server.address, "")
+        nodes = {}
+        for name in names:
+            client = {"enabled": True, "servers": [f"127.0.0.1:{server.ports['rpc']}"]}
+            client |= {"gc_disk_usage_threshold": LIMITS[name], "gc_max_allocs": 50}
+            nodes[name] = stack.enter_context(agent(folder, name, client=client, **common))
+        tools = folder / "bin"
+        tools.mkdir()
+        cases = " ".join(f"{name}) cd {shlex.quote(str(node.data))};;" for name, node in nodes.items())
+        (tools / "ssh").write_text(f'#!/bin/sh\ncase "${{1#root@}}" in {cases} *) exit 255;; esac\nexec sh -c "$2"\n')
+        (tools / "ssh").chmod(0o755)
+        (tools / "nomad").symlink_to(binary())
+        monkeypatch.setenv("PATH", f"{tools}:{Path(sys.executable).parent}", prepend=":")
+        monkeypatch.setenv("NOMAD_ADDR", server.address)
+        monkeypatch.setenv("DATA_DIR", ".")
+        monkeypatch.chdir(folder)
+        site = StickySite(snapkit.Client(server.address), nodes)
+        until(lambda: sum(node["Status"] == "ready" for node in site.client.nodes()) == len(names))
+        yield site
+
+
+class StickySite:
+    def __init__(self, client, nodes):
+        self.client = client
+        self.nodes = nodes
+
+    def release(self, number, **jobs):
+        """Run a release of each job on its node."""
+        for name, node in jobs.items():
+            task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/sh", "args": ["-c", WRITER]}}
+            task |= {"Env": {"RELEASE": str(number)}, "Resources": {"CPU": 20, "MemoryMB": 32}}
+            group = {"Name": "g", "Tasks": [task], "EphemeralDisk": {"Sticky": True}, "Update": {"MaxParallel": 0}}
+            group["Constraints"] = [{"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": node}]
+            self.client.put("/v1/jobs", {"Job": {"ID": name, "Datacenters": ["dc1"], "TaskGroups": [group]}})
+        until(lambda: all(self.rows(name).endswith(str(number)) for name in jobs))
+
+    def live_a_day(self, **jobs):
+        """Save a backup with release 1, run release 2, and have Nomad collect the allocations of the backup."""
+        self.release(1, **jobs)
+        self.client.save("night.snap")
+        self.release(2, **jobs)
+
+        def is_collected():
+            self.client.put("/v1/system/gc", {})
+            directories = [path for node in self.nodes.values() for path in node.data.glob("alloc/*")]
+            return len(self.client.get("/v1/allocations").value) == len(directories) == len(jobs)
+
+        until(is_collected)
+
+    def current(self, job):
+        """Return the allocation that Nomad lists as running, or None."""
+        for stub in self.client.get(f"/v1/job/{job}/allocations").value:
+            if (stub["DesiredStatus"], stub["ClientStatus"]) == ("run", "running"):
+                return stub
+        return None
+
+    def rows(self, job):
+        """Return the releases that have run on the disk of that allocation, such as `121`, if both files agree."""
+        stub = self.current(job)
+        return rows_in(self.nodes[stub["NodeName"]].data / "alloc" / stub["ID"]) if stub else ""
+
+    def wait_for_rows(self, **expected):
+        until(lambda: {job: self.rows(job) for job in expected} == expected)
+
+    def restart_agent(self, name, *, graceful=True):
+        self.nodes[name].stop(graceful=graceful)
+        self.nodes[name].start()
+
+    @property
+    def confirmation(self):
+        with snapkit.open("night.snap") as backup:
+            return backup.meta.cluster_id[:8]
+
+    def plan_and_save(self):
+        plan = run("restore", "night.snap", "--plan", "-o", "plan.json").out
+        script("save", plan)
+        return plan
+
+    def apply(self, *options):
+        files = "--apply", "plan.json", "--journal", "restore.jsonl"
+        return run("restore", "night.snap", *files, "--confirm", self.confirmation, *options)
+
+
+def rows_in(directory):
+    files = [Path(directory, part, "rows") for part in ("alloc/data", "t/local")]
+    contents = {file.read_text().replace("\n", "") if file.exists() else "" for file in files}
+    return contents.pop() if len(contents) == 1 else ""
+
+
+def script(verb, screen, status=0):
+    """Run the call of the script that a screen shows, and return its output."""
+    command = re.search(rf"bash \S+ {verb}[\w ]*", screen)
+    assert command, screen
+    done = subprocess.run(command[0].split(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+    assert done.returncode == status, done.stdout
+    return done.stdout

@@ -1,0 +1,140 @@
+"""Ways to lose a sticky disk, on real Nomad. Each ends with the data in place, a refusal, or the path of a copy."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from snapkit.restore.messages import save_disk_command
+from tests.cli import run
+from tests.restore.sticky_site import RESUME, needs_clients, rows_in, script, sticky_site
+from tests.restore.terminal import at_terminal
+from tests.support.agents import installed, until
+from tests.support.shells import paste
+
+pytestmark = [pytest.mark.nomad, needs_clients]
+
+UNDO = ("restore", "--rollback", "restore.jsonl")
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch):
+    with sticky_site(tmp_path, monkeypatch, "one") as site:
+        yield site
+
+
+def finish(outcome):
+    """Put the data back as an outcome says, and restart the jobs."""
+    output = script("put-back", outcome.out)
+    ran = run(*RESUME, "--restart-lost")
+    assert (ran.status, "check.job-data" in ran.out) == (0, False), ran
+    return output
+
+
+def test_a_reschedule_after_the_save_stops_the_upload_and_a_cancel_undoes_the_save(site):
+    site.live_a_day(db="one", other="one")
+
+    def save_and_reschedule():
+        script("save", "bash restore.disks.txt save")
+        site.client.put(f"/v1/allocation/{site.current('db')['ID']}/stop", {})
+        site.wait_for_rows(db="122")
+        return f"{site.confirmation}\n"
+
+    status, screen = at_terminal(["restore", "night.snap", "--journal", "restore.jsonl"], [save_and_reschedule], {})
+    assert (status, re.findall(r"nothing was sent: .* job default/(\w+)", screen)) == (1, ["db"]), screen
+    script("cancel", screen)
+    assert list(site.nodes["one"].data.glob("alloc/*.keep")) == []
+    assert (site.rows("db"), site.rows("other")) == ("122", "12")
+
+
+@pytest.mark.parametrize("release", ["1.11.3", "1.4.9"])  # The latter has no `operator client-state`.
+def test_an_undo_takes_the_disk_that_runs_and_not_the_dead_one_beside_it(tmp_path, monkeypatch, release):
+    monkeypatch.setenv("NOMAD_BIN", installed(release))
+    with sticky_site(tmp_path, monkeypatch, "one") as site:
+        site.release(1, db="one")
+        site.client.save("night.snap")
+        site.release(2, db="one")
+        site.plan_and_save()
+        finish(site.apply())
+        site.wait_for_rows(db="121")
+
+        refused = run(*UNDO, "--confirm", site.confirmation)
+        assert (refused.status, site.rows("db")) == (1, "121"), refused
+        script("save", refused.err)
+        finish(run(*UNDO, "--confirm", site.confirmation))
+        site.wait_for_rows(db="1212")
+
+
+def test_a_job_that_an_agent_restart_has_started_empty_is_an_error_and_keeps_its_files(site):
+    site.live_a_day(db="one")
+    site.plan_and_save()
+    outcome = site.apply()
+    site.restart_agent("one")
+    site.wait_for_rows(db="1")
+    assert "already runs" in script("put-back", outcome.out, status=1)
+    assert site.rows("db") == "1"
+
+    error = r"error: check.job-data: .* WITHOUT .*\$DATA_DIR/(\S+) on one"
+    copy = until(lambda: re.search(error, run(*RESUME).out))[1]
+    assert rows_in(site.nodes["one"].data / copy) == "12"
+    assert run(*RESUME).status == 1
+    accepted = run(*RESUME, "--restart-job", "db")
+    assert (accepted.status, "warning: check.job-data" in accepted.out) == (0, True), accepted
+
+
+def test_a_held_job_blocks_another_restore_and_gets_its_own_disk_back_in_an_undo(site):
+    site.live_a_day(db="one")
+    site.plan_and_save()
+    held = site.apply("--restart-lost")
+    assert (held.status, site.rows("db")) == (1, ""), held
+    assert "NOT CANCELLED" in script("cancel", "bash plan.disks.txt cancel", status=1)
+    again = run("restore", "night.snap", "--confirm", site.confirmation, "--accept", "preflight.data-lost")
+    assert (again.status, "db.g[0]" in again.err) == (2, True), again
+
+    undone = run(*UNDO, "--confirm", site.confirmation, "--restart-lost")
+    assert (undone.status, "check.data-lost" in undone.out) == (1, False), undone
+    finish(undone)
+    site.wait_for_rows(db="122")
+
+
+def test_on_a_client_above_its_limit_the_allocation_starts_in_place_even_after_a_kill(tmp_path, monkeypatch):
+    with sticky_site(tmp_path, monkeypatch, "full") as site:
+        site.live_a_day(db="full")
+        rows = site.rows("db")  # Here, the release itself can lose the disk.
+        site.plan_and_save()
+        script("put-back", site.apply().out)
+        restored = site.current("db")["ID"]
+        steps = json.loads(run(*RESUME, "--restart-lost", "--json").out)["NextSteps"]
+        assert [step["RestartNodes"] for step in steps if step["RestartNodes"]] == [["full"]]
+        site.restart_agent("full", graceful=False)
+        site.wait_for_rows(db=f"{rows}1")
+        assert (run(*RESUME, "--restart-lost").status, site.current("db")["ID"]) == (0, restored)
+
+
+def test_the_disk_that_a_move_without_migrate_has_left_behind_is_named_and_kept(tmp_path, monkeypatch):
+    with sticky_site(tmp_path, monkeypatch, "one", "two") as site:
+        site.release(1, db="one")
+        site.client.save("night.snap")
+        site.release(2, db="two")
+        assert "db.g[0] (on one)" in site.plan_and_save()
+        aside = re.search(r"WARNING: .* on one, in (\S+)", finish(site.apply()))[1]
+        assert rows_in(aside) == "1"
+        site.wait_for_rows(db="21")
+
+
+def test_a_restore_that_version_0_9_0_has_planned_is_finished_with_its_tar_file(site, tmp_path, monkeypatch):
+    site.live_a_day(db="one")
+    run("restore", "night.snap", "--plan", "-o", "plan.json")
+    plan = json.loads(Path("plan.json").read_text())
+    del plan["live"]["clients"], plan["archive"]["script"]
+    Path("plan.json").write_text(json.dumps(plan))
+    monkeypatch.setenv("DATA_DIR", str(site.nodes["one"].data))
+    monkeypatch.setenv("SAVE_DIR", str(tmp_path))
+    paste(save_disk_command(site.current("db")["ID"]), check=True)
+    site.client.delete("/v1/job/db")
+
+    unpack, _ = json.loads(site.apply("--accept", "preflight.data-lost", "--json").out)["NextSteps"]
+    paste(unpack["Command"], check=True)
+    assert run(*RESUME, "--restart-lost").status == 0
+    site.wait_for_rows(db="121")
