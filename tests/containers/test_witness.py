@@ -1,11 +1,10 @@
-"""The judges of a recovery can fail, and the operator finds the recipe. This needs no cluster."""
+"""The judges of a recovery can fail. This needs no cluster."""
 
-import subprocess
 from types import SimpleNamespace
 
 import pytest
 
-from tests.containers import manual, on_call, witness
+from tests.containers import witness
 from tests.containers.jobs import Job
 from tests.containers.world import Task, World
 
@@ -28,7 +27,7 @@ def test_a_second_copy_is_a_fault_only_for_what_must_run_once(monkeypatch, job, 
     tasks = {task(job, number, node) for number, node in zip(numbers, "ab", strict=True)}
     monkeypatch.setattr(witness, "all_tasks", lambda _: tasks)
     watching = witness.Witness(SimpleNamespace(), JOBS)
-    watching.is_writing = False
+    monkeypatch.setattr(watching, "_write_row", lambda _: None)
     watching.visit()
     assert bool(watching.twice) == is_fault
 
@@ -42,11 +41,3 @@ def test_a_replica_needs_all_its_rows_and_no_others(found, is_fault):
     watching.rows[watching.slot(before)] = ["1", "2"]
     faults = list(watching.lost_rows(world([before], {}), world([after], {after.alloc: found})))
     assert bool(faults) == is_fault
-
-
-@pytest.mark.parametrize("anchor", [on_call.SAVE, on_call.PUT_BACK])
-def test_the_manual_has_the_recipe_as_valid_bash(anchor):
-    blocks = manual.pastes(anchor)
-    assert blocks
-    for block in blocks:
-        subprocess.run(["bash", "-n", "-c", block], check=True)

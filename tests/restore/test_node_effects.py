@@ -249,7 +249,7 @@ def test_a_restore_needs_acceptance_and_a_rollback_only_warns(friday, tmp_path):
     assert confirmation == CONFIRM
     assert screen.table.rows[0][:2] == ("!", "shop/web")
     assert "Only those sticky disks come back that were saved for the restore." in screen.lines()
-    assert " tar -cf " in file.read_text()
+    assert f"backup={tmp_path}/j-before.snap " in file.read_text()
     outcome = snapkit.rollback_restore(client, tmp_path / "j", confirm=CONFIRM, timeout=0)
     assert (outcome.status, outcome.state_ok) == ("rolled back", True)
     assert "check.data-lost" in set(outcome.to_frame()["Check"])
