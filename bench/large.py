@@ -140,7 +140,7 @@ def all_tables(setup: Setup) -> Usage:
 
 def nomad(line: str, setup: Setup) -> Usage:
     """Measure a command of Nomad that reads a file. Its output is discarded."""
-    shell = ["sh", "-c", '"$@" >/dev/null', "sh", str(NOMAD), *words(line, setup)]
+    shell = ["sh", "-c", '"$@" >/dev/null || exit 2', "sh", str(NOMAD), *words(line, setup)]  # Nomad fails with 1
     return finish(subprocess.Popen(shell, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True))[0]
 
 
