@@ -103,6 +103,7 @@ def recover(
         return recovery
 
 
+@check_arguments(ObjectOptions)
 def prepare_recovery(
     client: Client,
     snapshot: Snapshot,
