@@ -297,7 +297,7 @@ def repair_jobs(
     tell = run.options.tell if only is None else None  # An offer has named its jobs.
     assert checked.workloads is not None
     newer_tasks = _newer_tasks(replacement, checked.workloads)
-    disks = prepare_hand_over(replacement, named)
+    disks = prepare_hand_over(replacement, named, checked.workloads)
     repairer = Repairer(
         client, run.journal, checked.watch, newer_tasks, confirm or (lambda *_: None), tell or (lambda _: None), disks
     )

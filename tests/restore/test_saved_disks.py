@@ -1,11 +1,14 @@
 """snapkit's checks of the saved disks, on a mock: before the upload, before a restart, and afterwards."""
 
+import math
+
 import pytest
 
 import snapkit
 from snapkit.restore.planning.job_effect import JobEffect, StickyDisk
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.restore import PlanChangedError
+from snapkit.restore.state.removed_allocations import RemovedAllocations
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk, read_list
 from snapkit.restore.sticky.markers import SAVED, with_saves
 from snapkit.restore.sticky.save_check import check_restore, require_no_move
@@ -81,15 +84,46 @@ def test_the_data_is_put_back_before_any_agent_is_restarted(saved):
     assert [step.kind for step in saved.check(FOLLOWS)] == ["put data back", "caveat", "restart agents", "repair"]
 
 
+def forget(cluster, allocation):
+    cluster.allocs[allocation]["TaskStates"]["t"]["Events"].append({"Type": "Received", "Time": 3})
+
+
+@pytest.mark.parametrize("named", [[], ["default/db"]], ids=["lost", "named"])
 @pytest.mark.parametrize("collects", [True, False])
-def test_a_forgotten_allocation_is_not_stopped_on_a_client_that_collects_at_once(saved, collects):
+def test_a_forgotten_allocation_is_not_stopped_on_a_client_that_collects_at_once(saved, collects, named):
     cluster = saved.cluster
-    cluster.allocs[TARGET]["TaskStates"]["t"]["Events"].append({"Type": "Received", "Time": 3})
+    forget(cluster, TARGET)
     cluster.collecting = {"n0"} if collects else set()
     put_back(cluster)
-    steps = saved.check(FOLLOWS)
+    steps = saved.check(FOLLOWS, named=named)
+    assert saved.replacement.disk_record.pending == [DISK]
     assert cluster.allocs[TARGET]["DesiredStatus"] == ("run" if collects else "stop")
     assert any(step.restart_nodes == ("n0",) for step in steps) is collects
+
+
+def test_the_outcome_names_the_batch_job_that_the_agent_restart_starts_too(saved):
+    saved.lose("billing", kind="batch")
+    saved.upload()
+    for allocation in saved.cluster.ended:
+        forget(saved.cluster, allocation)
+    saved.cluster.collecting = {"n0"}
+    put_back(saved.cluster)
+    assert any("also start billing.g[0] on n0" in step.text for step in saved.check(FOLLOWS))
+
+
+@pytest.mark.parametrize("is_put_back", [True, False])
+def test_a_disk_that_is_put_back_ends_the_wait_for_a_node_without_a_probe(saved, is_put_back):
+    (source,) = [
+        key for (key,) in saved.replacement.states["before"].records("allocs") if "db" in key and key != TARGET
+    ]
+    saved.replacement.record_disks(DiskRecord((DISK._replace(source=source),)))
+    if is_put_back:
+        saved.cluster.files[TARGET]["alloc/data"] = [f".snapkit_{source}_{TARGET}"]
+    saved.check()
+    workloads = saved.checked.workloads
+    (dead,) = [each for each in workloads.allocations if each.id == TARGET]
+    deadlines = RemovedAllocations(saved.replacement, workloads).stop_deadlines(dead)
+    assert list(deadlines.values()) == ([] if is_put_back else [math.inf])
 
 
 def test_on_new_servers_a_save_after_the_upload_holds_its_replica_too(recovery):

@@ -160,6 +160,14 @@ def test_what_the_script_of_version_0_9_0_has_saved_holds_nothing_back_and_can_b
     assert site.rows(THEN, OLD) == ["new", "new"]
 
 
+def test_a_list_left_by_an_earlier_restore_gives_no_disk_to_an_allocation_that_runs(site):
+    (site.folder / "sticky-disks-00000000.tsv").write_text(f"default\tdb.g[0]\t{NOW}\tnew\t{THEN}\t{OLD}\n")
+    del site.clients[NOW]["new"]
+    site.add(THEN, OLD, "running", 1)
+    site.run("save")
+    assert site.targets == {"new": ""}
+
+
 def test_a_node_that_cannot_be_read_is_an_error_and_the_others_are_saved(site):
     assert "NOT READ: gone" in site.run("save", "gone", status=1)
     assert site.path(NOW, "new").is_symlink()

@@ -20,7 +20,7 @@ from snapkit.analysis.health.records import Alloc, read
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.operator_steps import drain_caveat, restart_step
-from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
+from snapkit.restore.clients.running_jobs import Allocation, OperatorStep, Workloads
 from snapkit.restore.clients.singleton_wait import combined
 from snapkit.restore.messages import (
     CLIENT_DOES_NOT_CONNECT,
@@ -62,7 +62,7 @@ def _with_following_clients(replacement: Replacement, checked: Checked, workload
         *_newer_tasks(checked),
         *_unpack(replacement, workloads),
         *_put_back(replacement, checked, jobs_to_put_back(replacement, workloads.to_restart())),
-        *_starts_in_place(checked),
+        *_starts_in_place(checked, workloads),
         *(() if is_partial else workloads.steps),
         *_silent_clients(replacement, checked),
     ]
@@ -142,7 +142,7 @@ def _wait_step(checked: Checked, jobs: list[JobKey], action: str) -> OperatorSte
     task = combined([checked.newer[job] for job in jobs])
     text = f"Not restarted: {_names(jobs)}. {task.text} {action}"
     # A restart by name restarts the other lost jobs too, so there is no such command while one waits for its data.
-    if checked.unchecked_data:
+    if checked.waiting_for_data:
         return OperatorStep(f"{text} In the last step, --restart-job JOB skips the wait for a job.")
     name = key_text(jobs[0])
     by_name = remedy("restart_job", job=shlex.quote(name))
@@ -163,16 +163,28 @@ def _put_back(replacement: Replacement, checked: Checked, unchecked: Iterable[Jo
     yield OperatorStep(text, replacement.sticky_script.command("put-back"), kind="put data back")
 
 
-def _starts_in_place(checked: Checked) -> Iterator[OperatorStep]:
+def _starts_in_place(checked: Checked, workloads: Workloads) -> Iterator[OperatorStep]:
     """Explain why a repair has left allocations with data to the restart of their agents."""
     if checked.repair is None or not checked.repair.in_place:
         return
-    names = listed(sorted(f"{each.name} on {each.node_name}" for each in checked.repair.in_place), MAX_LISTED)
+    in_place = checked.repair.in_place
+    names = _replica_names(in_place)
     text = (
         f"The agent restart below starts {names} with the saved data. Don't stop such an allocation: its client may "
         "be above a limit for garbage collection, and would then delete the data before a replacement has it."
     )
+    nodes = {each.node for each in in_place}
+    intended = {each.id for each in in_place}
+    forgotten = [each for each in workloads.allocations if each.sign == "forgotten" and each.node in nodes]
+    if others := [each for each in forgotten if each.id not in intended]:
+        text += f" The restart can also start {_replica_names(others)}, which snapkit has not restarted."
+        if any(each.job_type in ("batch", "sysbatch") for each in others):
+            text += " A batch job then repeats its work."
     yield OperatorStep(text, kind="caveat")
+
+
+def _replica_names(allocations: Iterable[Allocation]) -> str:
+    return listed(sorted(f"{each.name} on {each.node_name}" for each in allocations), MAX_LISTED)
 
 
 def _unpack(replacement: Replacement, workloads: Workloads) -> Iterator[OperatorStep]:

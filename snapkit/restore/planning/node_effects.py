@@ -172,7 +172,7 @@ class _Prediction:
                 to_node = "" if heir.NodeID == holder.NodeID else _node_name(heir, self._restored)
                 is_late = _may_rebuild_directory(heir, self._now)
                 ended = self._now.allocs_by_id.get(heir.ID)
-                started_empty = ended is not None and not _has_passed_data(ended, self._now)
+                started_empty = ended is not None and _has_left_data_behind(ended, self._now)
                 disk = msgspec.structs.replace(
                     disk, to_allocation=heir.ID, to_node=to_node, is_late=is_late, started_empty=started_empty
                 )
@@ -404,6 +404,13 @@ def _has_passed_data(alloc: Alloc, now: Evidence) -> bool:
     if successor is None or successor.ClientStatus == "pending" or not _is_sticky(successor):
         return False
     return successor.NodeID == alloc.NodeID or _disk(successor).Migrate
+
+
+def _has_left_data_behind(alloc: Alloc, now: Evidence) -> bool:
+    """Whether the replica of an allocation has started again without its data."""
+    successor = now.allocs_by_id.get(alloc.NextAllocation)
+    is_undecided = successor is not None and successor.ClientStatus == "pending"
+    return not is_undecided and not _has_passed_data(alloc, now)
 
 
 def _still_runs(alloc: Alloc, now: Evidence) -> bool:

@@ -22,6 +22,7 @@ from snapkit.restore.clients.stop_times import UNKNOWN_VERSION, queue_time, stop
 from snapkit.restore.journal import JournalEntry, newest_restore
 from snapkit.restore.state.after_restore import ready_nodes
 from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.sticky.markers import has_saved_data
 from snapkit.snapshot import Snapshot
 
 STEP = "tasks-stopped"
@@ -82,7 +83,17 @@ class RemovedAllocations:
     def _recorded(self) -> dict[JobKey, dict[str, float]]:
         kept = self._replacement.sent.records("allocs")
         removed = [alloc for alloc in self._listed_before.values() if (alloc.ID,) not in kept]
-        return _deadlines(removed, self._woken)
+        # No probe wakes an ineligible node, so only the script can show that its task has ended.
+        awaited = [alloc for alloc in removed if alloc.NodeID in self._woken or not self._is_put_back(alloc)]
+        return _deadlines(awaited, self._woken)
+
+    def _is_put_back(self, removed: Alloc) -> bool:
+        """Whether the script has copied the disk of an allocation, which it does only after the tasks have exited."""
+        record = self._replacement.disk_record
+        for disk in record.disks if record else ():
+            if disk.source == removed.ID and disk.target:
+                return bool(has_saved_data(self._replacement.run.find_client(), disk.target, disk))
+        return False
 
     @cached_property
     def _removed_by_restore(self) -> dict[JobKey, dict[str, float]]:

@@ -6,8 +6,8 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from snapkit._internal.display.text import key_text
-from snapkit.analysis.health.evidence import Evidence
 from snapkit.findings import JOB_DATA
+from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.clients.stubs import list_allocations
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
@@ -18,17 +18,17 @@ from snapkit.restore.sticky.saved_data import data_warnings, waiting_for_data
 from snapkit.restore.sticky.script import StickyScript
 
 
-def prepare_hand_over(replacement: Replacement, named: Collection[str]) -> HandOver:
-    """Return the disks that a repair has to look for. The jobs that it restarts by name may go without theirs."""
+def prepare_hand_over(replacement: Replacement, named: Collection[str], workloads: Workloads) -> HandOver:
+    """Return the disks that a repair has to look for. A named job may go without a disk that is not in place."""
     run = replacement.run
     record = _current_record(replacement)
     if record.disks and named:
-        targets = Evidence(replacement.sent).allocs_by_id
         waived = set(record.waived)
-        for disk in record.disks:
-            target = targets.get(disk.target)
-            if target is not None and (target.JobID in named or key_text((target.Namespace, target.JobID)) in named):
-                waived.add(disk.source)
+        for arrival in read_arrivals(run.find_client(), record.disks, replacement.sent, workloads):
+            _, job_id = arrival.job
+            is_named = job_id in named or key_text(arrival.job) in named
+            if is_named and arrival.progress not in ("ready", "arrived"):
+                waived.add(arrival.disk.source)
         record = record._replace(waived=frozenset(waived))
         replacement.record_disks(record)
     return HandOver(run.find_client(), run.journal, record.pending)
