@@ -348,6 +348,7 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
         may_have_newer=client_status.need_restart(checked),
         repair=repair,
         waiting_for_data=checked.waiting_for_data,
+        held_for_data=checked.held_for_data,
         newer=newer,
         lacks_clients=bool(eligibility) and not client_status.need_restart(checked),
     )

@@ -112,7 +112,7 @@ class RestoreSteps(Runbook):
     _table_indexes: Mapping[str, int] = {}  # as last seen while the cluster had the expected state
     _checked: Checked  # what the steps after the upload have found so far
     _allows_changes = False
-    _may_unpack = False  # whether this run has uploaded, and has not yet listed the disks to put back
+    _may_put_back = False  # whether this run has uploaded, and has not yet listed the disks to put back
     _awaits_data = False  # whether this run has uploaded the backup to new servers, and has not yet listed the steps
     _restart: Sequence[str] = ()  # the parameter `restart`, if it is known before its step
 
@@ -210,7 +210,7 @@ class RestoreSteps(Runbook):
         if procedure.replace_state(replacement, confirm) == "nothing":
             self.outcome = replacement.run.outcome()
             return
-        self._may_unpack |= not replacement.done_since_upload("end")
+        self._may_put_back |= not replacement.done_since_upload("end")
         self._awaits_data |= procedure.is_first_outcome(replacement)
         with procedure.after_upload(replacement):
             self._checked = procedure.check_state(replacement)
@@ -397,8 +397,8 @@ class RestoreSteps(Runbook):
         """Return the outcome if it has steps. Stop once for disks to put back, unless the run is unattended."""
         steps = list(outcome_details(self.outcome)) if self.outcome.next_steps else []
         has_disks = any(step.kind in ("unpack", "put data back") and step.command for step in self.outcome.next_steps)
-        if has_disks and self._may_unpack and self._confirm == "":
-            self._may_unpack = self._awaits_data = False
+        if has_disks and self._may_put_back and self._confirm == "":
+            self._may_put_back = self._awaits_data = False
             message = "Saved sticky data has to be put back before its jobs are restarted."
             self._pause(message, "Put it back as shown below. Then run this cell again.", *steps)
         return steps

@@ -5,6 +5,7 @@ import math
 import pytest
 
 import snapkit
+from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.job_effect import JobEffect, StickyDisk
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.restore import PlanChangedError
@@ -12,7 +13,7 @@ from snapkit.restore.state.removed_allocations import RemovedAllocations
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk, read_list
 from snapkit.restore.sticky.markers import SAVED, with_saves
 from snapkit.restore.sticky.save_check import check_restore, require_no_move
-from snapkit.restore.sticky.tracking import retire_lists
+from snapkit.restore.sticky.tracking import DATA_FIRST, check_disks, retire_lists
 from snapkit.restore.sticky.undo_disks import undo_effects
 from tests.restore.recovery import FOLLOWS
 from tests.restore.test_node_effects import DB, alloc, state
@@ -82,6 +83,32 @@ def test_the_data_is_put_back_before_any_agent_is_restarted(saved):
     saved.lose("ingress", kind="system", port=443)
     saved.upload()
     assert [step.kind for step in saved.check(FOLLOWS)] == ["put data back", "caveat", "restart agents", "repair"]
+
+
+@pytest.mark.parametrize("check", ["check.client-asleep", "check.client-not-probed"])
+def test_a_finding_that_advises_an_agent_restart_puts_the_data_first(saved, check):
+    saved.check()
+    saved.checked = saved.checked.with_findings([CHECKS[check].finding("node n1", "")])
+
+    def advice():
+        saved.checked = check_disks(saved.replacement, saved.checked)
+        return saved.findings(check)["node n1"].advice
+
+    assert advice().startswith(DATA_FIRST)
+    assert advice().count(DATA_FIRST) == 1
+    put_back(saved.cluster)
+    assert DATA_FIRST not in advice()
+
+
+def test_a_batch_job_gets_its_restart_command_only_when_its_data_is_in_place(recovery):
+    recovery.release("db", sticky=True, kind="batch")
+    recovery.upload()
+    recovery.replacement.record_disks(DiskRecord((DISK,)))
+    assert [step.kind for step in recovery.check()] == ["put data back", "repair"]
+    assert "default/db" not in recovery.findings("check.job-lost")["job default/db"].advice
+    put_back(recovery.cluster)
+    recovery.check(FOLLOWS)
+    assert "default/db" in recovery.findings("check.job-lost")["job default/db"].advice
 
 
 def forget(cluster, allocation):

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from snapkit._internal.display.text import counted, key_text
+from snapkit._internal.display.text import aligned, counted, key_text
 from snapkit._internal.display.theme import tone_of
 from snapkit.analysis.health.cluster_health import ClusterHealth, ranked
 from snapkit.analysis.health.evidence import JobKey
@@ -55,9 +55,8 @@ class Survey:
         """Return the other jobs for a terminal."""
         if not self.others:
             return []
-        label_width = max(len(other.label) for other in self.others)
-        name_width = max(len(other.job) for other in self.others)
-        rows = [f"  {label:<{label_width}}  {job:<{name_width}}  {why}" for job, label, why in self.others]
+        cells = [(other.label, other.job, other.why) for other in self.others]
+        rows = [f"  {line.rstrip()}" for line in aligned(cells)]
         return ["", f"{self.others_heading}:", *rows]
 
 

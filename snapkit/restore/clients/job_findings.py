@@ -45,6 +45,7 @@ def job_findings(
     may_have_newer: bool = False,
     repair: Repair | None = None,
     waiting_for_data: Collection[JobKey] = (),
+    held_for_data: Collection[JobKey] = (),
     newer: Mapping[JobKey, NewerTask] | None = None,
     lacks_clients: bool = False,
 ) -> Iterator[Finding]:
@@ -56,6 +57,7 @@ def job_findings(
         may_have_newer: Whether clients may run allocations that were started since the backup, unknown to Nomad.
         repair: What was done about them, if anything.
         waiting_for_data: The jobs whose saved sticky data has to be put back before they are restarted.
+        held_for_data: Those of them that are seen to lack it. A restart by name would start them empty.
         newer: The lost jobs of which a newer task may still run.
         lacks_clients: Whether the jobs that are down wait for the step that makes the clients eligible.
     """
@@ -67,6 +69,7 @@ def job_findings(
     restarted = repair.restarted if repair is not None else {}
     awaits_repair = repair is None or may_have_newer  # Then the numbered list has one.
     in_steps = {step.job for step in workloads.steps}
+    in_steps.update(held_for_data)
     if repair is not None:
         in_steps.update(dead.job for dead in repair.left)
     if workloads.steps:

@@ -5,7 +5,6 @@ A snapshot can't tell a client that is gone from one that is late, so every resu
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import chain
@@ -19,6 +18,7 @@ from snapkit.analysis.starting.obstacles import StartCheck
 from snapkit.analysis.starting.per_alloc import has_own_host_volumes, single_allocation
 from snapkit.restore.planning.disconnects import JobPolicy, has_disconnect_timeout
 from snapkit.restore.planning.job_effect import Relocation, RelocationKind
+from snapkit.restore.planning.preflight_inputs import release
 
 MAX_NODES = 5  # names that a plan stores for each task group
 _SYSBATCH_STAYS_FINISHED = (1, 8, 4)  # Earlier, a change of a node evaluates it: createNodeEvals() in Nomad.
@@ -199,8 +199,7 @@ def _doubted(relocation: Relocation, doubt: str) -> Relocation:
 
 
 def _release(node: Node) -> tuple[int, ...]:
-    match = re.match(r"(\d{1,4})\.(\d{1,4})\.(\d{1,4})", resolve("${attr.nomad.version}", node) or "")
-    return tuple(map(int, match.groups())) if match else ()
+    return release(resolve("${attr.nomad.version}", node) or "")
 
 
 def _may_have_default_ineligible(node: Node) -> bool:

@@ -108,6 +108,8 @@ def rollback_screen(
     preface = [Line("The current state, with its ACL tokens, is saved and then replaced.")]
     if any(finding.check == DATA_LOST for finding in plan.report.finding_list):
         preface.append(Line("Only those sticky disks come back that were saved for the restore."))
+    if any(disk.allocation == disk.to_allocation for job in jobs for disk in job.disks):
+        preface.append(Line("The rollback needs the restore's copies, alloc/*.keep. snapkit can't see if they exist."))
     steps = list(_agent_check(jobs))
     if any(job.disks for job in jobs):
         steps += steps_on_old_servers(jobs, "Roll back.")
@@ -147,7 +149,7 @@ def _older_disks(jobs: Sequence[JobEffect]) -> Iterator[Line]:
     disks = [disk for job in jobs for disk in job.disks if disk.started_empty]
     if names := [f"{disk.name} (on {disk.to_node or disk.node})" for disk in disks]:
         text = (
-            f"These replicas got an empty disk after the backup, and may still have their earlier one: "
+            f"These replicas may have started with an empty disk after the backup, and left their earlier one behind: "
             f"{listed(names, MAX_IN_PROMPT)}. `put-back` moves that aside for the newer disk, and prints where it is."
         )
         yield Line(text, "warning")

@@ -11,9 +11,7 @@ from snapkit.restore.journal import CHANGED_NOTHING, moved_with, newest_restore,
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.sticky.script import StickyScript
 
-CANCEL_ADVICE = (
-    "The sticky disks are still saved, and their `exec` tasks can't restart. Unless you try again, undo that"
-)
+CANCEL_ADVICE = "An `exec` task can't restart while its sticky disk is saved. If you don't try again, cancel the save"
 
 
 def cancel_command(journal: Path, plan: Plan | None = None) -> str:

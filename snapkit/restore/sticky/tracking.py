@@ -6,16 +6,19 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from snapkit._internal.display.text import key_text
-from snapkit.findings import JOB_DATA
+from snapkit.findings import CLIENT_ASLEEP, JOB_DATA
 from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.clients.stubs import list_allocations
 from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.client_status import NOT_PROBED, need_restart
 from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.sticky.arrival import arrival_findings, read_arrivals
 from snapkit.restore.sticky.disk_list import DiskRecord, merged, without_earlier_disks
 from snapkit.restore.sticky.hand_over import HandOver
 from snapkit.restore.sticky.saved_data import data_warnings, waiting_for_data
 from snapkit.restore.sticky.script import StickyScript
+
+DATA_FIRST = "Put the saved sticky data back before you restart this client. "
 
 
 def prepare_hand_over(replacement: Replacement, named: Collection[str], workloads: Workloads) -> HandOver:
@@ -47,7 +50,20 @@ def check_disks(replacement: Replacement, checked: Checked) -> Checked:
     if repair is not None:
         findings += data_warnings(replacement, repair)
     checked = replace(checked, arrivals=arrivals, unchecked_data=waiting_for_data(replacement, workloads))
-    return checked.with_findings(findings, instead_of=[JOB_DATA])
+    return _with_data_first(checked.with_findings(findings, instead_of=[JOB_DATA]))
+
+
+def _with_data_first(checked: Checked) -> Checked:
+    """Add the order to the findings that advise an agent restart, because they are shown above the steps."""
+    is_data_next = checked.held_for_data and not need_restart(checked)
+    prefix = DATA_FIRST if is_data_next else ""
+    findings = []
+    for finding in checked.report.finding_list:
+        if finding.check in (CLIENT_ASLEEP, NOT_PROBED):
+            findings.append(replace(finding, advice=prefix + finding.advice.removeprefix(DATA_FIRST)))
+        else:
+            findings.append(finding)
+    return replace(checked, report=replace(checked.report, finding_list=tuple(findings)))
 
 
 def retire_lists(replacement: Replacement, checked: Checked, *, has_steps: bool) -> None:
