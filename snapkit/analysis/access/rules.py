@@ -86,11 +86,14 @@ class RulesError(SnapshotError):
     """A policy's rules can't be parsed."""
 
 
-def parse_rules(rules: str) -> Rules:
+def parse_rules(rules: str, *, skip_leading_slash: bool = False) -> Rules:
     """Parse a policy's rules, HCL or JSON, into the shape of Nomad's `RulesJSON`.
 
     Unknown blocks are ignored. A server does the same with the rules in its state, although it rejects such rules when
     a policy is written.
+
+    Before 1.8.3, Nomad accepted a path of variables with a leading slash, which matches no variable. With
+    `skip_leading_slash`, such a path is omitted. Otherwise it is an error, as in later releases.
     """
     parsed: Rules = dict.fromkeys([*LABELLED, *map(str.title, UNLABELLED), "ExtraKeysHCL"])
     if rules:
@@ -98,7 +101,7 @@ def parse_rules(rules: str) -> Rules:
             items = hcl.parse(rules)
         except ValueError as error:
             raise _error(f"{error!s:.200}") from error
-        parsed |= {name: _labelled_blocks(items, block) for name, block in LABELLED.items()}
+        parsed |= {name: _labelled_blocks(items, block, skip_leading_slash) for name, block in LABELLED.items()}
         parsed |= {block.title(): _unlabelled_block(items, block) for block in UNLABELLED}
         if not any(value is not None for value in parsed.values()):
             raise _error("The rules have no known block.")
@@ -119,7 +122,7 @@ def _error(message: str) -> RulesError:
     return RulesError(message, "the rules")
 
 
-def _labelled_blocks(items: Sequence[BodyItem], block: str) -> list[dict[str, Any]] | None:
+def _labelled_blocks(items: Sequence[BodyItem], block: str, skip_leading_slash: bool) -> list[dict[str, Any]] | None:
     """Return the blocks of one kind, such as `namespace`."""
     parsed = []
     for label, body in _with_labels(items, block):
@@ -127,7 +130,7 @@ def _labelled_blocks(items: Sequence[BodyItem], block: str) -> list[dict[str, An
             raise _error(f"{label!r:.60} is not a valid name of a {block}.")
         rule = {"Name": label, **_granted(body, block)}
         if block == "namespace":
-            rule["Variables"] = _variables(body)
+            rule["Variables"] = _variables(body, skip_leading_slash)
         parsed.append(rule)
     return parsed or None
 
@@ -158,7 +161,7 @@ def _granted(body: Sequence[BodyItem], block: str) -> dict[str, Any]:
     return {"Policy": level, "Capabilities": capabilities}
 
 
-def _variables(namespace: Sequence[BodyItem]) -> dict[str, Any] | None:
+def _variables(namespace: Sequence[BodyItem], skip_leading_slash: bool) -> dict[str, Any] | None:
     """Return the paths in the variables blocks of a namespace, or None if it has no such block."""
     blocks = _named(namespace, "variables")
     if not blocks:
@@ -171,10 +174,10 @@ def _variables(namespace: Sequence[BodyItem]) -> dict[str, Any] | None:
             contents += [BodyItem((*item.keys, *path.keys), path.value) for path in item.value.items]
         else:
             contents.append(item)
-    paths = []
+    paths: list[dict[str, Any]] = []
     for path, body in _with_labels(contents, "path"):
         capabilities = _capabilities(body, "variable")
-        if not path or path.startswith("/"):
+        if not path or (path.startswith("/") and not skip_leading_slash):
             raise _error(f"{path!r:.60} is not a valid path of variables.")
         if capabilities and DENY in capabilities:
             capabilities = [DENY]
@@ -183,7 +186,7 @@ def _variables(namespace: Sequence[BodyItem]) -> dict[str, Any] | None:
         paths.append({"PathSpec": path, "Capabilities": capabilities})
     if not paths:
         raise _error("A variables block has no path.")
-    return {"Paths": paths}
+    return {"Paths": [each for each in paths if not each["PathSpec"].startswith("/")]}
 
 
 # -- reading HCL items like hcl's decoder
