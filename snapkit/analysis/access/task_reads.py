@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from typing import NamedTuple
 
 import msgspec
@@ -15,7 +14,7 @@ import msgspec
 from snapkit._internal.schema.codec import Buffer
 from snapkit.analysis.access.acl import Acl, variable
 from snapkit.analysis.access.rules import parse_rules
-from snapkit.analysis.health.records import Job, decoded
+from snapkit.analysis.health.records import NIL, Job, decoded
 from snapkit.analysis.health.specs import Task
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
@@ -175,13 +174,22 @@ def rules_for(packed: Buffer | None, job: Job, group: str, task: str) -> str | N
     return policy.Rules if all(name in ("", own) for name, own in zip(attached, actual, strict=True)) else None
 
 
+def as_attached_to(packed: Buffer | None, job_id: str) -> bytes:
+    """Return a workload policy as if it were attached to another job, with the same group and task."""
+    policy: Policy = decoded(packed or NIL, Policy)
+    attached = msgspec.structs.replace(policy.JobACL or AttachedTasks(), JobID=job_id)
+    return msgspec.msgpack.encode(Policy(policy.Rules, attached))
+
+
 def may_read(job: Job, read: Read, policies: Iterable[Buffer | None]) -> bool:
-    """Whether the workload identity of a task may read a variable."""
+    """Whether the workload identity of a task may read a variable. True if one of its policies is unreadable."""
     parsed = []
     for packed in policies:
         if (rules := rules_for(packed, job, read.group, read.task)) is not None:
-            with suppress(SnapshotError):
-                parsed.append(parse_rules(rules))
+            try:
+                parsed.append(parse_rules(rules, skip_leading_slash=True))
+            except SnapshotError:
+                return True
     is_own = read.namespace == job.Namespace and read.path in own_paths(job, read.group, read.task)
     if not parsed:
         return is_own

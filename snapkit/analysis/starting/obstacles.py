@@ -16,7 +16,15 @@ import msgspec
 
 from snapkit._internal.schema.codec import Buffer, pack
 from snapkit._internal.schema.credentials import mask_credentials
-from snapkit.analysis.access.task_reads import Policy, Read, certain_reads, has_token, may_read, workload_policies
+from snapkit.analysis.access.task_reads import (
+    Policy,
+    Read,
+    as_attached_to,
+    certain_reads,
+    has_token,
+    may_read,
+    workload_policies,
+)
 from snapkit.analysis.health.constraints import Constraint, resolve
 from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.feasibility import Check, Feasibility, Need
@@ -161,6 +169,15 @@ class StartCheck:
         of_job = self._policies.get((job.Namespace, job.ParentID or job.ID), [])
         return may_read(job, read, of_namespace + of_job)
 
+    def _may_read_by_prefix(self, job: Job, read: Read) -> bool:
+        """Whether a task may read a variable before Nomad 1.10.2, when a policy of `shop-worker` also served `shop`."""
+        job_id = job.ParentID or job.ID
+        policies = []
+        for (namespace, attached_id), records in (self._policies or {}).items():
+            if namespace == job.Namespace and (not attached_id or attached_id.startswith(job_id)):
+                policies += [as_attached_to(record, job_id) for record in records]
+        return may_read(job, read, policies)
+
     def _variables(self, job: Job, group: JobGroup) -> Iterator[Obstacle]:
         packed = bytes(group.Tasks)
         if b"nomadVar" not in packed and _NOMAD_SECRET not in packed:
@@ -176,8 +193,9 @@ class StartCheck:
                     reason = f"its variable {name} does not exist"
                     yield Obstacle(ObstacleKind.NO_VARIABLE, reason, f"the variable {name}")
                 elif not self._may_read(job, read):
-                    reason = f"it may not read the variable {name}"
-                    yield Obstacle(ObstacleKind.NO_PERMISSION, reason, f"permission to read {name}")
+                    releases = " on Nomad 1.10.2 or later" if self._may_read_by_prefix(job, read) else ""
+                    reason = f"it may not read the variable {name}{releases}"
+                    yield Obstacle(ObstacleKind.NO_PERMISSION, reason, f"permission to read {name}{releases}")
 
 
 def _has_possible_writer(reader: Task, tasks: Sequence[Task]) -> bool:
@@ -213,7 +231,8 @@ class _Demand:
     def __init__(self, evidence: Evidence, job: Job, group: JobGroup) -> None:
         self.feasibility = Feasibility(evidence, job, group)
         self._sizes = {name: amount for name, amount in evidence.resources.ask(group).items() if name in UNITS}
-        self._ports = [port for network in group.networks for port in network.ReservedPorts or ()]
+        static_ports = [port for network in group.networks for port in network.ReservedPorts or ()]
+        self._ports = [port for port in static_ports if not port.IgnoreCollision]
         self.distinct = [each for each in self.feasibility.constraints if each.distinct_limit]
 
     def fits(self, node: Node) -> bool:

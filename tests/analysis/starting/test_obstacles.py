@@ -93,6 +93,13 @@ def test_a_port_is_reserved_only_in_its_host_network(network, expected):
     assert kinds(cluster) == expected
 
 
+def test_ignore_collision_allows_a_reserved_port():
+    cluster = Cluster(group={"Networks": [{"ReservedPorts": [{"Value": 22, "IgnoreCollision": True}]}]})
+    addresses = [{"Alias": "default", "ReservedPorts": "22"}]
+    cluster.nodes[0]["NodeResources"] = {"NodeNetworks": [{"Addresses": addresses}]}
+    assert kinds(cluster) == []
+
+
 def test_a_read_counts_again_after_a_block():
     template = '{{- if false -}}{{ nomadVar "a" }}{{ else if nomadVar "b" }}{{- end }}{{/* if */}}{{ nomadVar "c" }}'
     assert list(unconditional_variables(template, "", "")) == [("nomadVar", "c")]
