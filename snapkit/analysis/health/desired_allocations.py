@@ -13,6 +13,7 @@ from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import HOUR
 from snapkit.analysis.health.constraints import is_in_datacenter, is_in_pool
 from snapkit.analysis.health.csi_claims import blocking_claim
+from snapkit.analysis.health.drains import stopped_by
 from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.placement import why_ineligible
@@ -34,8 +35,6 @@ RECENT = HOUR
 SEVERITY = ("failed", "degraded", "recovering", "waiting", "unknown", "starting")
 NO_RESCHEDULE = "not rescheduled"
 TOO_LATE = "not rescheduled after the progress deadline"
-#: The DesiredDescription of an allocation that a drain stopped.
-DRAINED = ("alloc is being migrated", "alloc not needed as node is tainted")
 #: The ClientDescription of a batch allocation that Nomad killed. Its status is `complete` all the same.
 TIMED_OUT = "allocation exceeded max_run_duration"
 
@@ -81,7 +80,7 @@ def slots(evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc]
     group_allocs = [alloc for alloc in allocs if alloc.TaskGroup == group.Name]
     result = [live_slot(evidence, alloc) for alloc in group_allocs if alloc.is_live]
     if job.is_batch:
-        result += [_completed_slot(alloc) for alloc in group_allocs if _is_done(job, alloc)]
+        result += [_completed_slot(evidence, alloc) for alloc in group_allocs if _is_done(job, alloc)]
     result.sort(key=lambda slot: slot.rank, reverse=True)
     if job.is_system:
         result += _missing_on_nodes(evidence, job, group, group_allocs, result)
@@ -277,15 +276,16 @@ def _is_done(job: Job, alloc: Alloc) -> bool:
     return is_complete and alloc.version >= job.version
 
 
-def _completed_slot(alloc: Alloc) -> Slot:
+def _completed_slot(evidence: Evidence, alloc: Alloc) -> Slot:
     """Return the slot of a completed batch allocation. The scheduler does not run it again after a drain."""
     if alloc.ClientDescription == TIMED_OUT:
         fault = Fault(Kind.TIMED_OUT, "killed by Nomad: it exceeded max_run_duration", started=True)
         return Slot("failed", fault.summary, alloc, faults=(located(fault, alloc),))
     if not alloc.was_interrupted:
         return Slot("finished", alloc=alloc)
-    by = "a drain" if alloc.DesiredDescription in DRAINED else "a user"
-    return _slot("failed", alloc, Kind.STOPPED, reason(f"{by} stopped it before it finished", NO_RESCHEDULE))
+    cause = stopped_by(evidence, alloc)
+    stop = f"a {cause} stopped it" if cause else "it was stopped"
+    return _slot("failed", alloc, Kind.STOPPED, reason(f"{stop} before it finished", NO_RESCHEDULE))
 
 
 # -- failed, lost and preempted allocations

@@ -1,4 +1,4 @@
-"""Finds the jobs for which a drain waits in vain.
+"""Finds the allocations that a drain stopped, and the jobs for which a drain waits in vain.
 
 The drainer moves `max_parallel` allocations of a service, and waits until their replacements are healthy.
 Source: handleTaskGroup in nomad/drainer/watch_jobs.go in Nomad.
@@ -6,12 +6,18 @@ Source: handleTaskGroup in nomad/drainer/watch_jobs.go in Nomad.
 
 from __future__ import annotations
 
+from typing import Literal
+
 import msgspec
 
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.evidence import Evidence, JobKey
 from snapkit.analysis.health.reasons import clock_time
-from snapkit.analysis.health.records import NIL, Alloc, Job, Node, decoded, nanoseconds
+from snapkit.analysis.health.records import NIL, Alloc, DrainMetadata, Job, Node, decoded, nanoseconds
+
+#: The DesiredDescription of an allocation after a drain, but also after `nomad alloc stop`.
+_MIGRATED = ("alloc is being migrated", "alloc not needed as node is tainted")
 
 
 class DrainStrategy(msgspec.Struct, gc=False):
@@ -20,6 +26,33 @@ class DrainStrategy(msgspec.Struct, gc=False):
 
 class MigrateStrategy(msgspec.Struct, gc=False):
     MaxParallel: int = 1
+
+
+def stopped_by(evidence: Evidence, alloc: Alloc) -> Literal["drain", "user"] | None:
+    """Return what stopped an interrupted allocation. None if the snapshot does not show it."""
+    if alloc.DesiredDescription not in _MIGRATED:
+        return "user"
+    evals = evidence.evals_of.get((alloc.Namespace, alloc.JobID), ())
+    triggers = {each.TriggeredBy for each in evals if each.CreateIndex > alloc.CreateIndex}
+    by_user, by_drain = "alloc-stop" in triggers, "node-drain" in triggers
+    if by_user and not by_drain:
+        return "user"
+    node = evidence.nodes.get(alloc.NodeID)
+    was_drained = by_drain if node is None else _was_drained_since(node, alloc.CreateTime)
+    if was_drained:
+        return "drain"
+    return "user" if by_user else None
+
+
+def was_moved_by_drain(evidence: Evidence, alloc: Alloc) -> bool:
+    return stopped_by(evidence, alloc) == "drain"
+
+
+def _was_drained_since(node: Node, time: int) -> bool:
+    drain: DrainMetadata | None = decoded(node.LastDrain, DrainMetadata)
+    if node.is_draining:
+        return True
+    return drain is not None and nanoseconds(drain.UpdatedAt) + SECOND > time  # Nomad stores whole seconds
 
 
 def describe_drain(evidence: Evidence, node: Node) -> str:

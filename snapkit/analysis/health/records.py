@@ -522,6 +522,7 @@ class NodeEvent(msgspec.Struct, gc=False):
 
 
 class DrainMetadata(msgspec.Struct, gc=False):
+    UpdatedAt: msgspec.Raw = NIL
     Meta: dict[str, str] | None = None
 
 

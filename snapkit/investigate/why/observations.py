@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from snapkit.analysis.health.cluster_health import ClusterHealth
-from snapkit.analysis.health.desired_allocations import DRAINED, slots
+from snapkit.analysis.health.desired_allocations import slots
+from snapkit.analysis.health.drains import was_moved_by_drain
 from snapkit.analysis.health.evidence import Evidence, JobKey
 from snapkit.analysis.health.exit_reasons import unplanned_events
 from snapkit.analysis.health.faults import Kind
@@ -102,7 +103,7 @@ def _observation(cluster: ClusterHealth, key: JobKey, family: Sequence[Job], ver
     runs = [job for job in family if not is_parent(job)]
     for run in runs:
         for alloc in evidence.allocs_of.get(run.key, ()):
-            _add_alloc(seen, run, alloc, health[run.key])
+            _add_alloc(evidence, seen, run, alloc, health[run.key])
     seen.subject = _subject(runs, seen.health)
     if seen.subject is not None and not seen.subject.Stop:
         seen.unplaced = _unplaced(evidence, seen.subject)
@@ -165,22 +166,22 @@ def _unplaced(evidence: Evidence, job: Job) -> dict[str, int]:
                 missing += slot.state != "failed"  # it had a node, and was garbage-collected
             elif not slot.works:
                 node = evidence.nodes.get(slot.alloc.NodeID)
-                missing += node is None or node.is_unreachable or _was_displaced(slot.alloc)
+                missing += node is None or node.is_unreachable or _was_displaced(evidence, slot.alloc)
         if missing or any(group.Name in each.failed for each in blocked):
             unplaced[group.Name] = max(missing, 1)
     return unplaced
 
 
-def _was_displaced(alloc: Alloc) -> bool:
-    return alloc.is_lost or alloc.DesiredStatus == "evict" or alloc.DesiredDescription in DRAINED
+def _was_displaced(evidence: Evidence, alloc: Alloc) -> bool:
+    return alloc.is_lost or alloc.DesiredStatus == "evict" or was_moved_by_drain(evidence, alloc)
 
 
 # -- attempts
 
 
-def _add_alloc(seen: Observation, job: Job, alloc: Alloc, health: JobHealth) -> None:
+def _add_alloc(evidence: Evidence, seen: Observation, job: Job, alloc: Alloc, health: JobHealth) -> None:
     """Add what an allocation shows. `job` is the job or run that it belongs to."""
-    awaits_replacement = _was_displaced(alloc) and not health.works and not alloc.NextAllocation
+    awaits_replacement = _was_displaced(evidence, alloc) and not health.works and not alloc.NextAllocation
     if alloc.is_live or _has_finished(alloc) or awaits_replacement:
         seen.allocs[alloc.ID] = alloc.NodeID
     seen.messages.update(_template_messages(alloc))

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
+from snapkit.analysis.health.constraints import constraints_of
 from snapkit.analysis.health.feasibility import Check
 from snapkit.analysis.health.node_requirements import HOST_VOLUME, WRITABLE
 from snapkit.analysis.health.records import HostVolume, Job, JobGroup, Node, decoded
@@ -333,13 +334,23 @@ class PlacementComparison:
             if outage.nodes.isdisjoint(self._history.lineage(node)):
                 continue
             for change in self._history.changes(node):
-                names = differing(properties(change.before), properties(change.after))
+                differences = differing(properties(change.before), properties(change.after))
+                names = [name for name in differences if name in blockers or self._can_affect_placement(name)]
                 if names and change.action.latest_index > outage.last_placement:
                     is_blocker = not blockers.isdisjoint(names)
                     if blockers and not is_blocker:
                         continue
                     rank = Rank.FITS if is_blocker else Rank.WEAK
                     yield self._history.suspect(change, rank, "it ran on this node", self._job, blockers)
+
+    def _can_affect_placement(self, name: str) -> bool:
+        """Whether the scheduler may read a property of a node. It reads metadata only if the job refers to it."""
+        if not name.startswith("meta."):
+            return True
+        reference = f"${{{name}}}"
+        if any(reference in (each.left, each.right) for each in constraints_of(self._job, self._group)):
+            return True
+        return reference.encode() in bytes(self._group.Networks)
 
 
 def _placement_paths(edit: JobEdit) -> tuple[str, ...]:
