@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import InitVar, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
 from xml.etree import ElementTree as ET
@@ -62,7 +62,7 @@ def at_or_above(severity: Severity, threshold: Severity) -> bool:
 FIELDS = ("check", "severity", "place", "message", "advice")  # of a finding
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Finding:
     """The result of a check: a problem, or an informational note.
 
@@ -80,17 +80,9 @@ class Finding:
     place: str
     message: str
     advice: str
-    # Private values for the screens. They are not fields, so `asdict()` has only `FIELDS`, but `replace()` keeps them.
-    if TYPE_CHECKING:  # a type checker does not accept an InitVar as an attribute
-        job: tuple[str, str] | None = field(default=None, kw_only=True)  # namespace and ID
-        command: str = field(default="", kw_only=True)  # the command line in the advice
-    else:
-        job: InitVar[tuple[str, str] | None] = field(default=None, kw_only=True)
-        command: InitVar[str] = field(default="", kw_only=True)
-
-        def __post_init__(self, job: tuple[str, str] | None, command: str) -> None:
-            object.__setattr__(self, "job", job)
-            object.__setattr__(self, "command", command)
+    # Private values for the screens. JSON, tables and stored files have only `FIELDS`.
+    job: tuple[str, str] | None = field(default=None, kw_only=True, compare=False, repr=False)  # namespace and ID
+    command: str = field(default="", kw_only=True, compare=False, repr=False)  # the command line in the advice
 
     @property
     def located(self) -> str:

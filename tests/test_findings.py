@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable
-from dataclasses import asdict, replace
 from datetime import UTC, datetime, timedelta, timezone
 from html.parser import HTMLParser
 from typing import Any
@@ -456,10 +455,3 @@ def test_generated_reports_are_well_formed_and_reproducible(report: Report) -> N
 )
 def test_the_place_is_omitted_only_if_the_message_has_that_name(place, message, shown):
     assert Finding("a.b", "error", place, message, "").located == shown
-
-
-def test_the_private_values_of_a_finding_are_not_fields() -> None:
-    finding = Finding("check.job-lost", "error", "", "It is lost.", "", job=("shop", "web"), command="nomad status")
-    changed = replace(finding, severity="note")
-    assert list(asdict(changed)) == ["check", "severity", "place", "message", "advice"]
-    assert (changed.job, changed.command) == (("shop", "web"), "nomad status")
