@@ -71,8 +71,9 @@ BEFORE_KEY_ID, BEFORE_KMS = "root key ", "is wrapped by "
 #: The problems that `fleet check` reported. Version 1 was only the list.
 REPORTED = Format("reported", 2, {1: lambda problems: {"problems": problems}})
 JOBS_AT_RISK = Format("jobs-at-risk")  # a cache of `fleet check`
-#: A learner's progress in the course.
-COURSE = Format("course")
+#: A learner's progress in the course. Version 1 has the same entries, but some of its readers know only the exercises
+#: that have a number as their key, and would show the others as unanswered.
+COURSE = Format("course", 2, {1: lambda document: document})
 #: How `redact` derives replacements from a key. Version 1 is still supported: it replaces UUIDs differently, and
 #: replaces keywords that a valid job needs.
 REPLACEMENTS = Format("replacements", 2)
