@@ -1,0 +1,71 @@
+"""Finds the backups that repeat an old state, for the nightly check and for every choice of the newest backup.
+
+A stale read succeeds on a server without a leader. Each such backup has a new time, but the same Raft index.
+
+Source: Nomad's nomad/leader.go. A leader writes a Raft barrier every minute, so the index of an idle cluster rises too.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+FROZEN_AFTER = 10 * 60_000  # milliseconds for which an index may stand still
+
+
+@dataclass(frozen=True, slots=True)
+class Save:
+    """What shows which state a backup has."""
+
+    path: str
+    servers: frozenset[str]
+    time: int  # in milliseconds since 1970
+    index: int
+    term: int | None = None
+    cluster_id: str = ""  # a header lacks it
+
+
+@dataclass(frozen=True, slots=True)
+class FrozenState:
+    """A state that was saved again after a leader would have changed it."""
+
+    saves: Sequence[Save]  # oldest first
+    since: int  # the state is at least as old as this time
+    outdated: frozenset[str]  # the paths of the saves that were taken after a backup with a newer state
+
+
+def frozen_states(saves: Iterable[Save], after: int = FROZEN_AFTER) -> list[FrozenState]:
+    """Return the states whose saves span more than `after` milliseconds, the oldest first."""
+    ordered = sorted(saves, key=lambda save: (save.time, save.index, save.path))
+    positions_of_state = defaultdict(list)
+    for position, save in enumerate(ordered):
+        positions_of_state[save.cluster_id, save.servers, save.term, save.index].append(position)
+    states = []
+    for positions in positions_of_state.values():
+        if ordered[positions[-1]].time - ordered[positions[0]].time > after:
+            states.append(_frozen_state(ordered, positions))
+    return states
+
+
+def _frozen_state(ordered: Sequence[Save], positions: Sequence[int]) -> FrozenState:
+    saves = [ordered[position] for position in positions]
+    first = saves[0]
+    earlier = reversed(ordered[: positions[0]])
+    previous = next((save for save in earlier if _is_same_cluster(save, first)), None)
+    if previous is not None and previous.index > first.index:  # the server was cut off before that backup
+        return FrozenState(saves, previous.time - 1, frozenset(save.path for save in saves))
+    for other in ordered[positions[0] : positions[-1]]:
+        if _is_same_cluster(other, first) and other.index > first.index:
+            outdated = frozenset(save.path for save in saves if save.time > other.time)
+            return FrozenState(saves, first.time, outdated)
+    return FrozenState(saves, first.time, frozenset())
+
+
+def _is_same_cluster(one: Save, other: Save) -> bool:
+    return one.cluster_id == other.cluster_id and not one.servers.isdisjoint(other.servers)
+
+
+def outdated_paths(saves: Iterable[Save]) -> frozenset[str]:
+    """Return the paths of the backups without which the order of the times is also the order of the states."""
+    return frozenset[str]().union(*(state.outdated for state in frozen_states(saves)))
