@@ -19,10 +19,17 @@ from snapkit.checks.decoding import decoder
 from snapkit.errors import ArchiveError, RecordError, SourceError, as_sentence
 from snapkit.snapshot.root_keys import AEAD, KeyringError, WrappedKey, keys_in_record, needed_kms
 
-#: The requests whose fields have the types that the schema gives them, and whether they must have their object.
-_TYPED = dict.fromkeys(("JobRegister", "NodeRegister", "EvalUpdate", "VarApplyState", "ACLTokenBootstrap"), True)
-_TYPED |= dict.fromkeys(("ACLTokenUpsert", "ACLPolicyUpsert", "RootKeyMetaUpsert", "WrappedRootKeysUpsert"), True)
-_TYPED |= dict.fromkeys(("ApplyPlanResults", "AllocClientUpdate", "SchedulerConfig"), False)
+#: The requests whose object is a pointer that Nomad follows without a check (nomad/fsm.go).
+_NEED_OBJECT = frozenset(
+    {"JobRegister", "NodeRegister", "VarApplyState", "ACLTokenBootstrap", "RootKeyMetaUpsert", "WrappedRootKeysUpsert"}
+)
+#: The requests with a list or a struct, for which Go takes nil as empty. For example, a server writes an EvalUpdate
+#: without evaluations when a node without jobs returns.
+_MAY_BE_EMPTY = frozenset(
+    {"EvalUpdate", "ACLTokenUpsert", "ACLPolicyUpsert", "ApplyPlanResults", "AllocClientUpdate", "SchedulerConfig"}
+)
+#: The requests whose fields have the types that the schema gives them.
+_TYPED = _NEED_OBJECT | _MAY_BE_EMPTY
 _KEY_TABLES = ("root_keys", "root_key_meta")
 
 
@@ -113,7 +120,7 @@ def _check_types(request: RequestType, packed: memoryview) -> None:
         return  # servers accept any bytes as text
     except MSGSPEC_ERRORS as error:
         raise RecordError(str(error).replace("`", "'")) from error
-    if _TYPED[request.name] and getattr(decoded, request.field) is None:
+    if request.name in _NEED_OBJECT and getattr(decoded, request.field) is None:
         raise RecordError(f"it has no {request.field}")
 
 

@@ -14,6 +14,7 @@ from snapkit.checks.check_input import CheckInput
 from snapkit.checks.registry import CHECKS, PlaceAndMessage, check
 from snapkit.checks.state_bin import name_of, place_of
 from snapkit.errors import RecordError, as_sentence
+from snapkit.snapshot.key_uses import ALLOC_FIELDS, alloc_needs_key
 from snapkit.snapshot.reservations import ENDED
 from snapkit.snapshot.root_keys import KeyringError
 
@@ -181,9 +182,11 @@ def variable_key(subject: CheckInput) -> Iterator[tuple[str, str, str]]:
         yield f"table variables, {BEFORE_KEY_ID}{key_id}", f"{users} it. {as_sentence(reason)}", advice
 
 
-@check("refs.identity-key", {"allocs": ("SigningKeyID",), "nodes": ("IdentitySigningKeyID",)})
+@check("refs.identity-key", {"allocs": ALLOC_FIELDS, "nodes": ("IdentitySigningKeyID",)})
 def identity_key(subject: CheckInput) -> Iterator[tuple[str, str, str]]:
-    signed = [*subject.column("allocs", "SigningKeyID"), *subject.column("nodes", "IdentitySigningKeyID")]
+    allocs = subject.rows("allocs", ALLOC_FIELDS)
+    signed = [key_id for key_id, desired, status in allocs if alloc_needs_key(desired, status)]
+    signed += subject.column("nodes", "IdentitySigningKeyID")
     needed = Counter(filter(None, signed))
     for key_id, reason, advice in _unusable_keys(subject, needed):
         count = f"{needed[key_id]:,} allocations and nodes"

@@ -45,7 +45,7 @@ Identity = Annotated[
 ]
 Keystore = Annotated[
     Path | None,
-    option("A copy of a server's keystore directory. Required to decrypt variables before Nomad 1.9.", "DIR"),
+    option("Copies of the servers' keystores, also in subdirectories. Required for variables before Nomad 1.9.", "DIR"),
 ]
 Tables = Annotated[list[str] | None, option("Only this table; may be repeated.", callback=as_tables)]
 Namespace = Annotated[

@@ -10,6 +10,7 @@ import json
 import os
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -29,6 +30,8 @@ from snapkit.snapshot.root_keys import (
     WrappedKey,
     WrongKeyError,
     decrypt,
+    intact_key_in_file,
+    key_files,
     key_in_file,
     keys_in_record,
 )
@@ -62,7 +65,7 @@ class Keyring:
     def __init__(self, objects: Objects, keystore: str | os.PathLike[str] | None = None) -> None:
         self.keystore = keystore
         self.wrapped: dict[str, list[WrappedKey]] = {}  # the encrypted copies of each key, by its ID
-        self._invalid: dict[str, KeyringError] = {}  # the errors of damaged keys in the snapshot, by ID
+        self._invalid: dict[str, KeyringError] = {}  # the errors of damaged keys, by ID
         self._decrypted: dict[str, bytes] = {}  # the data keys that `key()` returned, by ID
         for record in objects("root_keys", {"KeyID": None, "WrappedKeys": None}, reveal=True):
             key_id = str(record.get("KeyID"))
@@ -71,12 +74,23 @@ class Keyring:
             except KeyringError as error:  # other variables don't need this key
                 self._invalid[key_id] = error
         self._ignored: list[str] = []  # files in the keystore whose names are not those of keys
-        for file in _files_in(keystore):
-            if file.name.endswith(SUFFIX):
+        if keystore is not None:
+            self._read_keystore(Path(keystore))
+
+    def _read_keystore(self, keystore: Path) -> None:
+        others = [file for file in _files_in(keystore) if not file.name.endswith(SUFFIX)]
+        self._ignored = [file.name for file in others if not file.is_dir()]
+        for file in key_files(keystore):
+            if file.parent == keystore:
                 key = key_in_file(file)
-                self.wrapped.setdefault(key.key_id, []).append(key)
             else:
-                self._ignored.append(file.name)
+                try:
+                    key = replace(intact_key_in_file(file), place=str(file.relative_to(keystore)))
+                except SnapshotError as error:  # the copy of another server may be intact
+                    damage = KeyringError(error.message, str(file), "Use another copy.")
+                    self._invalid.setdefault(file.name.partition(".")[0], damage)
+                    continue
+            self.wrapped.setdefault(key.key_id, []).append(key)
 
     def key(self, key_id: str) -> bytes:
         """Decrypt and return the data encryption key of a root key. All its copies must decrypt to the same key."""
@@ -211,11 +225,9 @@ def unlock(snapshot: Snapshot, keystore: str | os.PathLike[str] | None = None) -
     return typed_frame({"Items": "object", "Note": "str"}, rows).set_index(encrypted.index)
 
 
-def _files_in(keystore: str | os.PathLike[str] | None) -> list[Path]:
-    if keystore is None:
-        return []
+def _files_in(keystore: Path) -> list[Path]:
     try:
-        return sorted(Path(keystore).iterdir())
+        return sorted(keystore.iterdir())
     except OSError as error:
         advice = "Specify the keystore directory of a server."
-        raise SourceError(f"The keystore can't be read ({error.strerror}).", str(Path(keystore)), advice) from error
+        raise SourceError(f"The keystore can't be read ({error.strerror}).", str(keystore), advice) from error

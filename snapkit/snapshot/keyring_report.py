@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from collections import Counter
 from datetime import datetime
-from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 from snapkit._internal.display.frames import TIME, typed_frame
+from snapkit.snapshot.key_uses import key_uses
 from snapkit.snapshot.keyring import Keyring, keyring_of
 from snapkit.snapshot.root_keys import IN_STATE, Material
 
@@ -36,9 +36,9 @@ def report(
     uses = {name: Counter(snapshot.table(table, [field])[field]) for name, (table, field) in USES.items()}
     # The state and the creation time of each key. The snapshot takes precedence, because a file may be stale.
     known = _keys_in_files(ring) | in_state
-    for key in chain.from_iterable(uses.values()):
-        if isinstance(key, str) and key:
-            known.setdefault(key, (None, pd.NaT))
+    needed = key_uses(snapshot)
+    for key in needed:
+        known.setdefault(key, (None, pd.NaT))
     rows = []
     for key, (state, created) in known.items():
         age = pd.Timestamp(now or "NaT") - created  # NaT if one of them is unknown
@@ -47,7 +47,7 @@ def report(
         places = ", ".join(dict.fromkeys("state" if copy.place == IN_STATE else "keystore" for copy in copies))
         material = ring.material(key)
         counts = [of_table[key] for of_table in uses.values()]
-        is_needed = any(counts) or (key in in_state and state in ("active", "prepublished"))
+        is_needed = key in needed or (key in in_state and state in ("active", "prepublished"))
         orphaned = _orphaned(is_needed, material)
         rows.append((key, state, created, age, providers, places, material, *counts, orphaned))
     columns = {

@@ -54,7 +54,7 @@ class WrappedKey:
     wrapped_rsa: bytes = field(repr=False)  # the encrypted signing key. Empty before Nomad 1.7
     kek_name: str  # the name of the key encryption key
     kek: bytes = field(repr=False)  # the key encryption key, which decrypts both. Empty if only a KMS has it
-    place: str  # the file, or `IN_STATE`
+    place: str  # the file, relative to the keystore directory, or `IN_STATE`
     state: str = ""  # the state of the root key, such as `active`. Empty for a key in the snapshot, whose record has it
     created: int = 0  # the creation time in Unix nanoseconds. 0 for a key in the snapshot
 
@@ -183,6 +183,19 @@ def key_in_file(file: Path) -> WrappedKey:
     return WrappedKey(
         key_id, provider, provider_id, wrapped, wrapped_rsa, kek_name, kek, file.name, meta.State, meta.CreateTime
     )
+
+
+def intact_key_in_file(file: Path) -> WrappedKey:
+    """Return the root key in a file, or raise KeyringError if it can't be decrypted. One that needs a KMS passes."""
+    key = key_in_file(file)
+    if key.provider == AEAD:
+        key.data_key()
+    return key
+
+
+def key_files(keystore: Path) -> list[Path]:
+    """Return the key files in a directory and its subdirectories, which may hold the keystores of several servers."""
+    return sorted(keystore.rglob(f"*{SUFFIX}"))
 
 
 def _invalid_file(place: str, reason: str) -> KeyringError:

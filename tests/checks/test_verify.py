@@ -64,17 +64,17 @@ EXPECTED_FINDINGS: dict[str, dict[str, set[str]]] = {
         "state.deletion": {"table acl_tokens"},  # `ops dashboard` was deleted.
         "refs.eval-job": {"1 default/train"},  # It was purged, but its evaluation remains.
     },
-    "v1.4.14/monday": {"refs.variable-key": {"4 variables"}, "refs.identity-key": {"15 allocations"}},
+    "v1.4.14/monday": {"refs.variable-key": {"4 variables"}, "refs.identity-key": {"14 allocations"}},
     "v1.4.14/tuesday": {
         "state.deletion": {"table acl_tokens", "table variables"},  # `ops dashboard` and `motd` were deleted.
         "refs.variable-key": {"3 variables"},  # Up to 1.8, the keys are only on disk.
-        "refs.identity-key": {"16 allocations"},
+        "refs.identity-key": {"15 allocations"},
     },
-    "v1.8.4/monday": {"refs.variable-key": {"4 variables"}, "refs.identity-key": {"13 allocations"}},
+    "v1.8.4/monday": {"refs.variable-key": {"4 variables"}, "refs.identity-key": {"12 allocations"}},
     "v1.8.4/tuesday": {
         "state.deletion": {"table acl_tokens", "table variables"},
         "refs.variable-key": {"3 variables"},
-        "refs.identity-key": {"16 allocations"},
+        "refs.identity-key": {"15 allocations"},
     },
     "v2.0.5/monday": {},
     "v2.0.5/tuesday": {"state.deletion": {"table acl_tokens", "table variables"}},

@@ -108,7 +108,8 @@ def _keys(_):
         for inputs in (inputs_of(), with_keystore, inputs_of(live=backup)):
             yield from key_checks.key_findings(inputs, backup)
         in_a_kms = backup.keyring().assign(Material="external", Providers="awskms")
-    yield from key_checks.key_findings(inputs_of(), SimpleNamespace(keyring=lambda _: in_a_kms))
+        with_kms = SimpleNamespace(keyring=lambda _: in_a_kms, table=backup.table)
+        yield from key_checks.key_findings(inputs_of(), with_kms)
 
 
 @example("preflight", "node-vanishes node-ghost node-secret")

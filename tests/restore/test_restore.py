@@ -165,7 +165,7 @@ def test_restoring_the_same_state_changes_nothing() -> None:
 
 def test_a_missing_keyring_is_named() -> None:
     """Nomad issues 16640 and 23665: a 1.8 archive contains no keys, and this cluster has others."""
-    need = f"root key {KEY_1_8}: 4 variables and 13 allocs need this key, and "
+    need = f"root key {KEY_1_8}: 4 variables and 12 allocs need this key, and "
     report = preflight_of(FRIDAY, MONDAY_1_8)
     assert found(report, "preflight.key-missing") == [f"{need}no copy of it was found."]
     assert errors(report) == ["preflight.key-missing"]

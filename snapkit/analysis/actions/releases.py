@@ -5,7 +5,7 @@ A snapshot does not record its Nomad version, and can span an upgrade. So each f
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from snapkit._internal.time_units import DAY, HOUR, SECOND
@@ -40,13 +40,14 @@ def is_from_upgrade(table: str, key: Key, record: bytes, earlier: Callable[[str]
     return index_of(record) == 1  # built in, as the node pools since 1.6. No request has this index
 
 
-def is_automatic_rotation(key: Mapping[bytes, Any], previous: Mapping[bytes, Any]) -> bool:
-    """Whether a server created a root key by itself.
+def is_automatic_rotation(key: Mapping[bytes, Any], older: Sequence[Mapping[bytes, Any]]) -> bool:
+    """Whether a server created a root key by itself. `older` has the keys before it, the newest last.
 
-    Since 1.9, it publishes the key a whole number of seconds after the previous key was created. Older servers check
-    every 10 minutes whether the key is 30 days old.
+    Since 1.9, it publishes the key a whole number of seconds after the active key was created. That need not be the
+    newest one: a prepublished key also takes over from a later manual rotation. Older servers check every 10 minutes
+    whether the key is 30 days old.
     """
-    previous_time = number(previous, "CreateTime")
+    created = [number(each, "CreateTime") for each in older]
     if publish_time := number(key, "PublishTime"):
-        return (publish_time - previous_time) % SECOND == 0
-    return 30 * DAY <= number(key, "CreateTime") - previous_time <= 30 * DAY + HOUR
+        return any((publish_time - time) % SECOND == 0 for time in created)
+    return 30 * DAY <= number(key, "CreateTime") - created[-1] <= 30 * DAY + HOUR

@@ -47,14 +47,14 @@ class RootKeys:
     def rotations(self) -> Iterator[Rotation]:
         """Yield the new keys, except for a cluster's first one and those that were certainly created automatically."""
         known_before = {key[0] for table in TABLES for key in self._period.state_before(table)}
-        previous: Mapping[bytes, Any] | None = None
+        older: list[Mapping[bytes, Any]] = []
         for key_id, (table, key) in self._keys.items():
             index = number(key, "CreateIndex")
             is_new = key_id not in known_before and index > self._period.since
-            if is_new and previous is not None and not is_automatic_rotation(key, previous):
-                age = number(key, "CreateTime") - number(previous, "CreateTime")
+            if is_new and older and not is_automatic_rotation(key, older):
+                age = number(key, "CreateTime") - number(older[-1], "CreateTime")
                 yield Rotation(table, key_id, index, time_of(key, "CreateTime"), age >= EARLIEST_AUTOMATIC_ROTATION)
-            previous = key
+            older.append(key)
 
     def may_have_reencrypted(self, variable: bytes) -> bool:
         """Whether the last write to a variable can be a re-encryption after `keyring rotate -full`.

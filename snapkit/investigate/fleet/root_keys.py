@@ -11,7 +11,7 @@ from snapkit._internal.formats import BEFORE_KEY_ID, BEFORE_KMS
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import MORE_FINDINGS, Finding
 from snapkit.investigate.fleet.backup import Backup
-from snapkit.snapshot.root_keys import AEAD, SUFFIX, key_in_file
+from snapkit.snapshot.root_keys import intact_key_in_file, key_files
 
 VARIABLE_KEY = "refs.variable-key"
 KEY_CHECKS = (VARIABLE_KEY, "refs.identity-key")  # the `place` of their findings ends with the ID of a root key
@@ -23,11 +23,9 @@ def keys_in(keystore: str | os.PathLike[str]) -> frozenset[str]:
         advice = "Specify a directory with copies of server/keystore."
         raise SourceError("The keystore is not a directory.", os.fspath(keystore), advice)
     key_ids = set()
-    for file in Path(keystore).rglob(f"*{SUFFIX}"):
+    for file in key_files(Path(keystore)):
         with suppress(SnapshotError):  # another copy may be intact. If not, the key is reported as missing
-            key = key_in_file(file)
-            if key.provider != AEAD or key.data_key():
-                key_ids.add(key.key_id)
+            key_ids.add(intact_key_in_file(file).key_id)
     return frozenset(key_ids)
 
 

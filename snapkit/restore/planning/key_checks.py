@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -13,18 +13,19 @@ from snapkit.findings import Finding
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.preflight_inputs import PreflightInputs
 from snapkit.snapshot import Snapshot
+from snapkit.snapshot.key_uses import key_uses
 
 
 def key_findings(inputs: PreflightInputs, backup: Snapshot) -> Iterator[Finding]:
     """Yield the root keys that the backup needs but does not contain. See `Snapshot.keyring()` for the columns."""
     keyring = backup.keyring(inputs.options.keystore)
+    uses = key_uses(backup)
     for key_id, row in keyring[keyring["Orphaned"] != "unused"].iterrows():
         if row["Material"] != "here" or "state" not in str(row["Places"]).split(", "):
-            yield _finding(inputs, str(key_id), row)
+            yield _finding(inputs, str(key_id), row, uses.get(str(key_id), {}))
 
 
-def _finding(inputs: PreflightInputs, key_id: str, row: Any) -> Finding:
-    counts = {name[:-1].lower(): int(row[name]) for name in ("Variables", "Allocs", "Nodes") if row[name]}
+def _finding(inputs: PreflightInputs, key_id: str, row: Any, counts: Mapping[str, int]) -> Finding:
     uses = " and ".join(counted(count, noun) for noun, count in counts.items()) or "New variables"
     need = f"{uses} {'needs' if sum(counts.values()) == 1 else 'need'} this key"
     is_listed = inputs.live is not None and _lists_key(inputs.live, key_id)

@@ -292,7 +292,10 @@ def _objects(
             if table == "acl_tokens" and expires[key[0]] <= now:
                 yield CHECKS["check.drift"].finding(place, "The token has expired.")
             elif collected.includes(table, key):
-                yield CHECKS["check.drift"].finding(place, "It had ended in the backup, and was deleted since.")
+                message = "It had ended in the backup, and was deleted since."
+                if table == "root_keys":
+                    message = "The key was deleted since the restore, and no record needs it."
+                yield CHECKS["check.drift"].finding(place, message)
             elif table == "nodes" and write_indexes("indexes", "Value").get(("nodes",), 0) > backup_index:
                 # The outcome advises a purge for a client that is gone.
                 yield CHECKS["check.drift"].finding(place, "It is gone, and nodes were written since, as by a purge.")

@@ -13,6 +13,7 @@ from snapkit._internal.schema.types import index_row
 from snapkit.analysis.records.packed import json_of
 from snapkit.client.upload_result import last_writes
 from snapkit.snapshot import Snapshot
+from snapkit.snapshot.key_uses import key_uses
 
 _OF_SCHEDULER = ("allocs", "deployments", "evals")
 _DELETED_WITH_JOB = ("job_summaries", "job_versions", "job_submissions", "periodic_launches", "scaling_events")
@@ -33,10 +34,12 @@ class Collected:
         return table in _OF_SCHEDULER and self._was_written(table)
 
     def includes(self, table: str, key: tuple[Any, ...]) -> bool:
-        """Whether an object is gone that had ended in the restored state."""
+        """Whether an object is gone that had ended in the restored state, or a root key that nothing needs now."""
         packed = self._restored.records(table).get(key)
         if packed is None or key in self._live.records(table) or not self._was_written(table):
             return False
+        if table == "root_keys":  # Nomad also replaces an overdue active key, and can then delete it
+            return key[0] not in key_uses(self._live)
         record = json_of(table, bytes(packed)) or {}
         if table == "scaling_policies":
             target = record.get("Target") or {}
