@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import warnings
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
@@ -34,7 +35,7 @@ def save(
 
     --encrypt-to writes an encrypted file. No plaintext is written to disk.
     """
-    from snapkit.client.client import Client
+    from snapkit.client.client import Client, NoLeaderWarning
 
     if json_ and dest == "-":
         raise SnapshotError("The snapshot and --json can't both go to standard output.", "", "Specify a file.")
@@ -42,7 +43,11 @@ def save(
         bits = None if mode is None else int(mode, 8)
     except ValueError:
         raise SnapshotError("--mode needs an octal number.", "", "Example: --mode 640") from None
-    saved = Client.from_env().save(dest, stale=stale, overwrite=overwrite, encrypt_to=encrypt_to or (), mode=bits)
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always", NoLeaderWarning)
+        saved = Client.from_env().save(dest, stale=stale, overwrite=overwrite, encrypt_to=encrypt_to or (), mode=bits)
+    for warning in caught:
+        note(warning.message, kind="warning")
     if json_:
         result = {"Path": saved.path, "Size": saved.size, "SHA256": saved.sha256, "Digest": saved.digest_checked}
         print_json(result | {"Encrypted": saved.encrypted})

@@ -13,6 +13,7 @@ import re
 import shutil
 import sys
 import tempfile
+import warnings
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -36,6 +37,7 @@ from snapkit.client.cluster_errors import (  # noqa: F401 - programs import all 
     DigestError,
     InterruptedStreamError,
     NoLeaderError,
+    NoLeaderWarning,
     NoRouteError,
     NotAnArchiveError,
     PermissionDeniedError,
@@ -250,6 +252,7 @@ class Client:
                 file name has the cluster, time and index: `nomad-global-20261123T220821Z-205.snap`. A path that ends in
                 `/` is a directory, which is created if it is missing.
             stale: Save the contacted server's local state. This works without a leader, and may miss recent writes.
+                If the server has no leader, there is a `NoLeaderWarning`.
             overwrite: Whether to replace an existing file.
             progress: Called with the bytes received, and the total (None: servers don't send it).
             encrypt_to: Recipients for age: `age1…`, an SSH public key, or the path of a file with these. The snapshot
@@ -267,7 +270,24 @@ class Client:
         if recipients:
             age_encryption.parse_recipients(recipients)  # report an error before the download
         download = partial(self._download, stale=stale, progress=progress, recipients=recipients)
-        target = os.fspath(path or ".")
+        saved = self._save_to(os.fspath(path or "."), overwrite, mode, download)
+        if stale and self._has_no_leader():
+            warning = (
+                f"The server at {self.address} has no leader. The snapshot has that server's last state (Raft index "
+                f"{saved.meta.get('Index')}), which may be much older than the file. If other servers have a leader, "
+                "save from one of them. `nomad server members` lists the servers."
+            )
+            warnings.warn_explicit(warning, NoLeaderWarning, "snapkit", 0)  # on each call, and not only the first
+        return saved
+
+    def _has_no_leader(self) -> bool:
+        """Whether the contacted server says that it has no leader. A failed request must not fail a save."""
+        try:
+            return self.get("/v1/status/leader", stale=True).value == ""
+        except ClusterError as error:
+            return isinstance(error, NoLeaderError)
+
+    def _save_to(self, target: str, overwrite: bool, mode: int | None, download: Callable[[IO[bytes]], Saved]) -> Saved:
         is_url = "://" in target and not target.startswith("file://")
         if mode is not None:
             require_file_mode(mode)

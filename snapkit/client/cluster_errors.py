@@ -54,6 +54,10 @@ class NoLeaderError(ServerError):
     """The cluster has no leader."""
 
 
+class NoLeaderWarning(UserWarning):
+    """A stale snapshot was saved from a server without a leader, so its state may be old."""
+
+
 class RedirectError(ServerError):
     """The server redirects to another address. snapkit does not follow redirects, so that the token does not leak."""
 

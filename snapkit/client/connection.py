@@ -24,6 +24,7 @@ from urllib.parse import unquote, urlsplit
 
 import requests
 from requests.adapters import HTTPAdapter
+from requests.utils import should_bypass_proxies
 from urllib3 import HTTPConnectionPool, HTTPSConnectionPool
 from urllib3 import exceptions as urllib3_errors
 from urllib3.connection import HTTPConnection, HTTPSConnection
@@ -52,6 +53,7 @@ RETRY_DELAYS = (0.2, 0.6, 1.8)  # seconds before each retry
 RETRY_STATUSES = (429, 502, 503, 504)  # the server or a proxy is busy, so a GET is retried
 #: A server still forwards to a failed leader. It detects the failure after about 4 seconds, which takes one more retry.
 _LEADER_FAILED = re.compile("failed to get conn|broken pipe|connection reset by peer")
+_PAGE = re.compile(r"/(?:ui|v1)(?:/|$)")  # where the path of the web UI or the API begins
 
 _HEADERS = {
     "User-Agent": f"snapkit/{__version__}",
@@ -87,26 +89,46 @@ class ServerAddress:
         return self.url.startswith("https:")
 
 
+def shown_address(address: str) -> str:
+    """Return an address for a message, without what may be a password or a token, however malformed it is."""
+    match = re.match(r"[A-Za-z][A-Za-z0-9+.-]*://", address)
+    scheme = match[0] if match else ""
+    location = address.removeprefix(scheme).rpartition("@")[2]
+    location, *_ = re.split(r"[?#]", location)
+    # In `user:password`, the host is missing. So only a port may follow a colon.
+    if re.fullmatch(r"(\[[0-9A-Fa-f:.]*\]|[^:]*)(:\d{0,5}(/[^:]*)?)?", location):
+        return scheme + location
+    return f"{scheme}{location.partition(':')[0]}:…"
+
+
 def parse_address(address: str) -> ServerAddress:
     """Parse NOMAD_ADDR: http://, https:// or unix://path. Like the nomad command, accept a web UI or API URL."""
     advice = "Use http://HOST:PORT, https://HOST:PORT or unix://PATH."
-    scheme, separator, rest = address.strip().partition("://")
+    address = address.strip()
+    scheme, _, rest = address.partition("://")
     if scheme == "unix" and rest:
         return ServerAddress(f"unix://{rest}", "http://localhost", "", None, socket=rest)
-    shown = f"{scheme}{separator}{rest.rpartition('@')[2]}"
+    shown = shown_address(address)
+    if scheme.lower() not in ("http", "https"):
+        raise ClusterError("The address does not begin with http://, https:// or unix://.", shown, advice)
+    # A parser ends the host at the first of these characters, and would take a part of the password for the port.
+    before_page, *_ = re.split(_PAGE, rest)  # the web UI has paths such as /ui/jobs/web@shop
+    if re.search(r"[/?#\[\]]", before_page.rpartition("@")[0]):
+        message = "The address has one of the characters / ? # [ ] before an @."
+        raise ClusterError(message, shown, "Percent-encode the user and the password, or put them in NOMAD_HTTP_AUTH.")
     try:
-        parts = urlsplit(address.strip())
+        parts = urlsplit(address)
         host, port = parts.hostname, parts.port
-    except ValueError as error:
-        # Not `from error`: its message may contain a password.
-        raise ClusterError(f"The address is not valid ({error}).", shown, advice) from None
-    if parts.scheme not in ("http", "https") or not host:
-        raise ClusterError("This is not a valid cluster address.", shown, advice)
+    except ValueError:
+        # Neither the text of the error nor `from error`: it may contain a password.
+        raise ClusterError("The host or the port of the address is not valid.", shown, advice) from None
+    if not host:
+        raise ClusterError("The address has no host.", shown, advice)
     login = None
     if parts.username is not None:
         login = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
     host_in_url = f"[{host}]" if ":" in host else host
-    path, *_ = re.split(r"/(?:ui|v1)(?:/|$)", parts.path)  # a proxy may serve Nomad below a path
+    path, *_ = re.split(_PAGE, parts.path)  # a proxy may serve Nomad below a path
     url = f"{parts.scheme}://{host_in_url}{f':{port}' if port else ''}{path.rstrip('/')}"
     return ServerAddress(url, url, host_in_url, port, login=login)
 
@@ -130,12 +152,31 @@ def tls_context(
     else:
         context.load_default_certs()
     if client_cert:
-        with _translate_tls_errors("client certificate", client_cert):
-            # Without a password, OpenSSL would prompt for one. An empty one makes that an error.
-            context.load_cert_chain(client_cert, client_key, password="")
+        _load_client_certificate(context, client_cert, client_key)
     elif client_key:
         raise TLSError("The client key has no certificate.", str(client_key), f"Set {remedy('client_cert')} as well.")
     return context
+
+
+def _load_client_certificate(context: ssl.SSLContext, certificate: str | os.PathLike[str], key: PathOrNone) -> None:
+    """Load a certificate and its key. OpenSSL's errors don't say which of the two files is at fault."""
+    with _translate_tls_errors("client certificate", certificate):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(certificate)
+    try:
+        # Without a password, OpenSSL would prompt for one. An empty one makes that an error.
+        context.load_cert_chain(certificate, key, password="")
+    except OSError as error:
+        reason = _file_reason(error, "no unencrypted PEM key")
+        message = f"The client key in {key or certificate} can't be used with this certificate ({reason})."
+        advice = f"Set {remedy('client_cert_and_key')} to readable PEM files that belong together."
+        raise TLSError(message, str(certificate), advice) from error
+
+
+def _file_reason(error: OSError, default: str) -> str:
+    """Return why OpenSSL can't load a file."""
+    if isinstance(error, ssl.SSLError):
+        return error.reason or default
+    return error.strerror or default
 
 
 def _load_ca_directory(context: ssl.SSLContext, directory: Path) -> None:
@@ -156,10 +197,7 @@ def _translate_tls_errors(file_type: str, path: str | os.PathLike[str]) -> Itera
     try:
         yield
     except OSError as error:  # ssl.SSLError is one
-        if isinstance(error, ssl.SSLError) and error.reason:
-            reason = error.reason
-        else:
-            reason = error.strerror or "not PEM"
+        reason = _file_reason(error, "not PEM")
         message = f"The {file_type} can't be used ({reason})."
         raise TLSError(message, str(path), "Specify a readable PEM file.") from error
 
@@ -330,6 +368,7 @@ class Connection:
             if "NOMAD_ADDR" not in os.environ and address.endswith("127.0.0.1:4646"):
                 advice = f"Set {remedy('address')} to the address of a Nomad server."
             reason = reason or type(causes[-1]).__name__
+            advice = _proxy_advice(self.endpoint) or advice
             return NoRouteError(f"The server can't be reached ({reason}).", address, advice)
         if find(ssl.SSLEOFError, ssl.SSLZeroReturnError):
             return InterruptedStreamError("The server closed the TLS connection.", address, certificate_advice)
@@ -337,9 +376,8 @@ class Connection:
             return _tls_error(cause, address)
         if find(urllib3_errors.ConnectTimeoutError):
             message = f"The connection timed out after {connect_timeout:g} seconds."
-            return ClusterTimeoutError(
-                message, address, f"Check {remedy('address')}, and whether a firewall blocks the connection."
-            )
+            advice = f"Check {remedy('address')}, and whether a firewall blocks the connection."
+            return ClusterTimeoutError(message, address, _proxy_advice(self.endpoint) or advice)
         if find(urllib3_errors.ReadTimeoutError, requests.ReadTimeout):
             return ClusterTimeoutError(
                 f"The server did not respond for {read_timeout:g} seconds.", address, "Try again."
@@ -413,6 +451,20 @@ class _HttpsConnection(_HttpConnection, HTTPSConnection):
         self.is_verified = True  # also with skip_verify, so that urllib3 does not warn on each request
 
 
+def _proxy_advice(endpoint: ServerAddress) -> str:
+    """Return advice if the nomad command would use a proxy for an address. The variable's value may have a password."""
+    name = "HTTPS_PROXY" if endpoint.secure else "HTTP_PROXY"
+    variable = next((each for each in (name, name.lower()) if os.environ.get(each)), None)
+    is_local = re.fullmatch(r"|localhost|127(\.\d+){3}|\[::1\]", endpoint.host)  # Go uses no proxy for these
+    if variable is None or is_local or should_bypass_proxies(endpoint.url, no_proxy=None):
+        return ""
+    return (
+        f"{variable} is set, but snapkit ignores this variable, so that no proxy gets your token. If the server needs "
+        f"the proxy, set {remedy('address')} to a tunnel, such as that of `ssh -L`. Otherwise, check that the server "
+        "is running."
+    )
+
+
 def _without_secrets(location: str) -> str:
     """Return a URL without its credentials and query."""
     try:
@@ -463,6 +515,10 @@ def _tls_error(error: ssl.SSLError, address: str) -> TLSError:
         message = error.verify_message or reason
         if error.verify_code in (62, 64):  # OpenSSL: hostname or IP address mismatch
             advice = f"Set {remedy('tls_server_name')} to a name in the certificate, often server.REGION.nomad."
+        elif error.verify_code == 10:  # OpenSSL: a certificate of the chain has expired
+            advice = "Renew the server's certificate, or its CA if that has expired. Check this machine's clock."
+        elif error.verify_code == 9:  # OpenSSL: not yet valid
+            advice = "Check the clocks of this machine, and of the one that issued the certificate."
         else:
             advice = f"Set {remedy('ca_cert')} to the CA that signed it."
         return TLSError(f"The server's certificate was rejected ({message.rstrip('.')}).", address, advice)
@@ -471,5 +527,7 @@ def _tls_error(error: ssl.SSLError, address: str) -> TLSError:
     if "ALERT" in reason:
         alert = reason.partition("ALERT_")[2].replace("_", " ").lower() or reason
         advice = f"Set {remedy('client_cert_and_key')} to a certificate that it accepts."
+        if reason.endswith("CERTIFICATE_EXPIRED"):
+            advice = f"Renew the certificate in {remedy('client_cert')}."
         return TLSError(f"The server rejected this client ({alert}).", address, advice)
     return TLSError(f"TLS failed ({reason}).", address, "Check the NOMAD_* variables for TLS.")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import warnings
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -17,7 +18,7 @@ from snapkit._internal.procedures import INSTALL_PEERS, REJOIN
 from snapkit._internal.procedures.procedure import UNKNOWN_SERVER_DIRECTORY
 from snapkit.checks import verify
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError, TLSError
+from snapkit.client.cluster_errors import ClusterError, NoLeaderWarning, PermissionDeniedError, ServerError, TLSError
 from snapkit.client.upload_result import grew_from
 from snapkit.errors import SnapshotError
 from snapkit.restore.data_directory.peers import write_peers
@@ -223,7 +224,8 @@ class LostQuorum(Runbook):
             return self._not_saved("Nothing was saved, because no server was queried.")
         path = self.new_file("quorum-lost.snap")
         try:
-            newest.client.save(path, stale=True)
+            with warnings.catch_warnings(action="ignore", category=NoLeaderWarning):  # the reason for this runbook
+                newest.client.save(path, stale=True)
         except ServerError as error:
             reason = error.message
             if "nothing new to snapshot" in error.body:

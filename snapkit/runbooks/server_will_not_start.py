@@ -25,6 +25,7 @@ from snapkit._internal.raftlog.boltdb import BoltFile
 from snapkit.archive.data_directory import DataDirectory, find_data_directory
 from snapkit.checks import verify
 from snapkit.client.cluster_errors import ClusterError, TLSError
+from snapkit.client.connection import shown_address
 from snapkit.client.isolated_server import find_nomad, read_version
 from snapkit.client.polling import poll
 from snapkit.client.upload_result import grew_from
@@ -225,7 +226,8 @@ class ServerWillNotStart(Runbook):
         if not self.practice and self.address and (leader := self._leader()):
             return self._rejoin(leader)
         if live_peers:
-            text = f"A server responds at {self.address}, but has no leader. A rescue would overwrite its state."
+            address = shown_address(self.address)
+            text = f"A server responds at {address}, but has no leader. A rescue would overwrite its state."
             self.fail(text, _USE_SURVIVOR)
         rows = []
         for other in [] if self.practice else as_list(others):
@@ -238,7 +240,9 @@ class ServerWillNotStart(Runbook):
             if other_position > own_position or (other_position == own_position and _has_no_fault(status)):
                 advice = "Start it and use the runbook lost-quorum." if _has_no_fault(status) else "Rescue that one."
                 self.fail(f"{other} is at least as up to date, with entry {status.index:,}.", advice)
-        reason = f"no server with a Raft log responds at {self.address}" if self.address else "`address` is not set"
+        reason = "`address` is not set"
+        if self.address:
+            reason = f"no server with a Raft log responds at {shown_address(self.address)}"
         text = f"No leader was found, because {reason}. The other servers are {', '.join(peers) or 'unknown'}."
         advice = "If one of them is running, set `address` to it. If one has an intact disk, add a copy to `others`."
         table = Table("Other directories", ("Directory", "Verdict", "Term", "Entry"), rows)

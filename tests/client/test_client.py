@@ -36,6 +36,7 @@ from snapkit.client.client import (
     DigestError,
     InterruptedStreamError,
     NoLeaderError,
+    NoLeaderWarning,
     NoRouteError,
     NotAnArchiveError,
     PermissionDeniedError,
@@ -118,7 +119,10 @@ def test_save_sends_stale_and_region_but_no_namespace(raw: Callable[..., Raw], t
     client = Client(server.address, region="north", namespace="apps")
     client.save(tmp_path / "a.snap", stale=True)
     client.save(tmp_path / "b.snap")
-    assert [heard.target for heard in server.heard] == [f"{SNAPSHOT}?region=north&stale=", f"{SNAPSHOT}?region=north"]
+    stale, leader, consistent = (heard.target for heard in server.heard)
+    assert (stale, consistent) == (f"{SNAPSHOT}?region=north&stale=", f"{SNAPSHOT}?region=north")
+    assert leader.startswith("/v1/status/leader?")
+    assert "stale=" in leader
 
 
 @pytest.mark.parametrize("scheme", ["", "file://"])
@@ -1056,7 +1060,8 @@ def test_without_a_leader_the_error_recommends_stale_which_works(
     error = no_save(NoLeaderError, client, tmp_path)
     assert (error.status, error.body) == (500, "No cluster leader")
     assert "stale" in str(error)
-    client.save(tmp_path / "stale.snap", stale=True)
+    with pytest.warns(NoLeaderWarning):
+        client.save(tmp_path / "stale.snap", stale=True)
     assert (tmp_path / "stale.snap").read_bytes() == MONDAY
     error_of(NoLeaderError, lambda: client.restore(FRIDAY))
 

@@ -16,6 +16,7 @@ from snapkit.client.client import (
     DigestError,
     InterruptedStreamError,
     NoLeaderError,
+    NoLeaderWarning,
     NotAnArchiveError,
     PermissionDeniedError,
     RestoreUnclearError,
@@ -116,7 +117,8 @@ def test_after_the_fault_saving_works_again(faulty: Callable[..., Client], tmp_p
 def test_a_stale_save_works_without_a_leader(stale: bool, faulty: Callable[..., Client], tmp_path: Path) -> None:
     client = faulty(Faults(no_leader=True))
     if stale:
-        client.save(tmp_path / "a.snap", stale=True)
+        with pytest.warns(NoLeaderWarning, match="has no leader"):
+            client.save(tmp_path / "a.snap", stale=True)
         assert contents(tmp_path) == {"a.snap": MONDAY}
         assert client.get("/v1/jobs", stale=True).known_leader is False
     else:
