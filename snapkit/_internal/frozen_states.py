@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-FROZEN_AFTER = 10 * 60_000  # milliseconds for which an index may stand still
+FROZEN_AFTER = 15 * 60_000  # milliseconds for which an index may stand still
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +24,7 @@ class Save:
     index: int
     term: int | None = None
     cluster_id: str = ""  # a header lacks it
+    first_saved: int | None = None  # what a store remembers: the time of an earlier file with this state
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,27 +44,36 @@ def frozen_states(saves: Iterable[Save], after: int = FROZEN_AFTER) -> list[Froz
         positions_of_state[save.cluster_id, save.servers, save.term, save.index].append(position)
     states = []
     for positions in positions_of_state.values():
-        if ordered[positions[-1]].time - ordered[positions[0]].time > after:
-            states.append(_frozen_state(ordered, positions))
+        since = min(ordered[position].first_saved or ordered[position].time for position in positions)
+        if ordered[positions[-1]].time - since > after:
+            states.append(_frozen_state(ordered, positions, since))
     return states
 
 
-def _frozen_state(ordered: Sequence[Save], positions: Sequence[int]) -> FrozenState:
+def _frozen_state(ordered: Sequence[Save], positions: Sequence[int], since: int) -> FrozenState:
     saves = [ordered[position] for position in positions]
     first = saves[0]
     earlier = reversed(ordered[: positions[0]])
     previous = next((save for save in earlier if _is_same_cluster(save, first)), None)
     if previous is not None and previous.index > first.index:  # the server was cut off before that backup
-        return FrozenState(saves, previous.time - 1, frozenset(save.path for save in saves))
+        return FrozenState(saves, min(since, previous.time - 1), frozenset(save.path for save in saves))
     for other in ordered[positions[0] : positions[-1]]:
         if _is_same_cluster(other, first) and other.index > first.index:
             outdated = frozenset(save.path for save in saves if save.time > other.time)
-            return FrozenState(saves, first.time, outdated)
-    return FrozenState(saves, first.time, frozenset())
+            return FrozenState(saves, since, outdated)
+    return FrozenState(saves, since, frozenset())
 
 
 def _is_same_cluster(one: Save, other: Save) -> bool:
     return one.cluster_id == other.cluster_id and not one.servers.isdisjoint(other.servers)
+
+
+def state_times(saves: Sequence[Save]) -> dict[str, int]:
+    """Return the time of each backup's state, by path."""
+    times = {save.path: save.time for save in saves}
+    for state in frozen_states(saves):
+        times |= {save.path: state.since for save in state.saves}
+    return times
 
 
 def outdated_paths(saves: Iterable[Save]) -> frozenset[str]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import shlex
 from contextlib import ExitStack
 from dataclasses import replace
-from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
@@ -137,11 +136,19 @@ def _is_one_cluster(snapshots: list[Snapshot]) -> bool:
 
 
 def _oldest_first(snapshots: list[Snapshot]) -> list[Snapshot]:
-    """Sort by time, because the index can start again after a restore. A bare state.bin has only an index."""
+    """Sort by the time of the state, because the index can start again. A bare state.bin has only an index."""
+    from snapkit._internal.frozen_states import Save, state_times
+    from snapkit.snapshot.cluster_identity import server_ids
+
     by_index = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
-    if any(snapshot.meta.taken is None for snapshot in snapshots):
-        return by_index
-    return sorted(by_index, key=attrgetter("meta.taken"))
+    saves = []
+    for meta in (snapshot.meta for snapshot in snapshots):
+        if meta.taken is None:
+            return by_index
+        milliseconds = round(meta.taken.timestamp() * 1000)
+        saves.append(Save(meta.source, server_ids(meta.servers), milliseconds, meta.index or 0, meta.term))
+    times = state_times(saves)
+    return sorted(by_index, key=lambda snapshot: (times[snapshot.meta.source], snapshot.meta.taken))
 
 
 def _require_two(files: list[str], live: bool, stale: bool) -> None:

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 from snapkit import archive
 from snapkit._internal.display.dates import format_iso, format_time
 from snapkit._internal.files import temporary_folder
+from snapkit._internal.frozen_states import Save, outdated_paths
 from snapkit._internal.raftlog.entries import OutsideLogError, find_log
 from snapkit._internal.time_units import EPOCH
 from snapkit.analysis.log import open_log
@@ -93,7 +94,7 @@ class Days:
         for source in sources:
             self._add(Day(_name_of(source), source, *_time_and_index(source, identity)))
         self._backups = list(self.all)  # without the days that are built later
-        self.chosen = self.all[-1]  # the selected day, for requests that name none
+        self.chosen = _newest(self.all)  # the selected day, for requests that name none
 
     def _add(self, day: Day) -> None:
         """Insert a day in order. A duplicate name gets a numeric suffix."""
@@ -210,6 +211,17 @@ def log_of(source: Source) -> Path | None:
         return find_log(Path(source))
     except SnapshotError:
         return None
+
+
+def _newest(days: Sequence[Day]) -> Day:
+    """Return the last of some days, without those that are frozen at an older state."""
+    one_cluster = frozenset(["served"])
+    saves = []
+    for day in days:
+        if day.taken is not None and day.index is not None:
+            saves.append(Save(day.name, one_cluster, round(day.taken.timestamp() * 1000), day.index))
+    outdated = outdated_paths(saves)
+    return next(day for day in reversed(days) if day.name not in outdated)
 
 
 def _name_of(source: Source) -> str:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import NamedTuple
 
+from snapkit._internal.frozen_states import frozen_states
 from snapkit._internal.parameters import expand_home
 from snapkit.archive import STATE, describe
 from snapkit.archive.age_encryption import Identity, IdentityError, IdentityMissingError
@@ -32,6 +33,12 @@ class ListedBackup:
     encrypted: bool = False
     snapshot_id: str = ""
     index: int | None = None  # the Raft index
+    frozen_since: datetime | None = None  # when its state was first saved, if a server has repeated that state
+
+    @property
+    def state_time(self) -> datetime:
+        """The time of its state, which gives the backup its age."""
+        return self.frozen_since or self.time
 
     @property
     def name(self) -> str:
@@ -64,7 +71,12 @@ def newest_first(
         note += f" {found.copies_note} To use one, set `backup` to this file."
     on_note(note.strip())
     files = sorted(files, key=lambda file: file.modified or 0, reverse=True)
-    backups = [_listed(file, found) for file in files]
+    times = {file.path: found.time_of(file) for file in files}
+    frozen_since = {}
+    for state in frozen_states(found.saves(files)):
+        for save in state.saves[1:]:
+            frozen_since[save.path] = times[state.saves[0].path]
+    backups = [replace(_listed(file, found), frozen_since=frozen_since.get(file.path)) for file in files]
     return sorted(backups, key=lambda backup: (backup.time, backup.index or 0), reverse=True)
 
 

@@ -58,7 +58,7 @@ class RestoreDrill(Runbook):
             self.connect()
             backups = filter_by_cluster(backups, self.identity, self.cluster_id, live_server_ids(self.client))
         self.chosen = backups[0]
-        age = self.now - self.chosen.time
+        age = self.now - self.chosen.state_time
         text = self.about(self.chosen)
         if max_age_hours is not None and age / timedelta(hours=1) > as_number("max_age_hours", max_age_hours):
             self.fail(f"{text} The limit is {max_age_hours} hours.", "Check the job that saves the backups.")
@@ -122,7 +122,7 @@ class RestoreDrill(Runbook):
         text = (
             f"Nomad {result.release} restored the backup in {result.restore_seconds:.1f} s. "
             f"{counted(result.records, 'record')} were compared. "
-            f"The backup is {duration_text(self.now - self.chosen.time)} old."
+            f"The backup is {duration_text(self.now - self.chosen.state_time)} old."
         )
         outcome = f"Nomad {result.release} restored it, and {counted(result.records, 'record')} were compared."
         return self.ok(text + _about_warnings(table), table, warn=table.rows, outcome=outcome)

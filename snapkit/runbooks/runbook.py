@@ -526,7 +526,11 @@ class Runbook(StepRunner):
     def about(self, backup: ListedBackup) -> str:
         """Return a sentence with the name and the age of a backup."""
         age = "" if self.practice else f", {duration_text(self.now - backup.time)} ago"
-        return f"`{backup.name}` was taken at {format_time(backup.time)} UTC{age}."
+        text = f"`{backup.name}` was taken at {format_time(backup.time)} UTC{age}."
+        if backup.frozen_since is not None:
+            since = format_time(backup.frozen_since)
+            text += f" Its state is older: the Raft index has stood at {backup.index:,} since {since} UTC."
+        return text
 
     def wait_until_empty(self, pending: Callable[[], list[T]], seconds: float = inf) -> list[T]:
         """Call a function until it returns an empty list or `timeout` expires, and return its last result."""

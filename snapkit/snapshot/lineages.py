@@ -16,6 +16,8 @@ from functools import cached_property
 from itertools import combinations, product
 from typing import TypeAlias
 
+from snapkit._internal.frozen_states import Save, outdated_paths
+
 #: Days, months, and the parts of a UUID that happen to have no digit.
 _NUMBERING = re.compile(
     r"[a-f]{4,}|(mon|tues?|wed(nes)?|thu(rs)?|fri|sat(ur)?|sun)(day)?|jan(uary)?|feb(ruary)?|mar(ch)?|apr(il)?|may|june?|july?"
@@ -38,6 +40,12 @@ class Moment:
     #: What a store remembers of its generation, whose older backups may be gone: one of its servers, and its first time
     founder: str = ""
     since: int | None = None
+    term: int | None = None
+    first_saved: int | None = None  # what a store remembers: the time of an earlier file with this state
+
+    @property
+    def save(self) -> Save:
+        return Save(self.path, self.servers, self.time, self.index, self.term, self.cluster_id, self.first_saved)
 
 
 @dataclass(frozen=True, eq=False)
@@ -45,7 +53,8 @@ class Generation:
     """Backups that are linked by common servers. Servers may be replaced one at a time."""
 
     moments: Sequence[Moment]  # oldest first
-    misdated: Sequence[Moment]  # the others, whose times contradict their Raft indexes
+    misdated: Sequence[Moment]  # those whose times contradict their Raft indexes
+    outdated: Sequence[Moment] = ()  # those that repeat a frozen state after a newer one was saved
 
     @cached_property
     def start(self) -> int:
@@ -57,7 +66,7 @@ class Generation:
 
     @property
     def paths(self) -> list[str]:
-        return [moment.path for moment in (*self.misdated, *self.moments)]
+        return [moment.path for moment in (*self.outdated, *self.misdated, *self.moments)]
 
     @cached_property
     def words(self) -> tuple[str, ...]:
@@ -100,11 +109,14 @@ def generations(moments: Iterable[Moment]) -> list[Generation]:
     return sorted(map(_generation, groups.values()), key=lambda generation: generation.start)
 
 
-def _generation(moments: Sequence[Moment]) -> Generation:
+def _generation(members: Sequence[Moment]) -> Generation:
     """Return a generation in which as few moments as possible are misdated, so that the index of the others rises.
 
     If either of two can be wrong, it is the one with the higher index, which is the more valuable.
     """
+    paths = outdated_paths(moment.save for moment in members)
+    outdated = [moment for moment in members if moment.path in paths]
+    moments = [moment for moment in members if moment.path not in paths]
     last_indexes: list[int] = []  # by the length of a rising series: the lowest index that ends one
     lengths = []  # for each moment: how many precede it in the longest rising series that it ends
     for moment in moments:
@@ -116,7 +128,7 @@ def _generation(moments: Sequence[Moment]) -> Generation:
     for moment, length in zip(reversed(moments), reversed(lengths), strict=True):
         is_next = length == len(last_indexes) - len(rising) - 1
         (rising if is_next else misdated).append(moment)
-    return Generation(rising[::-1], misdated[::-1])
+    return Generation(rising[::-1], misdated[::-1], outdated)
 
 
 def lineages(moments: Iterable[Moment]) -> list[Lineage]:

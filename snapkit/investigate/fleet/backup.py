@@ -20,6 +20,8 @@ from snapkit.version import __version__
 Verdict: TypeAlias = Literal["ok", "damaged", "unread"]
 VERDICTS: tuple[Verdict, ...] = ("ok", "damaged", "unread")
 _REJUDGED = ("archive.wrapped", "archive.not-a-snapshot", "state.duplicate")
+_BEFORE_BUNDLES = tuple(f"0.{minor}." for minor in range(10))  # the releases that called some good bundles damaged
+_OF_BUNDLES = frozenset(["archive.wrapped", "archive.limit", "archive.truncated", "archive.gzip"])
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +65,7 @@ class Backup:
     state_sha256: str = ""  # the hash of state.bin, which compression and encryption don't change
     founder: str = ""  # one of the first servers of its generation
     since: int | None = None  # the time of the first backup of its generation, which may be deleted by now
+    first_saved: int | None = None  # the time of an earlier backup with its Raft index, which may be deleted by now
 
     def __repr__(self) -> str:
         return plain_line(f"<Backup {self.file}: {self.verdict}>")
@@ -80,6 +83,8 @@ class Backup:
     def has_outdated_verdict(self) -> bool:
         """Whether an older snapkit has judged a packed, GnuPG-encrypted or redacted file, which it got wrong."""
         checks = {finding.check for finding in self.findings}
+        if self.verdict == "damaged" and self.snapkit.startswith(_BEFORE_BUNDLES) and checks & _OF_BUNDLES:
+            return True
         return self.servers is None and not checks.isdisjoint(_REJUDGED)
 
     @property
@@ -123,8 +128,13 @@ _UNIX_TIME = re.compile(r"(?<!\d)(1[4-9]\d{8})(?:\d{3}){0,3}(?!\d)")
 
 def created_at(backup: Backup) -> datetime:
     """Return when a backup was taken; the year 1970 if unknown, and 9999 if its timestamp is later."""
+    return time_at(backup.created or 0)
+
+
+def time_at(milliseconds: int) -> datetime:
+    """Return the time of a Unix timestamp; the year 9999 if it is later."""
     try:
-        return EPOCH + timedelta(milliseconds=backup.created or 0)
+        return EPOCH + timedelta(milliseconds=milliseconds)
     except OverflowError:
         return datetime.max.replace(tzinfo=EPOCH.tzinfo)
 

@@ -25,6 +25,7 @@ from snapkit._compat import with_old_attributes
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.text import counted
+from snapkit._internal.frozen_states import outdated_paths
 from snapkit._internal.parameters import as_flag, as_path, normalize_arguments
 from snapkit._internal.progress import with_progress
 from snapkit._internal.time_units import MILLISECOND
@@ -42,6 +43,7 @@ from snapkit.investigate.fleet.clusters import cluster_names, clusters_of
 from snapkit.investigate.fleet.flat_rows import COMPUTED, JOB_SIZES, JOB_TABLES
 from snapkit.investigate.fleet.inventory import Inventory
 from snapkit.investigate.fleet.retention import Keep
+from snapkit.investigate.fleet.safeguards import moments_of
 from snapkit.investigate.fleet.schema import StoreMetadata, require_table, select_snapshots
 from snapkit.investigate.fleet.store import TIMEOUT, Store
 from snapkit.snapshot.conditions import parse_condition
@@ -313,6 +315,7 @@ class Catalog:
         is_local_clock_wrong = all(from_future(backup, now) for backup in backups)
         omitted = self._omitted_files()
         counting = {backup.path for backup in without_copies(backups)}
+        outdated = outdated_paths(moment.save for moment in moments_of(backups))
         selected: dict[str, tuple[Backup, str]] = {}
         for backup in backups:
             if backup.skipped or backup.verdict == "unread":
@@ -320,6 +323,8 @@ class Catalog:
                 omitted.append(f"{backup.file}: {reason}")
             elif backup.path not in counting and not is_named(backup.path, self._sources):
                 omitted.append(f"{backup.file}: It is a {backup.copy}. To include it, specify this file too")
+            elif backup.path in outdated and not is_named(backup.path, self._sources):
+                omitted.append(f"{backup.file}: It is frozen at an older state. To include it, specify this file too")
             elif from_future(backup, now) and not is_local_clock_wrong:
                 omitted.append(f"{backup.file}: Its timestamp is in the future")
             elif not self.known.has_records(backup, tables):

@@ -40,13 +40,13 @@ REPORTED = "reported.json"  # in the store: the problems that earlier checks rep
 class Problem:
     """A problem that requires action."""
 
-    kind: str  # gone, too-old, missing, damaged, finding, keys, wrong-folder, clock or index
+    kind: str  # gone, too-old, frozen, missing, damaged, finding, keys, wrong-folder, clock or index
     cluster: str
     message: str  # a description, as a sentence
     advice: str = ""
     file: str = ""  # empty if it is about the cluster
     lasting: bool = False  # whether it counts each night, also if it was reported before
-    period: str = ""  # for missing backups: the times of the backups around them
+    period: str = ""  # for missing backups: the times of the backups around them. For a frozen state: its index
 
     def __str__(self) -> str:
         sentences = " ".join(as_sentence(text) for text in (self.message, self.advice) if text)
@@ -230,7 +230,7 @@ class FleetCheck:
             self, known=frozenset()
         ).status  # --only-new affects only notifications: a known problem still counts
         gauge("check_status", "Exit status of the check: 0 success, 1 problems found, 2 incomplete.").set(status)
-        newest = gauge("newest_good_timestamp_seconds", "When the newest good backup was taken.", "cluster")
+        newest = gauge("newest_good_timestamp_seconds", "Time of the state in the newest good backup.", "cluster")
         counts = gauge("backups", "Backups by verdict.", "cluster", "verdict")
         missing = gauge("missing_backups", "Number of expected backups that are missing.", "cluster")
         size = gauge("backup_bytes", "Bytes of all backups.", "cluster")
@@ -240,8 +240,10 @@ class FleetCheck:
                 counts.labels(cluster.name, verdict).set(sum(backup.verdict == verdict for backup in cluster.listed))
             missing.labels(cluster.name).set(cluster.missing)
             size.labels(cluster.name).set(sum(backup.size or 0 for backup in cluster.listed))
-            if (good := cluster.newest_good) is not None:  # also if all backups were deleted, so that age alerts fire
-                newest.labels(cluster.name).set(created_at(good).timestamp())
+            if (deleted := cluster.last_deleted) is not None:  # so that age alerts fire
+                newest.labels(cluster.name).set(created_at(deleted).timestamp())
+            if (good := cluster.newest_good) is not None:
+                newest.labels(cluster.name).set(cluster.state_time(good).timestamp())
                 for table in good.tables:
                     tables.labels(cluster.name, table.name).set(table.bytes)
         at_risk = gauge("jobs_would_not_start_again", "Jobs that work, but would not start again.", "cluster")
@@ -293,10 +295,7 @@ def _table(clusters: Iterable[Cluster]) -> list[str]:
         if any(backup.verdict == "unread" for backup in cluster.listed):
             file = "not read"
         if (good := cluster.newest_good) is not None and cluster.age is not None:
-            label = ""
-            if good.gone:
-                label = "gone: "
-            file = label + shorten_middle(plain_line(good.name), 30 - len(label), 0)  # names end with the date
+            file = shorten_middle(plain_line(good.name), 30, 0)  # names end with the date
             age, state = duration_text(cluster.age), size_text(good.state_bytes or 0)
         if (growth := cluster.weekly_growth) is not None:
             change = size_text(growth)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import cached_property
@@ -11,7 +11,7 @@ from itertools import combinations, dropwhile
 
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
-from snapkit.investigate.fleet.backup import Backup, by_time, created_at, from_future
+from snapkit.investigate.fleet.backup import Backup, by_time, created_at, from_future, time_at
 from snapkit.investigate.fleet.gaps import Gap, find_gaps
 from snapkit.investigate.fleet.retention import Keep, reasons
 from snapkit.investigate.fleet.safeguards import Safeguards
@@ -115,16 +115,43 @@ class Cluster:
                 return sorted([oldest.folder, name])
         return []
 
+    def state_time(self, backup: Backup) -> datetime:
+        """Return the time of a backup's state: when the backup was taken, or since when its state is frozen."""
+        if (state := self.safeguards.frozen.get(backup.path)) is not None:
+            return time_at(state.since)
+        return created_at(backup)
+
+    def is_outdated(self, backup: Backup) -> bool:
+        """Whether a backup repeats a frozen state, although a newer state was saved before."""
+        state = self.safeguards.frozen.get(backup.path)
+        return state is not None and backup.path in state.outdated
+
+    def without_repeats(self, backups: Sequence[Backup]) -> list[Backup]:
+        """Return some backups with only the first of each frozen state. The oldest comes first."""
+        by_state: dict[str, Backup] = {}
+        for backup in backups:
+            state = self.safeguards.frozen.get(backup.path)
+            by_state.setdefault(backup.path if state is None else state.saves[0].path, backup)
+        return list(by_state.values())
+
     @property
     def newest_good(self) -> Backup | None:
-        """The newest backup that can be restored; it may be a deleted one if the cluster has no other."""
-        newest = next((backup for backup in reversed(self.dated) if backup.verdict == "ok"), None)
+        """The existing backup with the newest state that can be restored."""
+        good = [backup for backup in reversed(self.dated) if backup.verdict == "ok" and not backup.gone]
+        newest = max(good, key=self.state_time, default=None)
         if newest is None:
             return None
         for backup in reversed(self.listed):
             if self._follows_index_reset(backup, newest):
                 return backup
         return newest
+
+    @property
+    def last_deleted(self) -> Backup | None:
+        """The last good backup, if all backups were deleted."""
+        if self.listed:
+            return None
+        return next((backup for backup in reversed(self.dated) if backup.verdict == "ok"), None)
 
     def _follows_index_reset(self, backup: Backup, newest: Backup) -> bool:
         """Whether a good backup is later than the newest dated one, and only its Raft index is lower."""
@@ -137,9 +164,9 @@ class Cluster:
 
     @property
     def age(self) -> timedelta | None:
-        """The age of the newest good backup."""
+        """The age of the state in the newest good backup."""
         if (newest := self.newest_good) is not None:
-            return self.now - created_at(newest)
+            return self.now - self.state_time(newest)
         return None
 
     @cached_property
@@ -173,6 +200,7 @@ class Cluster:
     def weekly_growth(self) -> int | None:
         """The growth of the state in bytes per week, or None if the backups span less than a day."""
         good = [backup for backup in self.dated if backup.verdict == "ok" and backup.state_bytes is not None]
+        good = sorted(self.without_repeats(good), key=self.state_time)
         if not good:
             return None
         last = good[-1]
@@ -218,7 +246,9 @@ def _are_writers(one: Cluster, other: Cluster) -> bool:
     return len(shared) < 2 and (not intervals or max(intervals) < MIN_GAP * min(intervals))
 
 
-def rule_matches(backups: Sequence[Backup], keep: Keep) -> dict[str, list[str]]:
+def rule_matches(
+    backups: Sequence[Backup], keep: Keep, time_of: Callable[[Backup], datetime] = created_at
+) -> dict[str, list[str]]:
     """Return the parts of the rule that keep each backup, by path. The newest backup comes first."""
-    parts = reasons([created_at(backup) for backup in backups], keep)
+    parts = reasons([time_of(backup) for backup in backups], keep)
     return {backup.path: matched for backup, matched in zip(backups, parts, strict=True)}

@@ -84,7 +84,10 @@ class Inventory:
 
     def _is_known_backup(self, file: Location) -> bool:
         backup = self.known.backups.get(file.path)
-        return backup is not None and backup.describes(file, backup.target) and not backup.is_foreign
+        if backup is None or not backup.describes(file, backup.target) or backup.is_foreign:
+            return False
+        is_wrapped = any(finding.check == "archive.wrapped" for finding in backup.findings)
+        return not (is_wrapped and file.found_by == "suffix")  # pruning needs the header of such a file
 
     def _without_header(self) -> list[Location]:
         """Return the files of which an older snapkit has stored everything but the servers, or the mark of a copy."""
@@ -279,6 +282,8 @@ def _in_generation_of(before: Backup | None, backup: Backup) -> Backup:
     """Return a file that was overwritten or read again with what the store remembers, if it has the same servers."""
     if before is None or before.cluster_id != backup.cluster_id or before.server_ids.isdisjoint(backup.server_ids):
         return backup
+    if (before.term, before.index) == (backup.term, backup.index) and before.created and backup.created:
+        backup = replace(backup, first_saved=min(before.first_saved or before.created, backup.created))
     return replace(backup, founder=before.founder, since=before.since)
 
 

@@ -49,7 +49,7 @@ def find_risks(catalog: Catalog, clusters: Sequence[Cluster]) -> Risks:
     risks = Risks({}, [])
     for cluster in clusters:
         good = cluster.newest_good
-        if good is None or good.gone or good.copy:
+        if good is None or good.copy:
             continue
         if good.sha256 not in by_hash:
             if catalog.errors or is_archived(good, catalog):  # the result reports both

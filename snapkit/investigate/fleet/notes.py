@@ -14,6 +14,7 @@ from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.investigate.fleet.check_result import LISTED
 from snapkit.investigate.fleet.cluster_backups import Cluster
 from snapkit.investigate.fleet.clusters import SHORT_ID
+from snapkit.investigate.fleet.frozen import SHOWS_FREEZE
 from snapkit.investigate.fleet.links import LINK_TARGET
 from snapkit.investigate.fleet.problems import lacks_keys, names_of_clones, unscheduled
 from snapkit.investigate.fleet.retention_decisions import LAST_OF_DIRECTORY, MISDATED, TWIN, Decision, managed_part
@@ -42,6 +43,7 @@ _KEPT = {
         "Not pruned, because their names suggest that a person saved them: {files}. To keep them for certain, move "
         "them into a directory named keep."
     ),
+    SHOWS_FREEZE: "Not pruned, because they show for how long a server saved the same state: {files}.",
     LINK_TARGET: "Not pruned, because symlinks point to them: {files}.",
     PROOF: "Not pruned, because they show that this cluster ran at the same time as another: {files}.",
 }

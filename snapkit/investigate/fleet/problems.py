@@ -1,4 +1,4 @@
-"""Finds the problems that the nightly check reports: backups that are too old, missing, damaged or misplaced."""
+"""Finds the problems of the nightly check: backups that are too old, frozen, missing, damaged or misplaced."""
 
 from __future__ import annotations
 
@@ -13,12 +13,15 @@ from snapkit._internal.display.text import counted, duration_text, listed
 from snapkit._internal.remedies import remedy
 from snapkit.archive.copy_marks import without_copies
 from snapkit.findings import Severity, at_or_above
-from snapkit.investigate.fleet.backup import Backup, created_at, from_future
+from snapkit.investigate.fleet.backup import Backup, by_time, created_at, from_future
 from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.investigate.fleet.check_result import Problem
 from snapkit.investigate.fleet.cluster_backups import Cluster
 from snapkit.investigate.fleet.clusters import SHORT_ID, misplaced, names_by_id, usually_sharing
+from snapkit.investigate.fleet.frozen import FROZEN_ADVICE, frozen_message
 from snapkit.investigate.fleet.root_keys import key_of, missing_keys
+
+DAY = timedelta(days=1)
 
 
 def find_problems(
@@ -50,12 +53,12 @@ def names_of_clones(clusters: Sequence[Cluster]) -> dict[str, list[str]]:
 def lacks_keys(cluster: Cluster, keys: Collection[str] | None) -> bool:
     """Whether the variables of the newest good backup need a root key that is not known to exist."""
     good = cluster.newest_good
-    return good is not None and not good.gone and bool(missing_keys(good, keys or ()))
+    return good is not None and bool(missing_keys(good, keys or ()))
 
 
 def unscheduled(clusters: Sequence[Cluster]) -> list[str]:
     """Return the names of the clusters that have a good backup, but no default age limit."""
-    return [cluster.name for cluster in clusters if cluster.listed and cluster.newest_good and not cluster.interval]
+    return [cluster.name for cluster in clusters if cluster.newest_good and not cluster.interval]
 
 
 def _misplaced(catalog: Catalog) -> Iterator[Problem]:
@@ -66,6 +69,9 @@ def _misplaced(catalog: Catalog) -> Iterator[Problem]:
     for backup, owner_id in misplaced(backups, names):
         if backup.path in existing:
             short_id, name, owner = backup.cluster_id[:SHORT_ID], clusters[backup.cluster_id], clusters[owner_id]
+            if reset := _reset_around(backup, [each for each in backups if each.cluster_id == owner_id], backups):
+                yield _reset_problem(backup, owner, *reset)
+                continue
             if name == short_id:
                 name = f"an unknown cluster ({short_id})"
             advice = "Move it to the directory of its cluster. If a test cluster saved it, move it out of the backups"
@@ -77,22 +83,61 @@ def _misplaced(catalog: Catalog) -> Iterator[Problem]:
             yield Problem("wrong-folder", owner, f"{backup.file} is a backup of {name}", advice, backup.file)
 
 
+def _reset_around(
+    backup: Backup, of_owner: Sequence[Backup], backups: Collection[Backup]
+) -> tuple[Backup, Backup] | None:
+    """Return the good backups before and after the servers of a misplaced backup changed their ClusterID."""
+    own = [each for each in backups if each.cluster_id == backup.cluster_id]
+    good = [each for each in (*of_owner, *own) if each.verdict == "ok" and not each.gone]
+    on_same_servers = sorted((each for each in good if each.server_ids & backup.server_ids), key=by_time)
+    changes = [(old, new) for old, new in pairwise(on_same_servers) if old.cluster_id != new.cluster_id]
+    if len(changes) != 1:  # After a restore, the servers have their first ClusterID again.
+        return None
+    before, after = changes[0]
+    return (before, after) if created_at(before) < created_at(after) else None
+
+
+def _reset_problem(backup: Backup, cluster: str, before: Backup, after: Backup) -> Problem:
+    """Return the problem of a backup that is misplaced only because its servers have had another state."""
+    subject = "server has" if len(after.server_ids) == 1 else "servers have"
+    message = (
+        f"The same {subject} a new ClusterID and {counted(_job_count(after), 'job')} in {after.name}, "
+        f"after {counted(_job_count(before), 'job')} in {before.name}"
+    )
+    if backup is not after:
+        message += f". {backup.file} has the {'old' if backup.cluster_id == before.cluster_id else 'new'} ClusterID"
+    naming = shlex.quote(f"{backup.cluster_id[:SHORT_ID]}={cluster}")
+    advice = (
+        "The Raft data was deleted, or a backup of another cluster was restored. If that was a mistake, plan a "
+        f"restore: `snapkit restore {shlex.quote(before.file)} --plan`. If it was intended, add `--name {naming}` "
+        "(in Python: names=[…])"
+    )
+    return Problem("wrong-folder", cluster, message, advice, backup.file)
+
+
+def _job_count(backup: Backup) -> int:
+    return sum(table.count for table in backup.tables if table.name == "jobs")
+
+
 def _problems(
     cluster: Cluster, max_age: timedelta | None, fail_on: Severity, keys: Collection[str] | None, *, is_clone: bool
 ) -> Iterator[Problem]:
     """Yield the problems of a cluster: its backups are too old, some are missing, or some are not good."""
     name, age, gaps = cluster.name, cluster.age, cluster.gaps
     if not cluster.listed:
-        last = cluster.newest_good or cluster.backups[-1]
+        last = cluster.last_deleted or cluster.backups[-1]
         advice = f"If the cluster was retired, run `snapkit fleet check … --forget {shlex.quote(name)}`"
         message = f"All backups were deleted. The last one was {last.file} from {format_date(created_at(last))}"
         yield Problem("gone", name, message, advice, lasting=True)
         return
     limit = cluster.default_max_age if max_age is None else max_age
+    good = cluster.newest_good
+    is_frozen = good is not None and good.path in cluster.safeguards.frozen
+    yield from _frozen_problems(cluster, limit)
     if age is None:
         if all(backup.verdict != "unread" for backup in cluster.listed):  # an unread backup may be good
             yield Problem("too-old", name, "There is no good backup", "Take one now: `snapkit save`", lasting=True)
-    elif limit is not None and age > limit:
+    elif limit is not None and age > limit and not is_frozen:
         message = f"The newest good backup is {duration_text(age)} old"
         advice = "Check the job that takes the backups"
         if is_clone:
@@ -112,6 +157,21 @@ def _problems(
     yield from _index_problems(cluster)
 
 
+def _frozen_problems(cluster: Cluster, limit: timedelta | None) -> Iterator[Problem]:
+    """Yield a problem for each frozen state that is the newest one, or that was saved again within the age limit."""
+    frozen, good = cluster.safeguards.frozen, cluster.newest_good
+    for first in cluster.without_repeats([backup for backup in cluster.listed if backup.path in frozen]):
+        state = frozen[first.path]
+        backups = [backup for backup in cluster.listed if frozen.get(backup.path) is state]
+        message = frozen_message(state, backups)
+        age = cluster.now - cluster.state_time(first)
+        if good in backups and (limit is None or age > limit):
+            message = f"The newest good state is {duration_text(age)} old. {message}"
+            yield Problem("too-old", cluster.name, message, FROZEN_ADVICE, lasting=True)
+        elif cluster.now - created_at(backups[-1]) <= (limit or DAY):
+            yield Problem("frozen", cluster.name, message, FROZEN_ADVICE, period=f"index {first.index}")
+
+
 def _index_problems(cluster: Cluster) -> Iterator[Problem]:
     """Yield a problem for each decrease of the Raft index, until the retention rule has moved past it."""
     misdated = [backup for backup in cluster.listed if backup.path in cluster.safeguards.misdated]
@@ -119,7 +179,8 @@ def _index_problems(cluster: Cluster) -> Iterator[Problem]:
         lowest = min(backup.index or 0 for backup in cluster.regular)
         oldest = created_at(cluster.regular[0])
         misdated = [backup for backup in misdated if (backup.index or 0) >= lowest or created_at(backup) >= oldest]
-    backups = sorted([*cluster.regular, *misdated], key=lambda backup: (created_at(backup), backup.index or 0))
+    current = [backup for backup in cluster.regular if not cluster.is_outdated(backup)]
+    backups = sorted([*current, *misdated], key=lambda backup: (created_at(backup), backup.index or 0))
     for old, new in pairwise(backup for backup in backups if backup.index is not None):
         if (new.index or 0) < (old.index or 0) and not _have_different_cluster_ids(old, new):
             message = f"The Raft index decreased from {old.index:,} in {old.name} to {new.index:,} in {new.name}"

@@ -111,8 +111,10 @@ def _decide(cluster: Cluster, keep: Keep, links: Collection[str]) -> list[Decisi
     has_servers = any(backup.servers for backup in cluster.listed)
     exemptions = {backup.path: _exemption(backup, cluster, links, has_servers) for backup in cluster.listed}
     candidates = [backup for backup in reversed(cluster.listed) if not exemptions[backup.path]]  # the newest first
-    good = [backup for backup in candidates if backup.verdict == "ok"]
-    kept_by = rule_matches(candidates, keep) | rule_matches(good, keep)
+    intact = [backup for backup in reversed(candidates) if backup.verdict == "ok"]
+    # The repeats of a frozen state take the place of no other backup, and its first save not that of a newer state.
+    good = sorted(cluster.without_repeats(intact), key=cluster.state_time)[::-1]
+    kept_by = rule_matches(candidates, keep) | rule_matches(good, keep, cluster.state_time)
     decisions = []
     for backup in cluster.listed:
         if exemptions[backup.path]:

@@ -11,7 +11,9 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from itertools import chain
 
+from snapkit._internal.frozen_states import FrozenState, frozen_states
 from snapkit.investigate.fleet.backup import Backup, by_time, from_future
+from snapkit.investigate.fleet.frozen import proof_of_freezes
 from snapkit.snapshot.lineages import Lineage, Moment, generations, lineages, proof_of_overlap
 
 LAST_OF_SERVERS = "newest good of its servers"
@@ -26,6 +28,7 @@ class Safeguards:
     misdated: frozenset[str] = frozenset()  # files whose time contradicts their Raft index
     needed: Mapping[str, str] = field(default_factory=dict)  # ordinary backups, with the reason
     set_aside: Mapping[str, str] = field(default_factory=dict)  # files outside the schedule, with the reason
+    frozen: Mapping[str, FrozenState] = field(default_factory=dict)  # the saves of frozen states
 
 
 def find_safeguards(
@@ -34,7 +37,8 @@ def find_safeguards(
     """Return the safeguards. `names` has the name of each ClusterID, and `chosen` the paths that can be pruned."""
     good = {backup.path: backup for backup in backups if backup.verdict == "ok" and backup.path in chosen}
     by_name: dict[str, list[Lineage]] = defaultdict(list)  # clusters of one name are told apart by time too
-    for lineage in lineages(moments_of(backups, now)):
+    moments = moments_of(backups, now)
+    for lineage in lineages(moments):
         cluster_id = lineage[0].moments[0].cluster_id
         by_name[names.get(cluster_id, cluster_id)].append(lineage)
     misdated: set[str] = set()
@@ -45,7 +49,10 @@ def find_safeguards(
             misdated.update(moment.path for moment in generation.misdated)
             if members := [good[moment.path] for moment in generation.moments if moment.path in good]:
                 needed[max(members, key=by_time).path] = LAST_OF_SERVERS
-    return Safeguards(_twins(backups), frozenset(misdated), needed)
+    saves = [moment.save for moment in moments]
+    needed |= proof_of_freezes(saves, good)
+    frozen = {save.path: state for state in frozen_states(saves) for save in state.saves}
+    return Safeguards(_twins(backups), frozenset(misdated), needed, frozen=frozen)
 
 
 def _twins(backups: Iterable[Backup]) -> frozenset[str]:
@@ -88,14 +95,20 @@ def moments_of(backups: Collection[Backup], now: datetime | None = None) -> list
             continue
         if backup.cluster_id and servers and backup.created and not (now and from_future(backup, now)):
             moment = Moment(backup.path, backup.cluster_id, servers, backup.created, backup.index or 0, backup.region)
+            moment = replace(moment, term=backup.term, first_saved=backup.first_saved)
             moments.append(replace(moment, founder=backup.founder, since=backup.since))
     return moments
 
 
 def with_generations(backups: Collection[Backup]) -> Iterator[Backup]:
-    """Yield the backups with `founder` and `since`, so that a generation stays whole when some of them are deleted."""
+    """Yield the backups with what must outlast the deletion of others: `founder`, `since` and `first_saved`."""
     by_path = {backup.path: backup for backup in backups if backup.servers and not backup.copy}
-    for generation in generations(moments_of(by_path.values())):
+    moments = moments_of(by_path.values())
+    for state in frozen_states((moment.save for moment in moments), after=0):
+        for save in state.saves[1:]:
+            first_saved = min(each.first_saved or each.time for each in (state.saves[0], save))
+            by_path[save.path] = replace(by_path[save.path], first_saved=first_saved)
+    for generation in generations(moments):
         first = generation.moments[0]
         founder = first.founder or min(first.servers)
         for path in generation.paths:

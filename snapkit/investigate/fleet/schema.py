@@ -46,6 +46,7 @@ _TYPES: Mapping[str, pa.DataType] = {
     "modified": pa.int64(),
     "created": pa.int64(),
     "since": pa.int64(),
+    "first_saved": pa.int64(),
     "index": pa.uint64(),
     "term": pa.uint64(),
     "state_bytes": pa.uint64(),
