@@ -38,9 +38,18 @@ _ROTATE_VALUE = "Rotate each value where it was issued."
 _REPLACE_TOKEN = "Delete all exposed tokens before their owners get new ones"
 _ROTATE_KEY = "nomad operator root keyring rotate -full"
 _NOW_SINCE = "1.8.3"  # the release that added `-now`, and refuses to rotate a key without it
+#: A rotation leaves the key that Nomad has prepared as the next one, which a backup has too. The list comes from the
+#: live cluster. `sh -c` makes it one command, which also runs without a shell.
+_REMOVE_PREPUBLISHED = (
+    "sh -c 'keys=$(nomad operator root keyring list -verbose)"
+    ' && echo "$keys" | sed -n "s/ *prepublished.*//p" | xargs -r -n 1 nomad operator root keyring remove\''
+)
 _HOW = {
     "token": f"{_REPLACE_TOKEN}: nomad acl token delete ACCESSOR",
-    "root key": f"First delete the tokens. Then: {_ROTATE_KEY} -now (before {_NOW_SINCE}, omit -now)",
+    "root key": (
+        f"First delete the tokens. Then: {_ROTATE_KEY} -now (before {_NOW_SINCE}, omit -now). "
+        f"Then remove the prepublished keys, or one becomes active: {_REMOVE_PREPUBLISHED}"
+    ),
     "variable": f"{_ROTATE_VALUE} Store it after rotating the root key.",
     "job": "Rotate the passwords and keys in these fields, if there are any. If the job should run, submit it again.",
     "node": "A node's secret is valid until the node is replaced and purged.",
@@ -207,11 +216,19 @@ def delete_command(accessor: str) -> str:
 
 def rotate_key_command(snapshot: Snapshot) -> str:
     """Return the command that rotates the root key at once. Empty if the cluster has no key."""
-    records = _root_key_records(snapshot).values()
-    # `-now` came with prepublished keys, which Nomad Enterprise also has in older releases. So the version can't tell.
-    if any("PublishTime" in dict(split_map(record)) for record in records):
+    if _prepublishes_keys(snapshot):  # `-now` came with that
         return f"{_ROTATE_KEY} -now"
-    return _ROTATE_KEY if records else ""
+    return _ROTATE_KEY if _root_key_records(snapshot) else ""
+
+
+def remove_prepublished_command(snapshot: Snapshot) -> str:
+    """Return the command that has to follow a rotation. Empty if the cluster's release prepublishes no keys."""
+    return _REMOVE_PREPUBLISHED if _prepublishes_keys(snapshot) else ""
+
+
+def _prepublishes_keys(snapshot: Snapshot) -> bool:
+    # Nomad Enterprise also does so in older releases, so the version can't tell.
+    return any("PublishTime" in dict(split_map(record)) for record in _root_key_records(snapshot).values())
 
 
 def _root_key_records(snapshot: Snapshot) -> dict[Key, Buffer]:
@@ -232,7 +249,7 @@ def _root_key(key_id: str, command: str, why: str) -> Secret:
         why=why,
         how=_HOW["root key"],
         label=key_id[:8],
-        instruction="First delete the tokens. Then rotate the root key.",
+        instruction="First delete the tokens. Then rotate the root key, and remove each prepublished key.",
         command=command,
     )
 

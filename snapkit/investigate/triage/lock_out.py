@@ -9,7 +9,7 @@ import shlex
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from snapkit.analysis.access.rotation import delete_command, rotate_key_command
+from snapkit.analysis.access.rotation import delete_command, remove_prepublished_command, rotate_key_command
 from snapkit.snapshot import Snapshot
 
 TOKEN_FILE = "incident-token.txt"
@@ -38,6 +38,7 @@ class RotationStep(NamedTuple):
     command: str = ""  # ready to paste
     forms: Sequence[str] = ()  # commands for objects that a person chooses. A shell rejects an unset placeholder
     rows: Sequence[RotationRow] = ()  # its objects
+    next_command: str = ""  # follows `command`. Scripts run that one without a shell, so it can't have both
 
 
 def _switch_token(name: str) -> str:
@@ -61,10 +62,16 @@ def _after_evidence(command: str) -> str:
 
 
 def unless_in_use(accessor: str) -> str:
-    """Return the command that deletes a token, unless the shell uses it."""
+    """Return the command that deletes a token, unless the shell uses it.
+
+    Scripts select deletions by their first words. So it begins with one that only asks for help, and succeeds.
+    Without a shell, nothing can tell which token is in use, so the command must fail. That is why `-h>` has no space:
+    Nomad then gets an unknown option.
+    """
     skipped = shlex.quote(f"Skipped the token {accessor}: it is in use, and still works.")
     is_in_use = f'[ "$me" = {shlex.quote(accessor)} ]'
-    return f"{_FIND_OWN_TOKEN} && if {is_in_use}; then echo {skipped} >&2; else {delete_command(accessor)}; fi"
+    guarded = f"{_FIND_OWN_TOKEN} && if {is_in_use}; then echo {skipped} >&2; else {delete_command(accessor)}; fi"
+    return f"nomad acl token delete -h>/dev/null 2>&1 && {guarded}"
 
 
 _FIND_OWN_TOKEN = "me=$(nomad acl token self | awk '/^Accessor ID/ {print $4}' | grep .)"
@@ -114,9 +121,10 @@ _SWEEP_AGAIN = RotationStep(
 )
 _END_IDENTITIES = RotationStep(
     "End the copied workload identities",
-    "A copy works until its allocation ends, even after a new root key and a restart in place. So reschedule each "
-    "service and system job, once its deployment has ended. Let batch and sysbatch jobs finish: a stop repeats or "
-    "abandons their work.",
+    "Rotate the root key, and remove each prepublished key, which would become active later. A copy of an identity "
+    "works until its allocation ends, even after a new root key and a restart in place. So reschedule each service "
+    "and system job, once its deployment has ended. Let batch and sysbatch jobs finish: a stop repeats or abandons "
+    "their work.",
     forms=('nomad job restart -yes -on-error=fail -reschedule -namespace="${NAMESPACE:?}" "${JOB:?}"',),
 )
 _RECOVER_TOKENS = RotationStep(
@@ -142,9 +150,8 @@ def lock_out_steps(rows: Sequence[RotationRow], last: Snapshot | None, *, has_ac
     """Return the steps in order. `rows` are the tokens, the other ACL objects and the root keys."""
     tokens = [row for row in rows if row.kind == "token"]
     keys = [row for row in rows if row.kind == "root key"]
-    keys[1:] = [key._replace(command="") for key in keys[1:]]  # One rotation replaces all of them.
     others = [row for row in rows if row.kind not in ("token", "root key")]
-    end_identities = _END_IDENTITIES._replace(command="" if last is None else rotate_key_command(last), rows=keys)
+    end_identities = _end_identities(keys, last)
     if not has_acls:
         return [_RESTRICT, _SAVE_EVIDENCE, _STOP_JOBS._replace(rows=[*tokens, *others]), _ENABLE_ACLS, end_identities]
     return [
@@ -157,3 +164,14 @@ def lock_out_steps(rows: Sequence[RotationRow], last: Snapshot | None, *, has_ac
         end_identities,
         _RECOVER_TOKENS,
     ]
+
+
+def _end_identities(keys: Sequence[RotationRow], last: Snapshot | None) -> RotationStep:
+    """Return the step with the root keys. The first has the rotation, and the second the removal that follows it."""
+    if last is None:
+        return _END_IDENTITIES
+    removal = remove_prepublished_command(last)
+    rows = list(keys[:1])
+    rows += [key._replace(command=removal) for key in keys[1:2]]
+    rows += [key._replace(command="") for key in keys[2:]]
+    return _END_IDENTITIES._replace(command=rotate_key_command(last), next_command=removal, rows=rows)

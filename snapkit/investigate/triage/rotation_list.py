@@ -58,7 +58,8 @@ def rotation_list(
 
     To lock out, use the runbook lost-token. If a script runs the column Command in one shell, it replaces all tokens,
     and appends its new one to `incident-token.txt`. With a process for each command, it deletes only the listed
-    tokens, and keeps its own. A skipped command says so on standard error.
+    tokens, and keeps its own. A skipped command says so on standard error. The deletion of a management token needs a
+    shell: without one, it fails, and deletes nothing.
 
     The column Step has four values:
 
@@ -165,8 +166,9 @@ def _is_access(row: RotationRow) -> bool:
 def _lock_out_rows(step: RotationStep) -> list[RotationRow]:
     """Return the row of a step with those of its objects, so that the column Command can be run from top to bottom."""
     own_commands = {row.command for row in step.rows if row.command}
-    how = "\n".join(filter(None, (step.text, step.command, *step.forms)))
-    command = "" if step.command in own_commands else step.command
+    commands = [command for command in (step.command, step.next_command) if command]
+    how = "\n".join([step.text, *commands, *step.forms])
+    command = " && ".join(command for command in commands if command not in own_commands)
     row = RotationRow("lock out", "cluster", step.title, "", "", "", how, step.text, command, step.title)
     return [*step.rows, row] if own_commands else [row, *step.rows]
 
