@@ -11,6 +11,7 @@ from snapkit.investigate.report.evidence_files import EvidenceFile
 from snapkit.investigate.report.facts import Incident, JobFacts
 from snapkit.investigate.report.flagged_jobs import flagged_jobs
 from snapkit.investigate.report.headline import MAX_CLAUSE, how_ended, named_jobs
+from snapkit.investigate.report.later_lock_out import later_lock_out
 from snapkit.investigate.triage.display import MAX_OPEN
 from snapkit.investigate.triage.findings import TriageFinding
 from snapkit.investigate.triage.questions import questions
@@ -105,7 +106,9 @@ def _for_findings(incident: Incident) -> str:
         sentences.append(sentence)
         covered.update(of_question)
     remedies = _for_flagged_jobs(incident, covered)
-    if incident.urgent:
+    if lock_out := later_lock_out(incident):
+        sentences.append(lock_out)
+    elif incident.urgent:
         remedies.insert(
             0, "lock out with the runbook lost-token" if incident.has_tokens else "restrict access to the API"
         )

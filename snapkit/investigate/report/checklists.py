@@ -10,6 +10,7 @@ from snapkit._internal.display.incident_picture import capitalized
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit.investigate.report.evidence_files import EvidenceFile
 from snapkit.investigate.report.facts import Incident, JobFacts
+from snapkit.investigate.report.later_lock_out import later_lock_out
 from snapkit.investigate.report.ways_in import LockOut, differing_objects, other_ways_in
 from snapkit.investigate.triage.links import exposure_lines
 
@@ -106,6 +107,9 @@ def _inquiries(incident: Incident, limit: int | None) -> list[ChecklistItem]:
 def _lock_out(incident: Incident, files: Sequence[EvidenceFile], lock_out: LockOut, limit: int | None) -> Checklist:
     """Return the pointer to the runbook, and the objects to decide on."""
     steps = [_USE_RUNBOOK if incident.has_tokens else _WITHOUT_ACLS]
+    if earlier := later_lock_out(incident):
+        text = f"{earlier} If so, the runbook lost-token checks it. If not, lock out with that runbook."
+        steps = [ChecklistItem("Check the lock-out that came after the urgent findings", text)]
     if lock_out.problem:
         steps.append(ChecklistItem("The list of objects is missing", lock_out.problem))
     if differences := list(differing_objects(incident, lock_out)):

@@ -9,14 +9,19 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, cached_property
+from heapq import merge
 from typing import TYPE_CHECKING
 
 from snapkit._internal.display.text import told_apart
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import EMPTY_MAP, Buffer, pick, text_field
+from snapkit._internal.time_units import SECOND
+from snapkit.analysis.access.lock_out_tokens import newest_lock_out, tokens_of
 from snapkit.analysis.actions import BY_NOMAD, SAME_CONTENT, Action, find_actions, mask_of, name_of, names_of_tokens
+from snapkit.analysis.actions.restores import restorations
+from snapkit.analysis.actions.selection import ALL
 from snapkit.analysis.records.excerpts import Excerpt
-from snapkit.analysis.records.packed import Key, json_of
+from snapkit.analysis.records.packed import Key, index_of, json_of, time_of
 from snapkit.investigate.triage.changed_values import is_tuning
 from snapkit.investigate.triage.routines import Routines
 from snapkit.snapshot import Snapshot
@@ -24,6 +29,8 @@ from snapkit.snapshot.keyring import VariableReader
 
 if TYPE_CHECKING:
     from snapkit.analysis.log import Log
+
+_ACCESS_TABLES = ("acl_tokens", "acl_policies", "acl_roles", "acl_auth_methods", "acl_binding_rules")
 
 
 class ClusterActions:
@@ -46,8 +53,12 @@ class ClusterActions:
         if reveal:
             revealed = find_actions(snapshots, log, routine=True, reveal=True)
             self._revealed = {each: same.detail for each, same in zip(self.all_actions, revealed, strict=True)}
+        #: What restores have set back or brought back. Without these, such an object would seem deleted or repaired.
+        self.restorations = self._find_restorations()
         #: User actions, in order, including those up to the baseline.
         self.user_actions = list(self._find_user_actions())
+        if revived := list(self._find_revived_access()):
+            self.user_actions = list(merge(self.user_actions, revived, key=lambda action: action.latest_index))
         #: User actions after the baseline, in order.
         self.actions = list(filter(self.is_recent, self.user_actions))
 
@@ -64,6 +75,24 @@ class ClusterActions:
                 )
             elif action.action not in BY_NOMAD and not action.is_routine:
                 yield action
+
+    def _find_restorations(self) -> list[Action]:
+        if not any(action.action == Verb.RESTORED for action in self.all_actions):
+            return []
+        tables = (*_ACCESS_TABLES, "jobs", "variables")
+        actions = [action for table in tables for action in restorations(self.snapshots, table, ALL)]
+        return sorted(actions, key=lambda action: action.latest_index)
+
+    def _find_revived_access(self) -> Iterator[Action]:
+        """Yield the ACL objects that a restore has returned to their state before a lock-out."""
+        by_index = {snapshot.meta.index or 0: snapshot for snapshot in self.snapshots}
+        lock_out_in = cache(lambda index: newest_lock_out(tokens_of(by_index[index])))
+        for action in self.restorations:
+            if action.table not in _ACCESS_TABLES or _has_expired(action, by_index.get(action.between[1])):
+                continue
+            lock_out = lock_out_in(action.between[0])
+            if lock_out is not None and index_of(action.after) < lock_out.created_at:
+                yield replace(action, detail=f'as it was before the token "{lock_out.name}" was created')
 
     def _may_hide_a_change(self, action: Action) -> bool:
         """Whether a variable that was rewritten with the same items may have had different items in between.
@@ -134,7 +163,13 @@ class ClusterActions:
     def deletion_after(self, action: Action, table: str, key: Key) -> Action | None:
         """Return the action that deleted an object after another action; None if there is none."""
         deletion = self.deletions.get((table, key))
-        return deletion if deletion and deletion.latest_index > action.latest_index else None
+        if deletion is None or deletion.latest_index <= action.latest_index:
+            return None
+        return None if self._restored_at.get((table, key), 0) > deletion.latest_index else deletion
+
+    @cached_property
+    def _restored_at(self) -> Mapping[tuple[str, Key], int]:
+        return {(each.table, each.key): each.latest_index for each in self.restorations}
 
     @cached_property
     def recreations(self) -> Mapping[Action, Action]:
@@ -178,6 +213,13 @@ class ClusterActions:
         routine = Routines((action.accessor, action.between[0]) for action in self.actions)
         unused = {str(key[0]) for key in self.snapshots[0].records("acl_tokens")} & self.management - active
         return {accessor for accessor in unused if accessor not in routine}
+
+
+def _has_expired(action: Action, snapshot: Snapshot | None) -> bool:
+    """Whether the object of an action is a token that has expired at the time of a snapshot."""
+    expires = time_of(pick(action.after or EMPTY_MAP, {"ExpirationTime": None}), "ExpirationTime")
+    taken = snapshot.meta.taken if snapshot is not None else None
+    return expires is not None and taken is not None and expires <= taken.timestamp() * SECOND
 
 
 def purpose_of_rule(action: Action) -> str:

@@ -46,6 +46,10 @@ class DecidingValues:
             return self._dispatch(action, action.after)
         if action.action == Verb.REGISTERED and action.before is not None:
             return self._version(action, action.before, action.after)
+        if action.action == Verb.RESTORED:
+            is_policy = action.table == "acl_policies"
+            grant = capabilities_of(action.after, explain_acl) if is_policy else self.grant(action)
+            return "; ".join(filter(None, (grant, detail)))
         if action.action not in _WRITES:
             return detail
         if action.table == "variables" and self._cluster.mask is not None:

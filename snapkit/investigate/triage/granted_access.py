@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import cache, cached_property
 from typing import Any
 
+from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import entries, maps
 from snapkit.analysis.access.acl import ANONYMOUS, matches
 from snapkit.analysis.actions import Action
@@ -60,15 +61,27 @@ class GrantedAccess:
         return [use for use in uses if use.latest_index > grant.limits[0]]
 
     def _of_new_logins(self, grant: Action, rules: Sequence[Mapping[str, Any]]) -> Sequence[Action]:
-        """Return the logins that fit a rule, and were not seen before it, with their writes."""
+        """Return the logins that fit a rule while it existed, and were not seen before it, with their writes."""
         uses = []
         for accessor, token in self._tokens.items():
-            if accessor not in self._logins or not any(self._fits(token, rule) for rule in rules):
+            login = self._cluster.created.get(("acl_tokens", (accessor,)))
+            if login is None or accessor not in self._logins:
+                continue
+            if not any(self._fits(token, rule) and not self._may_be_deleted(rule, grant, login) for rule in rules):
                 continue
             first = self._cluster.created.get(("acl_tokens", (self._logins.first_like(accessor),)))
             if first is not None and first.latest_index > grant.limits[0]:
                 uses += [first, *self._by_author.get(accessor, ())]
         return uses
+
+    def _may_be_deleted(self, rule: Mapping[str, Any], grant: Action, login: Action) -> bool:
+        """Whether a rule may have been gone at a login. The deletion of an auth method also deletes its rules."""
+        for table, name in (("acl_binding_rules", rule.get("ID")), ("acl_auth_methods", rule.get("AuthMethod"))):
+            for action in self._cluster.history.get((table, (str(name),)), ()):
+                is_earlier_method = table == "acl_auth_methods" and action.latest_index <= grant.latest_index
+                if action.action == Verb.DELETED and not is_earlier_method and action.limits[0] < login.latest_index:
+                    return True
+        return False
 
     def _fits(self, token: TokenProfile, rule: Mapping[str, Any]) -> bool:
         if rule.get("BindType") == "management":

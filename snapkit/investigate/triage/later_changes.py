@@ -43,6 +43,8 @@ class Outcomes:
         for action in cluster.all_actions:
             if action.action in _LASTING or action.action in _REMOVALS:
                 self._writes[action.table, action.key].append(action)
+        for action in cluster.restorations:
+            self._writes[action.table, action.key].append(action)
         for writes in self._writes.values():
             writes.sort(key=lambda write: write.latest_index)
 

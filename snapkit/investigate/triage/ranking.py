@@ -25,9 +25,11 @@ from snapkit.investigate.triage.findings import ExaminedSnapshot, TriageFinding
 from snapkit.investigate.triage.lines import Relation
 from snapkit.investigate.triage.links import linked
 from snapkit.investigate.triage.listing import ListWriter
+from snapkit.investigate.triage.logins import token_profile
 from snapkit.investigate.triage.matching import find_matches
 from snapkit.investigate.triage.next_steps import find_holders
 from snapkit.investigate.triage.result import Triage
+from snapkit.investigate.triage.returned_objects import lower_returns
 from snapkit.investigate.triage.routines import RECURRING
 from snapkit.investigate.triage.rule_files import FactFinder, Rule, load_rules
 from snapkit.investigate.triage.scoring import (
@@ -98,7 +100,8 @@ def _examine(cluster: ClusterActions, source: str, rules: Sequence[Rule]) -> Tri
     matches = find_matches(finder, earlier, [rule for rule in usable if not rule.needs_baseline])
     matches += find_matches(finder, cluster.actions, usable)
     exposures = Exposures(finder)
-    matches = discounted(list(map(exposures.as_of_last_snapshot, matches)), cluster)
+    matches = lower_returns(list(map(exposures.as_of_last_snapshot, matches)), cluster)
+    matches = discounted(matches, cluster)
     texts = ActionTexts(finder, matches)
     ranked = list(_findings(finder, matches, texts, exposures))
     findings = linked([finding for finding, _ in ranked], finder.jobs)
@@ -183,6 +186,9 @@ def _change(action: Action, cluster: ClusterActions) -> Hashable:
     """Return the changes of an action, without the fields that identify its object."""
     if action.after is None or action.action in (Verb.STOPPED, Verb.ADDED, Verb.FORCED_RUN):
         return action.counts
+    if action.action == Verb.RESTORED and action.table == "acl_tokens":  # A restore can bring back hundreds.
+        token = token_profile(action.after)
+        return token.type, token.expires
     if action.table == "variables":
         was, now = cluster.items(action.before), cluster.items(action.after)
         return frozenset(was.items() ^ now.items()) or action.key

@@ -28,6 +28,11 @@ def gone(write):
     return write._replace(deletes=True)
 
 
+def restore(position):
+    """Return the step that restores an earlier snapshot of the series."""
+    return Write("", position)
+
+
 def job(name="web", *, by="ci", group="g", sh="", config=None, task=None, more_tasks=(), source="", **fields):
     """Return a job with one task. `sh` is its shell command, and `source` its job file."""
     options = {"image": "nginx:1.27"} | ({"command": "sh", "args": ["-c", sh]} if sh else {}) | (config or {})
@@ -117,12 +122,16 @@ def snapshots(*steps):
 
     The cluster starts with the unused management token `root`, and the client token `ci`, which registered a job.
     """
-    state, archives, index = {}, [], 0
+    state, states, archives, index = {}, [], [], 0
     start = [token("root"), last_write("acl_token_bootstrap", -1), token("ci", "deploy"), _root_key(), job("base")]
     for step in steps:
         for write in [*([] if archives else start), *(step if isinstance(step, list) else [step])]:
             index += 1
-            _apply(state, write, index)
+            if write.table:
+                _apply(state, write, index)
+            else:
+                state = dict(states[write.record])
+        states.append(dict(state))
         index += 1
         content = forge.state(*(samples.records(table, record) for (table, *_), record in state.items()))
         identity = f"2-{index}-{(samples.SECONDS + index) * 1000}"

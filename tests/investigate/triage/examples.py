@@ -20,6 +20,7 @@ from tests.investigate.triage.builders import (
     periodic,
     policy,
     put,
+    restore,
     role,
     scaled,
     secret_of,
@@ -305,6 +306,15 @@ EXAMPLES = {
     ),
     "job-waits-for-date": (script("[ $(date +%m%d) -eq 1231 ] && run"), script("echo $(date +%m%d)")),
     "job-waits-for-day": (new_cron("0 3 1 2 *"), new_cron("0 3 1 * *")),
+    "lock-out-undone": (
+        (
+            "a restore brings back a token that a lock-out deleted",
+            [],
+            [token("lock", Name="lock-out 0a1b2c3d (done)"), gone(token("ci"))],
+            restore(0),
+        ),
+        ("it brings back one that somebody else deleted", [], [token("new"), gone(token("ci"))], restore(0)),
+    ),
     "login-grants-management": (
         ("bind type `management`", [], binding("management")),
         ("bind type `role`", [], binding("role")),
