@@ -265,7 +265,7 @@ def _recover_live(
         planned = prepare_recovery(client, snapshot, requested, dry_run=True, **options)
         _show(planned, json_, reveal)
         _warn(planned.warning)
-        shown_warning = planned.warning
+        shown_warning = planned._sticky_warning
         if dry_run:
             if set(planned.steps["Action"]) & {"keep", "blocked"}:
                 sys.exit(1)
@@ -274,15 +274,17 @@ def _recover_live(
         region = f" to region {client.region}" if client.region else ""
         _require_confirmation(client, prompt(f"Type the cluster's address or ID to write this{region}"))
     recovery = prepare_recovery(client, snapshot, requested, dry_run=False, **options)
-    if recovery.warning != shown_warning:
-        _warn(recovery.warning)
+    if recovery._sticky_warning != shown_warning:
+        _warn(recovery._sticky_warning)
     try:
         write_recovery(client, snapshot, recovery)
     except RecoverError as error:
         if error.recovery is not None and _has_written(error.recovery):
             _show(error.recovery, json_, reveal)  # the only chance to see the secrets of new tokens
+            _warn(error.recovery._lock_out_warning)
         raise
     _show(recovery, json_, reveal)
+    _warn(recovery._lock_out_warning)
 
 
 def _warn(warning: str) -> None:

@@ -93,6 +93,8 @@ def prompt_for_restore(
     if is_saved:
         echo(f"This replaces the whole state of {client.address}, ACL tokens included.", err=True)
         echo(screen.data_loss or screen.decision, err=True)
+        if screen.lock_out:
+            echo(screen.lock_out, err=True)
     else:
         file = StickyScript.of_restore(planned, journal).write() if screen.commands else None
         echo(*screen.lines(file=file, all_commands=True, width=_width_of(sys.stderr)), err=True)

@@ -40,6 +40,7 @@ from snapkit.restore.outcome.restart_offer import (
     safe_to_restart,
 )
 from snapkit.restore.outcome.result import Outcome
+from snapkit.restore.planning.lock_outs import HAS_UNDONE
 from snapkit.restore.planning.plan import ConfirmationError, RestoreError
 from snapkit.restore.screens.outcome_screen import outcome_screen
 from snapkit.restore.screens.plan_screen import has_unknown_clients
@@ -49,6 +50,7 @@ from snapkit.restore.state.after_restore import BLOCKED, Checked, blocked_findin
 from snapkit.restore.state.removed_allocations import RemovedAllocations
 from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.state_check import compare_named_servers, compare_state, journal_details
+from snapkit.restore.state.undone_lock_out import undone_lock_out
 from snapkit.restore.sticky.save_check import require_no_move
 from snapkit.restore.sticky.saved_data import waiting_for_data
 from snapkit.restore.sticky.tracking import check_disks, prepare_hand_over, retire_lists
@@ -415,6 +417,7 @@ def finish(replacement: Replacement, checked: Checked) -> Outcome:
     steps = []
     if _has_expected_state(checked):
         checked = check_disks(replacement, checked)
+        checked = checked.with_findings(undone_lock_out(replacement), instead_of=[HAS_UNDONE])
         steps = next_steps(replacement, checked)
         retire_lists(replacement, checked, has_steps=bool(steps))
     step = f"{replacement.prefix}check"

@@ -7,6 +7,7 @@ actions and results.
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, suppress
@@ -35,6 +36,7 @@ from snapkit.restore.objects.comparison import differences, hidden_secrets
 from snapkit.restore.objects.job_notes import note_lost_tags, note_variables, note_versions, note_volumes
 from snapkit.restore.objects.live_objects import find_live, is_live, plan_job, write
 from snapkit.restore.objects.recovery_result import RecoverError, Recovery, SharedNote, Step, joined
+from snapkit.restore.objects.revived_access import note_lock_out
 from snapkit.restore.objects.selection import Omitted, TableAndKey, matching, omitted_by, reasons_to_omit
 from snapkit.restore.objects.sources import note_copy
 from snapkit.restore.objects.sticky_jobs import note_sticky_disks
@@ -55,6 +57,7 @@ def recover(
     dry_run: bool = False,
     overwrite: bool = False,
     identity: Identity | None = None,
+    folder: str | os.PathLike[str] | None = None,
     **options: Unpack[ObjectOptions],
 ) -> Recovery:
     """Recover individual objects from a snapshot into a live cluster.
@@ -65,7 +68,8 @@ def recover(
         snapkit.recover(client, "backup.snap", ["jobs/shop/web"], dry_run=True)
 
     Omit `dry_run` to write. An object that still exists, and differs, needs `overwrite`. Before you replace
-    jobs, read `Recovery.warning` of a dry run: it names those whose sticky disks can lose their data.
+    jobs, read `Recovery.warning` of a dry run: it names those whose sticky disks can lose their data. It also names
+    the objects that bring back access or secrets from before a lock-out.
 
     It compares all objects with the live ones first, and writes nothing if one of them needs `overwrite`. Dependencies
     are written first. After each write, the object is read again: it is an error if it is absent, or has lost a
@@ -86,6 +90,7 @@ def recover(
         dry_run: Write nothing. The server plans the jobs.
         overwrite: Replace live objects that differ.
         identity: The age identity that decrypts the snapshot.
+        folder: The work directory of a lock-out, unless it is a default one. Default: the working directory.
         options: See `ObjectOptions`.
 
     Raises:
@@ -97,7 +102,9 @@ def recover(
     with ExitStack() as stack:
         snapshot = enter_snapshot(stack, src, identity=identity)
         objects = [objects] if isinstance(objects, str) else list(objects)
-        recovery = prepare_recovery(client, snapshot, objects, dry_run=dry_run, overwrite=overwrite, **options)
+        recovery = prepare_recovery(
+            client, snapshot, objects, dry_run=dry_run, overwrite=overwrite, folder=folder, **options
+        )
         if not dry_run:
             write_recovery(client, snapshot, recovery)
         return recovery
@@ -111,6 +118,7 @@ def prepare_recovery(
     *,
     dry_run: bool,
     overwrite: bool,
+    folder: str | os.PathLike[str] | None = None,
     **options: Unpack[ObjectOptions],
 ) -> Recovery:
     """Do the part of `recover()` that writes nothing, so that a front end can show the warning first."""
@@ -123,6 +131,7 @@ def prepare_recovery(
     note_variables(client, steps)
     note_volumes(client, steps)
     note_sticky_disks(client, steps)
+    note_lock_out(client, snapshot, steps, folder or ".")
     note_copy(snapshot, steps, dry_run=dry_run)
     steps += map(_omitted_step, omitted)
     if dry_run:

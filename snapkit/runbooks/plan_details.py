@@ -15,6 +15,8 @@ from snapkit.runbooks.verdict import Code, Detail, Table
 
 def screen_details(screen: PlanScreen, commands_file: Path | None) -> Iterator[Detail]:
     """Yield all but the title and the decision. Without a file, the commands are shown."""
+    if screen.lock_out:
+        yield screen.lock_out
     yield from _details([*screen.errors, *screen.preface, *screen.losses])
     yield Table("Jobs", screen.table.columns, screen.table.rows, always_open=True)
     yield from _details(screen.rest)

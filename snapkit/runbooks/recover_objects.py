@@ -139,7 +139,13 @@ class RecoverObjects(Runbook):
         with self.open_backup() as backup:
             try:
                 return recover(
-                    self.client, backup, objects, dry_run=dry_run, overwrite=self._overwrite, keystore=self.keystore
+                    self.client,
+                    backup,
+                    objects,
+                    dry_run=dry_run,
+                    overwrite=self._overwrite,
+                    keystore=self.keystore,
+                    folder=self.work,
                 )
             except NotInSnapshotError as error:
                 problem = str(SnapshotError(error.message, error.place))
@@ -224,10 +230,20 @@ class RecoverObjects(Runbook):
             new_tokens = Table(new_tokens.title, ("Name",), [row[:1] for row in rows])
         if rows:
             todo.append(f"Give the new secrets of {counted(len(rows), 'token')} to their owners.")
-        if result.warning:
+        if result._lock_out_warning:
+            todo.append(result._lock_out_warning)
+        if result._sticky_warning:
             todo.append("Check that the jobs with sticky disks still have their data.")
         outcome = f"Recovered from the backup of {format_time(self.chosen.time)} UTC: {names}."
-        return self.ok(f"{result.summary}.", self._record_writes(result), new_tokens, outcome=outcome, todo=todo)
+        return self.ok(
+            f"{result.summary}.",
+            result._lock_out_warning,
+            self._record_writes(result),
+            new_tokens,
+            warn=result._lock_out_warning,
+            outcome=outcome,
+            todo=todo,
+        )
 
     def _deploy_again(self, dry_run: Recovery) -> list[str]:
         """Return the reminder for the jobs that this run, or an earlier one, takes back to the backup."""

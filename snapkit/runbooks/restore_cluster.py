@@ -291,6 +291,7 @@ class RestoreCluster(RestoreSteps):
         sentences += [screen.decision, screen.data_loss]
         if has_unknown_clients(self.planned):
             sentences.append("The next cell may restart lost system jobs and replicated services.")
+        sentences.append(screen.lock_out)
         return " ".join(filter(None, sentences))
 
     def _note_replacement(self) -> str:

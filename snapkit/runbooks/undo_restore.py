@@ -119,13 +119,14 @@ class UndoRestore(RestoreSteps):
         self._change = f"This replaces its whole state with the one from before the restore. {text}"
         if deleted:
             self._change += f" It removes {listed(deleted, 5)}."
+        self._change = f"{self._change} {screen.lock_out}".strip()
         return self.ok(
             f"{origin} {text}",
             f"The journal is `{journal}`.",
             token_note,
             *screen_details(screen, file),
             effects_table(changes, collapsed=True),
-            warn=deleted or any(job.stopping or job.disconnected or job.disks for job in jobs),
+            warn=deleted or screen.lock_out or any(job.stopping or job.disconnected or job.disks for job in jobs),
         )
 
     def _note_replacement(self) -> str:

@@ -22,7 +22,15 @@ from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.options import Options
-from snapkit.restore.planning import key_checks, node_effects, preflight, preflight_inputs, replication, token_checks
+from snapkit.restore.planning import (
+    key_checks,
+    lock_outs,
+    node_effects,
+    preflight,
+    preflight_inputs,
+    replication,
+    token_checks,
+)
 from snapkit.restore.planning.impact import MANAGED, Effect
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, RegionServer
 from snapkit.restore.state import absent_clients, after_restore, client_status, state_check
@@ -97,6 +105,12 @@ def _tokens(opened):
         yield from token_checks.token_findings(
             inputs_of(token={"Type": kind, "AccessorID": "b", "SecretID": secret}, backup=backup)
         )
+
+
+@example("preflight", "lock-out")
+def _lock_out(opened):
+    token = {"AccessorID": "a", "Name": "lock-out 0a1b2c3d (done)", "CreateIndex": 10**9}
+    return lock_outs.lock_out_findings(opened({}), opened({"acl_tokens": [token]}), "/no/such/folder")
 
 
 @example("preflight", "key-missing key-in-keystore key-on-disk key-external")
@@ -245,6 +259,11 @@ def _repaired_jobs(opened):
     address = dict.fromkeys(("ID", "ServiceName", "Namespace", "JobID", "AllocID", "NodeID", "Address", "Port"), "x")
     refusing = failing(ServerError("The server returned 400.", status=400))
     yield from address_findings(delete_addresses(refusing, mock.MagicMock(), [address]))
+
+
+@example("check", "lock-out")
+def _undone_lock_out(_):
+    return [lock_outs.undone_finding()]
 
 
 @example("check", "job-data")

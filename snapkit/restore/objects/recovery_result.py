@@ -75,6 +75,7 @@ class Step:
     differs: bool = False  #: Whether it was written, but the live object has lost a value
     _shared: tuple[SharedNote, ...] = ()
     _risks_sticky_data: bool = False
+    _lock_out: str = ""  # the evidence of a lock-out, if the object has access or secrets from before that
 
     def _shared_notes(self) -> list[SharedNote]:
         return [shared for shared in (*self._shared, _NO_JOB_FILE) if shared.text in self.note]
@@ -160,7 +161,21 @@ class Recovery:
 
     @property
     def warning(self) -> str:
-        """A warning that names each job whose sticky data the recovery can lose. Empty if there is none."""
+        """The warnings about sticky data that can be lost, and about access from before a lock-out. May be empty."""
+        return f"{self._sticky_warning} {self._lock_out_warning}".strip()
+
+    @property
+    def _lock_out_warning(self) -> str:
+        steps = [step for step in self._steps if step._lock_out and step.action != "blocked"]
+        steps = [step for step in steps if step.result not in ("failed", "not tried")]
+        if not steps:
+            return ""
+        risk = f"This recovery brings back access or secrets from BEFORE A LOCK-OUT: {_names(steps)}."
+        advice = "The intruder may have planted or copied these objects. Review each grant, and rotate each secret."
+        return plain_line(f"{risk} {steps[0]._lock_out} {advice}")
+
+    @property
+    def _sticky_warning(self) -> str:
         at_risk = [step for step in self._steps if step._risks_sticky_data and step.action != "blocked"]
         if not at_risk:
             return ""

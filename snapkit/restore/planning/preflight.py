@@ -27,6 +27,7 @@ from snapkit.restore.options import Options, PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, VOLUME_MESSAGES, ChangeKind, Effect, effects
 from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.key_checks import key_findings
+from snapkit.restore.planning.lock_outs import lock_out_findings
 from snapkit.restore.planning.node_effects import has_ready_clients, job_effects, sticky_host_volumes
 from snapkit.restore.planning.node_findings import node_findings
 from snapkit.restore.planning.preflight_inputs import NO_ACLS, PreflightInputs, collect_inputs, release, settings_text
@@ -86,6 +87,7 @@ def run_checks(inputs: PreflightInputs, predicted: Predicted | None = None) -> R
         jobs = backup.table("jobs", ["Region", "Stop"])
         findings += [*key_findings(inputs, backup), *_region(inputs, jobs), *federation_findings(inputs)]
         findings += [*_periodic(backup, jobs, inputs.now), *sticky_host_volumes(backup)]
+        findings += lock_out_findings(backup, live, options.folder)
         if live is not None:
             findings += [*_recovery_point(inputs, live, backup), *_clients(inputs, live, backup)]
             findings += [*_watchers(live, backup), *_unsaved(inputs)]

@@ -37,6 +37,7 @@ class PlanScreen:
     decision: str
     data_loss: str  # for a prompt: sentences that name the jobs whose sticky data is at risk
     unsaved_disks: frozenset[str]  # the allocations whose loss it names
+    lock_out: str = ""  # the warning that it undoes a lock-out. It comes last, beside the prompt
 
     def lines(self, *, file: Path | None = None, all_commands: bool = False, width: int = 0) -> list[str]:
         """Return the screen as text.
@@ -56,6 +57,7 @@ class PlanScreen:
             [*laid_out(self.warnings, width)],
             self._step_lines(file, all_commands, width),
             [*laid_out([*self.alternative, Line(self.decision)], width)],
+            [*laid_out([Line(self.lock_out, "warning")] if self.lock_out else [], width)],
         ]
         lines = []
         for paragraph in filter(None, paragraphs):

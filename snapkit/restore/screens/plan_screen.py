@@ -14,6 +14,7 @@ from snapkit.errors import as_sentence
 from snapkit.findings import COPY
 from snapkit.restore.planning.impact import Effect
 from snapkit.restore.planning.job_effect import JobEffect, unsaved_allocations
+from snapkit.restore.planning.lock_outs import warning_text
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.node_findings import NEW_SERVERS
 from snapkit.restore.planning.plan_content import PlanContent, location_of
@@ -91,6 +92,7 @@ def plan_screen(
         decision=f"Blocked by {counted(len(blocking), 'error')}." if blocking else f"Plan: {_decision(plan)}",
         data_loss=_data_loss(plan.jobs) if plan.jobs else _data_loss_of_findings(plan),
         unsaved_disks=unsaved_allocations(plan.jobs),
+        lock_out=warning_text(plan.report.finding_list),
     )
 
 
@@ -101,6 +103,7 @@ def rollback_screen(
     effects: Sequence[Effect],
     jobs: Sequence[JobEffect],
     script: Sequence[str] = (),
+    lock_out: str = "",
 ) -> PlanScreen:
     """Return the screen for the rollback of a plan's restore. The effects are those of the rollback."""
     table = job_table(jobs)
@@ -129,6 +132,7 @@ def rollback_screen(
         decision=f"Rollback: {_consequences(jobs, effects)}",
         data_loss=_data_loss(jobs),
         unsaved_disks=unsaved_allocations(jobs),
+        lock_out=lock_out,
     )
 
 

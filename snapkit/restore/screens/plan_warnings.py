@@ -14,6 +14,7 @@ from snapkit.findings import MORE_FINDINGS, Finding
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.impact import MANAGED, PARTICIPLES, VOLUME_MESSAGES, Effect
 from snapkit.restore.planning.job_effect import JobEffect
+from snapkit.restore.planning.lock_outs import WOULD_UNDO
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.node_findings import JOB_CHECKS, NEW_SERVERS
 from snapkit.restore.screens.lines import Line
@@ -26,7 +27,12 @@ WATCHERS = "preflight.watchers"
 
 def not_shown(findings: Iterable[Finding], jobs: Sequence[JobEffect], effects: Iterable[Effect]) -> list[Finding]:
     """Return the warnings and the losses of data that neither the table nor `object_lines()` show."""
-    shown = {WATCHERS, NEW_SERVERS, *(MANAGED.get(effect.table) for effect in effects if effect.has_finding)}
+    shown = {
+        WATCHERS,
+        NEW_SERVERS,
+        WOULD_UNDO,
+        *(MANAGED.get(effect.table) for effect in effects if effect.has_finding),
+    }
     if jobs:  # Plans of earlier versions have only the findings.
         shown.update(JOB_CHECKS)
     remaining = []

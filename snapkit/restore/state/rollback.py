@@ -20,6 +20,7 @@ from snapkit.restore.journal import newest_restore, read
 from snapkit.restore.planning.confirmation import confirms_rollback
 from snapkit.restore.planning.impact import Effect, effects
 from snapkit.restore.planning.job_effect import JobEffect
+from snapkit.restore.planning.lock_outs import lock_out_findings, warning_text
 from snapkit.restore.planning.node_effects import client_names, job_effects
 from snapkit.restore.planning.plan import ConfirmationError, Plan, RestoreError, RollbackPrompt
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
@@ -172,8 +173,9 @@ def preview(client: Client, plan: Plan, journal: Path, safety: str, before: Snap
         changes = tuple(effects(live, before))
         jobs = job_effects(live, before, changes)
         script = StickyScript.of_rollback(safety, journal, client_names(live))
+        lock_out = warning_text(lock_out_findings(before, live, journal.parent))
     jobs = undo_effects(client, jobs, inherited_record(read(journal), before), before)
-    screen = rollback_screen(plan, client.address, before.meta.created, changes, jobs, script.lines())
+    screen = rollback_screen(plan, client.address, before.meta.created, changes, jobs, script.lines(), lock_out)
     return Preview(screen, script.write() if screen.commands else None, changes, jobs)
 
 
@@ -190,7 +192,7 @@ def _not_confirmed(replacement: Replacement, confirm: str | None, saved: Path) -
     except SnapshotError:
         sentences.append("Its effects are unknown, because the state of the cluster can't be read.")
     else:
-        sentences += [screen.decision, _about_newer_writes(run.plan, changes), screen.data_loss]
+        sentences += [screen.decision, _about_newer_writes(run.plan, changes), screen.data_loss, screen.lock_out]
         if screen.unsaved_disks:
             sentences.append(f"To save them, run `{replacement.sticky_script.command('save')}`.")
     sentences.append(f"The current state will be saved to {saved} first.")

@@ -1,0 +1,32 @@
+"""Tells whether a restore or a rollback has undone a lock-out, until somebody locks out again."""
+
+from __future__ import annotations
+
+from snapkit.findings import Finding
+from snapkit.restore.planning.lock_outs import (
+    WOULD_UNDO,
+    is_locked_out_again,
+    listed_tokens,
+    lock_out_findings,
+    undone_finding,
+)
+from snapkit.restore.state.replacement import Replacement
+
+
+def undone_lock_out(replacement: Replacement) -> list[Finding]:
+    """Return the warning for the outcome, if it applies."""
+    if not _has_undone(replacement):
+        return []
+    if is_locked_out_again(replacement.sent, listed_tokens(replacement.run.find_client())):
+        return []
+    return [undone_finding()]
+
+
+def _has_undone(replacement: Replacement) -> bool:
+    run = replacement.run
+    planned_checks = {finding.check for finding in run.plan.report.finding_list}
+    if not replacement.is_rollback and WOULD_UNDO in planned_checks:
+        return True
+    # A rollback has no plan, and a lock-out can be newer than a plan.
+    before = replacement.states.get("before")
+    return any(lock_out_findings(replacement.sent, before, run.journal.path.parent))
