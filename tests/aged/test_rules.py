@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -111,3 +112,10 @@ def test_a_keystore_may_have_the_copies_of_several_servers(tmp_path: Path) -> No
     assert not is_missing()
     assert keys_in(tmp_path) == {key.name.partition(".")[0]}
     assert snapkit.open(backup).unlock(tmp_path)["Items"].notna().all()
+
+
+@pytest.mark.parametrize(("release", "is_outdated"), [("0.9.0", True), ("0.10.0", False)])
+def test_fleet_verifies_a_backup_again_whose_stored_finding_may_be_false(release: str, is_outdated: bool) -> None:
+    [stored] = snapkit.Catalog(path_of("v1.8.4/monday")).refresh().mine
+    assert "refs.identity-key" in {finding.check for finding in stored.findings}
+    assert replace(stored, snapkit=release).has_outdated_verdict == is_outdated

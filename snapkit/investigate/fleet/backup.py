@@ -81,10 +81,12 @@ class Backup:
 
     @property
     def has_outdated_verdict(self) -> bool:
-        """Whether an older snapkit has judged a packed, GnuPG-encrypted or redacted file, which it got wrong."""
+        """Whether an older snapkit has judged something that it got wrong, such as a packed or redacted file."""
         checks = {finding.check for finding in self.findings}
         if self.verdict == "damaged" and self.snapkit.startswith(_BEFORE_BUNDLES) and checks & _OF_BUNDLES:
             return True
+        if "refs.identity-key" in checks and self.snapkit.startswith(_BEFORE_BUNDLES):
+            return True  # these releases also required the root keys of allocations that had ended
         return self.servers is None and not checks.isdisjoint(_REJUDGED)
 
     @property
