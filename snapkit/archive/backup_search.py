@@ -10,6 +10,9 @@ A file that the user names, or that a pattern matches, is a backup. In a directo
 | nothing, zeros or text, as after a failed save | if its name ends like `.snap`, `.snapshot` or `.snap.gz` |
 | anything else | if its name ends in `.snap` or `.snap.age` |
 
+A failed save can have any suffix. So the last two kinds are also backups if only a date or a number tells their path
+from that of a backup.
+
 `find_backups()` returns all of these, for those who verify files. `choose_backups()` leaves out the copies that snapkit
 wrote, for those who use a backup as the state of a cluster.
 """
@@ -25,13 +28,15 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
+from snapkit._internal.frozen_states import Save, outdated_paths
 from snapkit._internal.remedies import remedy
 from snapkit._internal.time_units import SECOND
 from snapkit.archive import age_encryption
+from snapkit.archive.bundle_search import search_bundle
 from snapkit.archive.copy_marks import SAFETY, kind_of_copy, safety_snapshots, without_copies
 from snapkit.archive.data_directory import find_data_directory
 from snapkit.archive.locations import BackupAccess, Location, is_named, list_files
-from snapkit.archive.model import BLOCK, created_time
+from snapkit.archive.model import BLOCK, created_milliseconds, created_time
 from snapkit.archive.other_files import foreign_encryption
 from snapkit.archive.raft_snapshots import newest_copy
 from snapkit.archive.sniffing import HEAD, Header, bytes_needed, sniff
@@ -40,7 +45,17 @@ from snapkit.errors import SnapshotError, SourceError, as_sentence
 PARALLEL_REQUESTS = 16
 MAX_LISTED = 3  # files in a message
 _SNAPSHOT_SUFFIX = re.compile(r"\.snap(shot)?(\.(gz|xz|zst|bz2|age))*$", re.IGNORECASE)
-_UNFINISHED = (".tmp", ".part", ".partial")  # Nomad, wget and rclone rename such a file when it is complete
+#: Nomad, browsers and other tools rename such a file when it is complete.
+_UNFINISHED = (
+    *(".tmp", ".temp", ".part", ".partial", ".filepart"),
+    *(".crdownload", ".download", ".opdownload", "_.gstmp", ".aria2"),
+)
+#: What differs between the paths of two runs of a script: numbers, except as in `host1`, and names of days and months.
+_DATE_OR_NUMBER = re.compile(
+    r"\d{4,}|(?<![a-z\d])\d+|(?<=\dt)\d+"
+    r"|(?<![a-z])(mon|tues?|wed(nes)?|thu(rs)?|fri|sat(ur)?|sun)(day)?(?![a-z])"
+    r"|(?<![a-z])(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(?![a-z])"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +87,8 @@ class Found:
         text = f"Passed over {count:,} other file{'s' if count > 1 else ''}: {_names(self.others)}."
         if unknown:
             text += f" Encrypted or unreadable: {_names(unknown)}."
+        if partly := [file for file in self.others if self.headers[file.path].is_partly_searched]:
+            text += f" Too large to search to the end: {_names(partly)}. To read such an archive, name it."
         if dumps := [file for file in self.others if self.headers[file.path].kind == "dump"]:
             text += (
                 f" Nomad can't restore the JSON dump of `nomad operator snapshot state` in {_names(dumps)}. "
@@ -96,6 +113,17 @@ class Found:
         """Return the paths of the backups that a journal names as a safety snapshot."""
         journals = [file for file in self.others if self.headers[file.path].kind == "journal"]
         return safety_snapshots(self.backups, journals)
+
+    def saves(self, files: Sequence[Location]) -> list[Save]:
+        """Return which state each file has, if its header shows that."""
+        saves = []
+        for file in files:
+            meta = self.headers[file.path].meta
+            time = created_milliseconds(str(meta.get("ID", "")))
+            servers = frozenset(str(server.get("ID")) for server in meta.get("Configuration", {}).get("Servers") or ())
+            if time and meta.get("Index"):
+                saves.append(Save(file.path, servers, time, meta["Index"], meta.get("Term")))
+        return saves
 
     def time_of(self, file: Location) -> datetime:
         """Return when a backup was taken. If its header is damaged, when the file was modified."""
@@ -134,7 +162,7 @@ def find_backups(
     recursive: bool = True,
     is_known: Callable[[Location], bool] = lambda file: False,
 ) -> Found:
-    """Return the backups in files, directories, patterns and URLs. Only the beginning of a file is read.
+    """Return the backups in files, directories, patterns and URLs. Except for archives, only a file's start is read.
 
     `is_known` tells which files are backups already, so that they need no request.
     """
@@ -142,6 +170,18 @@ def find_backups(
     undecided = [file for file in files if file.found_by != "name" and not is_known(file)]
     headers = read_headers(undecided)
     backups = {file.path for file in files if file.path not in headers or _is_backup(file, headers[file.path])}
+    usual = set(map(_shape, backups))
+    for file in undecided:
+        is_likely = not usual or _shape(file.path) in usual
+        if headers[file.path].is_partly_searched and is_likely:
+            headers[file.path] = search_bundle(
+                file, replace(headers[file.path], is_partly_searched=False), to_the_end=True
+            )
+    backups |= {file.path for file in undecided if _is_backup(file, headers[file.path])}
+    shapes = {_shape(path) for path in backups if path not in headers or headers[path].kind == "nomad"}
+    backups |= {
+        file.path for file in undecided if _shape(file.path) in shapes and _may_be_failed(file, headers[file.path])
+    }
     if not backups:
         backups = {path for path, header in headers.items() if header.kind == "opaque"}
     return Found(
@@ -156,7 +196,10 @@ class _Candidate(NamedTuple):
 
 
 def choose_backups(sources: Sequence[str], access: BackupAccess, *, recursive: bool = True) -> Found:
-    """Return the backups in some sources without the copies, unless a copy is named or there is no original."""
+    """Return the backups in some sources without the copies, unless a copy is named or there is no original.
+
+    A backup that repeats a frozen state after a newer state was saved counts as a copy.
+    """
     found = find_backups(sources, access, recursive=recursive).with_all_headers()
     safety = found.safety_snapshots()
     candidates = []
@@ -168,6 +211,8 @@ def choose_backups(sources: Sequence[str], access: BackupAccess, *, recursive: b
     left_out = {candidate.path: candidate.copy for candidate in candidates}
     for candidate in without_copies(candidates):
         del left_out[candidate.path]
+    counting = [file for file in found.backups if file.path not in left_out]
+    left_out |= dict.fromkeys(outdated_paths(found.saves(counting)), "frozen at an older state")
 
     backups = []
     copies = {}
@@ -210,6 +255,17 @@ def _is_backup(file: Location, header: Header) -> bool:
     return header.kind in ("text", "dump") and _SNAPSHOT_SUFFIX.search(name) is not None
 
 
+def _shape(path: str) -> str:
+    return _DATE_OR_NUMBER.sub("#", path.lower())
+
+
+def _may_be_failed(file: Location, header: Header) -> bool:
+    """Whether a file can be what a failed save left. A bundle may then have only the snapshot of Consul."""
+    if file.path.lower().endswith(_UNFINISHED):
+        return False
+    return header.kind in ("text", "dump", "other") or header.is_archive
+
+
 def read_headers(files: Sequence[Location]) -> dict[str, Header]:
     """Return the headers of some files, by path."""
     paths = [file.path for file in files]
@@ -231,4 +287,7 @@ def _read_header(file: Location) -> Header:
             head = file.head(needed)
     except SourceError:  # a full read reports the reason
         return Header("opaque")
-    return sniff(head, file.access.identity)
+    header = sniff(head, file.access.identity)
+    if header.is_archive and header.kind != "nomad":
+        return search_bundle(file, header)
+    return header

@@ -21,7 +21,9 @@ def checksum_errors(sums: str, hashes: Mapping[str, str], max_lines: int) -> Ite
     `sums` is the text of SHA256SUMS. `hashes` has the actual SHA-256 of each member, by name.
     """
     yield from (_missing_member(name, sums) for name in (META, STATE, SUMS) if name not in hashes)
-    lines = sums.splitlines()
+    lines = sums.split("\n")  # as Go's scanner, for which a CR alone ends no line
+    if not lines[-1]:
+        lines.pop()
     if len(lines) > max_lines:
         message = f"The file has more than {max_lines} lines."
         raise LimitError(message, SUMS, "Nomad writes two lines. Use another copy.")

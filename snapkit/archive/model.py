@@ -20,6 +20,7 @@ META, STATE, SUMS = "meta.json", "state.bin", "SHA256SUMS"
 BARE_META: Mapping[str, Any] = {"Version": 1, "ID": "1-1-0", "Index": 1, "Term": 1, "Configuration": {}}
 CHUNK = 1 << 20  # bytes of the decompressed stream that are processed at once
 BLOCK = 512  # bytes of a tar block
+MAX_BUNDLE_MEMBERS = 10_000  # of a tar or zip file around a snapshot. `Limits.members` applies if it is higher
 STATE_HEADER = b"\x80"  # the beginning of state.bin: an empty msgpack map
 GZIP_MAGIC = b"\x1f\x8b"  # the beginning of a gzip stream
 GZIP_WBITS = 31  # selects the gzip format (16) with the largest window (15) in zlib
@@ -56,7 +57,7 @@ class Limits:
     """The limits for an archive, with sizes in bytes. They protect against hostile files.
 
     Attributes:
-        members: The maximum number of tar members, and of lines in SHA256SUMS.
+        members: The maximum number of a snapshot's tar members, and of lines in SHA256SUMS.
         name: The maximum length of a member's name, in bytes.
         document: The maximum size of meta.json or SHA256SUMS.
         total: The maximum size of the decompressed archive.

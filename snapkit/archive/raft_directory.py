@@ -11,7 +11,6 @@ from pathlib import Path
 
 from snapkit._internal.raftlog.entries import RAFT_DB, find_log, index_range
 from snapkit._internal.raftlog.other_directories import SOURCE_ADVICE, describe_directory
-from snapkit.archive.backup_search import backups_in
 from snapkit.archive.model import (
     META,
     STATE,
@@ -101,15 +100,7 @@ def _no_snapshot(folder: Path, unfinished: list[Path]) -> SourceError:
     if (folder / STATE).exists():
         advice = f"Without {META}, specify the file: {folder / STATE}"
     for pattern in ("*/*.snap", "*.snap"):
-        if archive := min(folder.glob(pattern), default=None):
+        if any(folder.glob(pattern)):
             message = "This is a directory, not a snapshot file."
-            advice = f"Specify one of its snapshots, such as {_example_backup(archive)}"
+            advice = f"Specify one of its snapshots. To list them, run `snapkit fleet list {shlex.quote(str(folder))}`"
     return SourceError(message, "", advice)
-
-
-def _example_backup(archive: Path) -> Path:
-    """Return a file beside an archive that counts as a backup, so that no advice names a redacted copy."""
-    backups = backups_in(archive.parent)
-    if archive in backups or not backups:
-        return archive
-    return backups[0]

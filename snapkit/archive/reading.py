@@ -51,6 +51,7 @@ from snapkit.archive.targz import Inflater, TarReader, read_first_meta
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError, did_you_mean
 
 _IN_DATA_DIRECTORY = re.compile(r"(^|/)raft/(raft\.db|wal|snapshots)(/|$)")
+_LARGE_BUNDLE = ArchiveWarning("archive.bundle", "byte 0", "The archive holds other data too, which was not checked")
 
 
 def read(
@@ -75,6 +76,7 @@ def read(
             return read_raft_directory(Path(source), options)
         encrypted = False
         layers: list[str] = []
+        bundle_notes: list[ArchiveWarning] = []
 
         def note_encrypted() -> None:
             nonlocal encrypted
@@ -82,13 +84,19 @@ def read(
             on_encrypted()
 
         with open_decrypted(
-            source, identity, limits=limits, progress=progress, on_encrypted=note_encrypted, on_wrapped=layers.append
+            source,
+            identity,
+            limits=limits,
+            progress=progress,
+            on_encrypted=note_encrypted,
+            on_wrapped=layers.append,
+            on_large_bundle=lambda: bundle_notes.append(_LARGE_BUNDLE),
         ) as stream:
             archive = _read_stream(stream, name, options)
         if layers:
             message = f"The snapshot is wrapped in: {' and '.join(layers)}"
             wrapped = ArchiveWarning("archive.wrapped", "byte 0", message, refused=True)
-            archive = replace(archive, warnings=(wrapped, *archive.warnings))
+            archive = replace(archive, warnings=(wrapped, *bundle_notes[:1], *archive.warnings))
         return replace(archive, encrypted=encrypted)
     except SnapshotError as error:
         raise error.at(name) from error.__cause__

@@ -16,6 +16,7 @@ import msgpack
 
 from snapkit._internal.schema.codec import is_map
 from snapkit._internal.schema.types import type_name
+from snapkit.archive.container_bytes import ContainerBytes
 from snapkit.archive.model import DEFAULT_LIMITS, Limits
 from snapkit.archive.value_limits import SAMPLE_BYTES, ValueCount, count_values
 from snapkit.errors import LimitError, RecordError
@@ -94,8 +95,9 @@ class Framer:
         self.index = RecordOffsets()
         self.tallies: dict[int, TypeCount] = {}  # empty until close()
         #: The numbers of the records that may have too many values, in order. Call `check_values()` for each.
-        self.large: list[int] = []
+        self.large = array("Q")
         self._next_sample = SAMPLE_BYTES  # the record at this offset counts as large, whatever its size is
+        self._window = ContainerBytes()  # all records from its excess to its end count as large too
         self._dense = ValueCount()  # an estimate for all records that are denser than Nomad's
         self._limits = limits
         # A value has at least one byte, so only longer records can have too many.
@@ -114,8 +116,10 @@ class Framer:
             if not is_map(view[0]):
                 message = "The header is not a map, so this is not a Nomad state."
                 raise RecordError(message, self._place(), check="state.header")
-        for i in range(0, len(view), FEED_BYTES):
-            part = view[i : i + FEED_BYTES]
+        while view:
+            size = min(FEED_BYTES, SAMPLE_BYTES - self._fed % SAMPLE_BYTES)  # a part lies in one window
+            part, view = view[:size], view[size:]
+            self._count_container_bytes(part)
             self._fed += len(part)
             try:
                 self._unpacker.feed(part)
@@ -129,6 +133,15 @@ class Framer:
                 message = f"The record can't be read ({reason} at byte {self._unpacker.tell():,})."
                 advice = "The state is damaged here or before. Fetch the file again, or use an earlier copy."
                 raise RecordError(message, self._place(), advice, check) from error
+
+    def _count_container_bytes(self, part: memoryview) -> None:
+        if self._fed < SAMPLE_BYTES:  # too few bytes to matter, so small states need no count
+            return
+        if self._fed % SAMPLE_BYTES == 0:
+            self._window = ContainerBytes(self._fed)
+        self._window.add(part)
+        if self._window.excess_at is not None:
+            self._next_sample = min(self._next_sample, self._window.excess_at)
 
     def _read_records(self) -> None:
         """Read all complete records. Raises msgpack.OutOfData at the end."""
@@ -150,7 +163,7 @@ class Framer:
             end = tell()
             if end - self._start > self._max_unchecked_length or end > self._next_sample:
                 self._check_length(end)
-                self._next_sample = end - end % SAMPLE_BYTES + SAMPLE_BYTES
+                self._next_sample = self._window.excess_at or end + -end % SAMPLE_BYTES
                 self.large.append(len(types) - 1)
             self._in_record = False
             if len(types) > self._limits.records:
@@ -161,7 +174,7 @@ class Framer:
         """Count the values in one of the large records.
 
         Dense records also share the limits, so that it does not help to spread the values over many of them. Counting
-        all records would double the time to open a snapshot, so a short one represents its part of the state.
+        all records would double the time to open a snapshot, so a short one at a window's end represents that window.
         """
         place = f"state.bin record {number + 1:,}"
         advice = "Raise Limits.values if the file is genuine."
@@ -171,7 +184,8 @@ class Framer:
         if not count.is_dense(len(record)):
             return
         similar_records = 1
-        if len(record) < self._max_unchecked_length:
+        is_at_window_end = -self.index.starts[number] % SAMPLE_BYTES <= len(record)
+        if is_at_window_end and len(record) < self._max_unchecked_length:
             similar_records = max(1, SAMPLE_BYTES // len(record))
         self._dense.containers += similar_records * count.containers
         self._dense.items += similar_records * count.items

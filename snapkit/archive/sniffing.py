@@ -44,6 +44,9 @@ class Header:
     meta: dict[str, Any] = field(default_factory=dict)  # meta.json, if it was found. Its checksum is not verified
     is_age: bool = False  # whether it is encrypted with age
     error: SourceError | None = None  # why age can't decrypt it
+    is_archive: bool = False  # whether it is a tar or zip file, other than a snapshot's own
+    is_behind_others: bool = False  # whether only `search_bundle()` has found the snapshot
+    is_partly_searched: bool = False  # whether `search_bundle()` stopped at a limit
 
 
 def bytes_needed(head: bytes) -> int:
@@ -103,7 +106,7 @@ class _Sniffer:
 
     def _archive(self, members: Iterable[tuple[str, bytes]], layers: int) -> Header:
         """Return the header of a snapshot's own files, or else of the first member that is a backup."""
-        header = Header("other")
+        header = Header("other", is_archive=True)
         for path, content in members:
             self._members_left -= 1
             name = path.rpartition("/")[2]
@@ -119,7 +122,7 @@ class _Sniffer:
             elif (member := self.sniff(content, layers - 1)).kind == "nomad":
                 return member
             elif member.kind == "foreign":
-                header = member
+                header = replace(member, is_archive=True)
         return header
 
 

@@ -18,6 +18,7 @@ from snapkit.archive.model import (
     DEFAULT_LIMITS,
     GZIP_MAGIC,
     GZIP_WBITS,
+    MAX_BUNDLE_MEMBERS,
     META,
     READING,
     Limits,
@@ -33,6 +34,7 @@ class TarReader:
     """Reads a tar stream. Each header is checked, so that a damaged one is not mistaken for the end.
 
     `warn` is called for each deviation from Nomad's format, with the fields of an `ArchiveWarning`.
+    `is_bundle`: the tar is not a snapshot's own, so it may have many members.
     """
 
     def __init__(
@@ -40,10 +42,17 @@ class TarReader:
         chunks: Iterator[bytes | memoryview],
         limits: Limits,
         warn: Callable[..., None] | None = None,
+        *,
+        is_bundle: bool = False,
     ) -> None:
         self._chunks = chunks
         self._limits = limits
         self._warn = warn
+        self._max_members = limits.members
+        self._max_extended = min(MAX_EXTENSION_BYTES, limits.document)
+        if is_bundle:
+            self._max_members = max(limits.members, MAX_BUNDLE_MEMBERS)
+            self._max_extended = limits.document  # in the PAX format, each member has an extension header
         self._chunk = memoryview(b"")
         self._extended = 0  # bytes of extension headers
         self.offset = 0  # bytes that were read
@@ -72,8 +81,9 @@ class TarReader:
                 size = int(digits)
             extension = {}
             count += 1
-            if count > self._limits.members:
-                raise LimitError(f"The archive has more than {self._limits.members} members.", f"tar byte {start:,}")
+            if count > self._max_members:
+                message = f"The archive has more than {self._max_members:,} members."
+                raise LimitError(message, f"tar byte {start:,}", "Unpack it, and use the snapshot in it.")
             if len(name) > self._limits.name:
                 raise LimitError(f"The archive has a member with a name of {len(name):,} bytes.", f"tar byte {start:,}")
             yield name, size, self._content(name, size)
@@ -113,7 +123,7 @@ class TarReader:
     def _extension(self, header: tarfile.TarInfo, start: int) -> dict[bytes, str]:
         """Return the path and size that a PAX or GNU extension header sets for the next member."""
         self._extended += BLOCK + header.size
-        if self._extended > min(MAX_EXTENSION_BYTES, self._limits.document):
+        if self._extended > self._max_extended:
             message = f"The archive has {self._extended:,} bytes of tar extension headers."
             raise LimitError(message, f"tar byte {start:,}")
         data = b"".join(self._content("a tar extension header", header.size))

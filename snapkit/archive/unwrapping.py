@@ -34,6 +34,7 @@ from snapkit.archive.model import (
     GO_GZIP,
     GZIP_MAGIC,
     GZIP_WBITS,
+    MAX_BUNDLE_MEMBERS,
     META,
     STATE,
     STATE_HEADER,
@@ -63,6 +64,7 @@ class _Budget:
         self.limits = limits
         self._outer_size = outer_size
         self._spent = 0
+        self.is_large_bundle = False  # whether a layer has much other data. See `_unpack()` and `_concatenated()`
 
     def counted(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
         """Yield decompressed chunks, and raise LimitError as soon as they exceed the budget."""
@@ -72,7 +74,9 @@ class _Budget:
             yield chunk
 
 
-def unwrap(content: Spool, limits: Limits, stack: ExitStack) -> tuple[Spool, list[str]]:
+def unwrap(
+    content: Spool, limits: Limits, stack: ExitStack, on_large_bundle: Callable[[], object] = lambda: None
+) -> tuple[Spool, list[str]]:
     """Return the content without any wrappers, and the name of each wrapper.
 
     The result is closed with the stack. The outer layers are closed immediately.
@@ -91,6 +95,8 @@ def unwrap(content: Spool, limits: Limits, stack: ExitStack) -> tuple[Spool, lis
     if len(content.bytes) > outer_size and content.bytes[:2] == GZIP_MAGIC:
         # Its reader would allow the full ratio once more. The state may have been counted already, so count again.
         _is_complete(content.bytes, _Budget(outer_size, limits))
+    if budget.is_large_bundle:
+        on_large_bundle()
     return content, names
 
 
@@ -209,6 +215,11 @@ def _concatenated(content: Spool, budget: _Budget) -> _Unwrapped:
     """
     data, limits = content.bytes, budget.limits
     starts = [0]
+    if data[:2] == GZIP_MAGIC and _is_gzipped_bundle(data):
+        # gzip stores large compressed members unchanged, so their headers don't begin further backups.
+        first = data.find(GO_GZIP, 1)
+        budget.is_large_bundle |= first != -1 and data.find(GO_GZIP, first + 1) != -1
+        return None
     while data[:2] == GZIP_MAGIC and (following := data.find(GO_GZIP, starts[-1] + 1)) != -1:
         starts.append(following)
         if len(starts) > limits.members:
@@ -227,6 +238,11 @@ def _concatenated(content: Spool, budget: _Budget) -> _Unwrapped:
     if _time_taken(best) < newest_time:  # the newest is truncated
         which = "the newest complete one"
     return f"a file with {len(backups)} backups, of which this is {which}", content.derive([best])
+
+
+def _is_gzipped_bundle(data: _Data) -> bool:
+    head = data[:BLOCK]
+    return _inflated(head)[_TAR_MAGIC] == b"ustar" and not is_plain(head)
 
 
 def _is_complete(archive: _Data, budget: _Budget) -> bool:
@@ -363,35 +379,35 @@ def _tar(content: Spool, budget: _Budget) -> _Unwrapped:
         name, chunks = "a repacked tar archive", _gunzip(data, budget)
     else:
         return None
-    members = TarReader(chunks, budget.limits).members()
-    return _unpack(content, name, ((path, body) for path, _, body in members))
+    members = TarReader(chunks, budget.limits, is_bundle=True).members()
+    return _unpack(content, name, ((path, body) for path, _, body in members), budget)
 
 
 #: What zipfile raises for a damaged file. RuntimeError: it needs a password. ValueError: a name is not UTF-8.
-_ZIP_ERRORS = (zipfile.BadZipFile, RuntimeError, ValueError, OverflowError, OSError, struct.error)
+ZIP_ERRORS = (zipfile.BadZipFile, RuntimeError, ValueError, OverflowError, OSError, struct.error)
 
 
 def _zip(content: Spool, budget: _Budget) -> _Unwrapped:
-    data, max_members = content.bytes, budget.limits.members
+    data, max_members = content.bytes, max(budget.limits.members, MAX_BUNDLE_MEMBERS)
     if data[:4] != b"PK\3\4":
         return None
-    too_many = LimitError(f"The zip file has more than {max_members} members.", "", "Unpack it first.")
+    too_many = LimitError(f"The zip file has more than {max_members:,} members.", "", "Unpack it first.")
     # zipfile loads the whole central directory first. Entries of stored inner zip files have the same signature.
-    if any(islice(re.finditer(b"PK\1\2", data), max_members * max_members, None)):
+    if any(islice(re.finditer(b"PK\1\2", data), 2 * max_members, None)):
         raise too_many
     try:
         with zipfile.ZipFile(content.open()) as file:
             if len(file.infolist()) > max_members:
                 raise too_many
-            members = ((each.filename, _read_chunks(_open_member(file, each), budget)) for each in file.infolist())
-            return _unpack(content, "a zip file", members)
+            members = ((each.filename, _read_chunks(open_member(file, each), budget)) for each in file.infolist())
+            return _unpack(content, "a zip file", members, budget)
     except SnapshotError:
         raise
-    except _ZIP_ERRORS as error:
+    except ZIP_ERRORS as error:
         raise ArchiveError(f"The zip file can't be read ({error}).", "byte 0", "Unpack it first.") from error
 
 
-def _open_member(file: zipfile.ZipFile, member: zipfile.ZipInfo) -> Any:
+def open_member(file: zipfile.ZipFile, member: zipfile.ZipInfo) -> Any:
     """Open a member of a zip file. zipfile itself decompresses only deflate in chunks of a limited size."""
     if member.compress_type in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
         return file.open(member)
@@ -409,7 +425,9 @@ def _open_member(file: zipfile.ZipFile, member: zipfile.ZipInfo) -> Any:
     return lzma.LZMAFile(io.BytesIO(header + raw.read()), format=lzma.FORMAT_ALONE)
 
 
-def _unpack(archive: Spool, name: str, members: Iterable[tuple[str, Iterable[bytes | memoryview]]]) -> _Unwrapped:
+def _unpack(
+    archive: Spool, name: str, members: Iterable[tuple[str, Iterable[bytes | memoryview]]], budget: _Budget
+) -> _Unwrapped:
     """Return the backup that an archive contains: the newest one, or one from the unpacked files of a snapshot.
 
     An archive that mixes a snapshot's files with others is not unpacked, because a server rejects it and the purpose of
@@ -418,9 +436,10 @@ def _unpack(archive: Spool, name: str, members: Iterable[tuple[str, Iterable[byt
     files: dict[str, Spool] = {}  # those of an unpacked snapshot
     backups: list[Spool] = []
     nested: list[Spool] = []  # archives and base64, which the next round unwraps
-    has_others = False
+    has_others = has_gzip = False
     with ExitStack() as stack:
-        for path, content in members:
+        for count, (path, content) in enumerate(members, 1):
+            budget.is_large_bundle |= count > budget.limits.members
             base = path.rpartition("/")[2]
             file = stack.enter_context(archive.derive(content))
             head = file.open().read(BLOCK)  # A large member that is not a snapshot is never mapped into memory.
@@ -430,8 +449,12 @@ def _unpack(archive: Spool, name: str, members: Iterable[tuple[str, Iterable[byt
                 files[base] = file
             elif _is_of_other_product(file):
                 has_others = True
-            elif head[:2] == GZIP_MAGIC or age_encryption.is_encrypted(head):
+                file.close()
+            elif age_encryption.is_encrypted(head) or (head[:2] == GZIP_MAGIC and is_plain(head)):
                 backups.append(file)
+            elif head[:2] == GZIP_MAGIC:  # a dump, or a snapshot that was compressed again
+                nested.append(file)
+                has_gzip = True
             elif _is_wrapper(head):
                 nested.append(file)
             else:
@@ -441,6 +464,13 @@ def _unpack(archive: Spool, name: str, members: Iterable[tuple[str, Iterable[byt
             if has_others or backups or nested:
                 return None
             return name, archive.derive(_as_archive(files))
+        if any(map(_begins_like_nomad, [*backups, *nested])):
+            # A member that is damaged or encrypted may be a newer backup, but an empty gzip file is a failed dump.
+            snapshots = [file for file in backups if not _is_empty_gzip(file)]
+            packed = [file for file in nested if _begins_like_nomad(file)]
+            has_dump = len(snapshots) < len(backups) or len(packed) < len(nested)
+            budget.is_large_bundle |= has_dump or (has_gzip and bool(backups))
+            backups, nested = snapshots, packed
         if not backups and len(nested) > 1:
             message = f"This is {name} with {len(nested)} other archives in it."
             raise ArchiveError(message, "byte 0", "Unpack it, and specify one of them.", check="archive.not-a-snapshot")
@@ -452,6 +482,18 @@ def _unpack(archive: Spool, name: str, members: Iterable[tuple[str, Iterable[byt
             which = "the newest" if all(times) else "only one, because the time of some can't be read"
             name = f"{name} with {len(backups)} backups, of which this is {which}"
         return name, archive.derive(backups[times.index(max(times))].chunks())
+
+
+def _is_empty_gzip(member: Spool) -> bool:
+    head = member.open().read(BLOCK)
+    return head.startswith(GZIP_MAGIC) and head.endswith(bytes(8)) and not _inflated(head)  # its CRC and size are 0
+
+
+def _begins_like_nomad(member: Spool) -> bool:
+    from snapkit.archive.sniffing import bytes_needed, sniff  # it imports this module
+
+    size = bytes_needed(member.open().read(BLOCK))
+    return sniff(member.open().read(size)).kind == "nomad"
 
 
 def _is_of_other_product(member: Spool) -> bool:
@@ -496,7 +538,7 @@ def _compression(content: Spool, budget: _Budget) -> _Unwrapped:
         if not _may_contain_a_snapshot(start):
             return None
         return "gzip", content.derive(_gunzip(data, budget))
-    for magic, (name, open_) in _DECOMPRESSORS.items():
+    for magic, (name, open_) in DECOMPRESSORS.items():
         if data[: len(magic)] == magic:
             return name, content.derive(_read_chunks(open_(io.BytesIO(data)), budget))
     return None
@@ -509,7 +551,7 @@ def _open_zstd(stream: IO[bytes]) -> Any:
 
 
 #: The first bytes of compressed files, with the format and a function that opens the decompressed content.
-_DECOMPRESSORS: dict[bytes, tuple[str, Callable[[IO[bytes]], Any]]] = {
+DECOMPRESSORS: dict[bytes, tuple[str, Callable[[IO[bytes]], Any]]] = {
     b"\xfd7zXZ\0": ("xz", lzma.LZMAFile),
     b"BZh": ("bzip2", bz2.BZ2File),
     b"\x28\xb5\x2f\xfd": ("zstd", _open_zstd),

@@ -10,12 +10,11 @@ import msgpack
 
 from snapkit.archive.model import DEFAULT_LIMITS, Limits
 
-SAMPLE_BYTES = 1 << 20  # one record is counted in each part of the state with this size
+SAMPLE_BYTES = 1 << 20  # at least one record is counted in each window of the state with this size
 ITEMS_PER_VALUE = 2  # the limit on items, as a multiple of `Limits.values`
 #: Nomad writes the name of each field, so its records need far more bytes than these for an item, and a list or map.
 MIN_ITEM_BYTES = 4
 MIN_CONTAINER_BYTES = 16
-MIN_DENSE_BYTES = 64  # a shorter record is too small to judge, and `Limits.records` limits those
 
 
 @dataclass(slots=True)
@@ -37,7 +36,7 @@ class ValueCount:
         """Whether a record of this size has more values than Nomad could write into it."""
         has_many_items = self.items * MIN_ITEM_BYTES > size
         has_many_containers = self.containers * MIN_CONTAINER_BYTES > size
-        return size >= MIN_DENSE_BYTES and (has_many_items or has_many_containers)
+        return has_many_items or has_many_containers
 
 
 def _max_items(limits: Limits) -> int:

@@ -22,7 +22,17 @@ def jobs(meta, count=1):
     return forge.archive(EMPTY_MAP + (b"\x01\x82\xa2ID\xa3web\xa4Meta" + meta) * count)
 
 
+def between_samples():
+    """An ordinary record lies on each MiB boundary."""
+    dense = b"\x01\x81\xa4Meta" + packed_list(EMPTY_MAP, 990_000)
+    length = (1 << 20) - len(dense) - 12
+    ordinary = b"\x01\x81\xa4Name\xdb" + length.to_bytes(4) + b"x" * length
+    return forge.archive(EMPTY_MAP + ordinary + (dense + ordinary) * 4)
+
+
 FILES = {
+    "between samples": between_samples,
+    "short records": lambda: jobs(packed_list(EMPTY_MAP, 35), 50_000),
     "one list": lambda: jobs(packed_list(NIL, 2_000_001)),
     "many lists": lambda: jobs(packed_list(packed_list(NIL, 3_000), 1_000)),
     "empty maps": lambda: jobs(packed_list(EMPTY_MAP, 1_000_001)),

@@ -14,6 +14,7 @@ from snapkit.investigate.fleet.backup_reader import Task, read_backup
 from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.investigate.fleet.cluster_backups import Cluster
 from snapkit.investigate.fleet.clusters import clusters_of
+from snapkit.investigate.fleet.exempt_files import bundles, exempt_files
 from snapkit.investigate.fleet.retention import Keep
 from snapkit.investigate.fleet.retention_decisions import Decision, decide, managed_part
 from snapkit.investigate.fleet.root_keys import missing_keys
@@ -29,7 +30,7 @@ class Pruning:
 
 
 def decide_all(catalog: Catalog, clusters: Sequence[Cluster], keep: Keep, now: datetime) -> list[Decision]:
-    """Return the retention decisions. Backups that only their content identifies can protect others, but replace none.
+    """Return the retention decisions. Exempt files can protect others, but replace none.
 
     So a backup is removed only if the rule removes it both with and without them.
     """
@@ -37,22 +38,25 @@ def decide_all(catalog: Catalog, clusters: Sequence[Cluster], keep: Keep, now: d
     decisions: list[Decision] = []
     for cluster in clusters:
         decisions += decide(cluster, keep, links)
-    by_content = catalog._inventory.found.by_content
-    if not by_content:
+    exempt = exempt_files(catalog)
+    if not exempt:
         return decisions
 
-    by_name = [backup for path, backup in catalog.known.backups.items() if path not in by_content]
     chosen: set[str] = set()
     for cluster in clusters:
         chosen.update(backup.path for backup in cluster.backups)
     kept: dict[str, Decision] = {}
-    for cluster in clusters_of(by_name, catalog.known.names, chosen, now, keep):
-        for decision in decide(cluster, keep, links):
-            if decision.keep:
-                kept[decision.backup.path] = decision
+    for left_out in dict.fromkeys([bundles(catalog), frozenset(exempt)]):
+        if not left_out:
+            continue
+        others = [backup for path, backup in catalog.known.backups.items() if path not in left_out]
+        for cluster in clusters_of(others, catalog.known.names, chosen, now, keep):
+            for decision in decide(cluster, keep, links):
+                if decision.keep:
+                    kept[decision.backup.path] = decision
     for backup, _, _ in decisions:
-        if backup.path in by_content:
-            kept[backup.path] = Decision(backup, True, "it was found by its content, and no pattern names it")
+        if backup.path in exempt:
+            kept[backup.path] = Decision(backup, True, exempt[backup.path])
     return [kept.get(decision.backup.path, decision) for decision in decisions]
 
 
@@ -98,12 +102,12 @@ def prune_all(
 
 def _managed_series(catalog: Catalog, clusters: Sequence[Cluster]) -> list[Cluster]:
     """Return the backups to which the rule applies, for each ClusterID."""
-    by_content = catalog._inventory.found.by_content
+    exempt = exempt_files(catalog)
     managed = []
     for cluster in clusters:
         for series in cluster.series:
             part = managed_part(series)
-            backups = tuple(backup for backup in part.backups if backup.path not in by_content)
+            backups = tuple(backup for backup in part.backups if backup.path not in exempt)
             managed.append(replace(part, backups=backups))
     return managed
 
