@@ -35,7 +35,8 @@ def save(
 
     --encrypt-to writes an encrypted file. No plaintext is written to disk.
     """
-    from snapkit.client.client import Client, NoLeaderWarning
+    from snapkit.client.client import Client
+    from snapkit.client.cluster_errors import NoLeaderWarning
 
     if json_ and dest == "-":
         raise SnapshotError("The snapshot and --json can't both go to standard output.", "", "Specify a file.")

@@ -283,7 +283,7 @@ class Client:
     def _has_no_leader(self) -> bool:
         """Whether the contacted server says that it has no leader. A failed request must not fail a save."""
         try:
-            return self.get("/v1/status/leader", stale=True).value == ""
+            return bool(self.get("/v1/status/leader", stale=True).value == "")
         except ClusterError as error:
             return isinstance(error, NoLeaderError)
 

@@ -69,10 +69,10 @@ def _misplaced(catalog: Catalog) -> Iterator[Problem]:
     for backup, owner_id in misplaced(backups, names):
         if backup.path in existing:
             short_id, name, owner = backup.cluster_id[:SHORT_ID], clusters[backup.cluster_id], clusters[owner_id]
-            if reset := _reset_around(backup, [each for each in backups if each.cluster_id == owner_id], backups):
-                yield _reset_problem(backup, owner, *reset)
-                continue
             if name == short_id:
+                if reset := _reset_around(backup, owner_id, backups):
+                    yield _reset_problem(backup, owner, *reset)
+                    continue
                 name = f"an unknown cluster ({short_id})"
             advice = "Move it to the directory of its cluster. If a test cluster saved it, move it out of the backups"
             if backup.cluster_id in sharing:
@@ -83,12 +83,10 @@ def _misplaced(catalog: Catalog) -> Iterator[Problem]:
             yield Problem("wrong-folder", owner, f"{backup.file} is a backup of {name}", advice, backup.file)
 
 
-def _reset_around(
-    backup: Backup, of_owner: Sequence[Backup], backups: Collection[Backup]
-) -> tuple[Backup, Backup] | None:
+def _reset_around(backup: Backup, owner_id: str, backups: Collection[Backup]) -> tuple[Backup, Backup] | None:
     """Return the good backups before and after the servers of a misplaced backup changed their ClusterID."""
-    own = [each for each in backups if each.cluster_id == backup.cluster_id]
-    good = [each for each in (*of_owner, *own) if each.verdict == "ok" and not each.gone]
+    of_both = [each for each in backups if each.cluster_id in (backup.cluster_id, owner_id)]
+    good = [each for each in of_both if each.verdict == "ok" and not each.gone]
     on_same_servers = sorted((each for each in good if each.server_ids & backup.server_ids), key=by_time)
     changes = [(old, new) for old, new in pairwise(on_same_servers) if old.cluster_id != new.cluster_id]
     if len(changes) != 1:  # After a restore, the servers have their first ClusterID again.
