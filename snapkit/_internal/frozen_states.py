@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 
 FROZEN_AFTER = 15 * 60_000  # milliseconds for which an index may stand still
 
@@ -37,13 +38,22 @@ class FrozenState:
 
 
 def frozen_states(saves: Iterable[Save], after: int = FROZEN_AFTER) -> list[FrozenState]:
-    """Return the states whose saves span more than `after` milliseconds, the oldest first."""
+    """Return the states whose saves span more than `after` milliseconds."""
     ordered = sorted(saves, key=lambda save: (save.time, save.index, save.path))
     positions_of_state = defaultdict(list)
     for position, save in enumerate(ordered):
         positions_of_state[save.cluster_id, save.servers, save.term, save.index].append(position)
-    states = []
+    new_states = {positions[0] for positions in positions_of_state.values()}
+    runs: list[list[int]] = []
     for positions in positions_of_state.values():
+        runs.append([positions[0]])
+        for start, end in pairwise(positions):
+            between = (ordered[position] for position in range(start + 1, end) if position in new_states)
+            if any(_went_back(ordered[start], save) for save in between):  # the index has reached this value anew
+                runs.append([])
+            runs[-1].append(end)
+    states = []
+    for positions in runs:
         since = min(ordered[position].first_saved or ordered[position].time for position in positions)
         if ordered[positions[-1]].time - since > after:
             states.append(_frozen_state(ordered, positions, since))
@@ -62,6 +72,12 @@ def _frozen_state(ordered: Sequence[Save], positions: Sequence[int], since: int)
             outdated = frozenset(save.path for save in saves if save.time > other.time)
             return FrozenState(saves, since, outdated)
     return FrozenState(saves, since, frozenset())
+
+
+def _went_back(earlier: Save, later: Save) -> bool:
+    """Whether the index decreased, and not only because a follower lagged."""
+    is_much_later = later.time - earlier.time > FROZEN_AFTER
+    return is_much_later and later.index < earlier.index and _is_same_cluster(earlier, later)
 
 
 def _is_same_cluster(one: Save, other: Save) -> bool:

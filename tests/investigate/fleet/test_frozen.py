@@ -81,6 +81,13 @@ def test_an_empty_backup_is_not_offered_once_the_wiped_server_was_restored(tmp_p
     assert "snapkit restore" not in problem.advice
 
 
+def test_an_index_that_is_reached_again_after_a_reset_is_not_frozen(tmp_path):
+    for night, index in enumerate([20, 30, 10, 20]):
+        written(tmp_path, f"2026110{night}.snap", made(HERE, START + night * DAY, index))
+    result = checked(tmp_path, 4)
+    assert (kinds(result), result.clusters[0].age) == ([("index", False)], timedelta(hours=6))
+
+
 def test_saves_within_minutes_and_copies_of_a_file_are_not_frozen(tmp_path):
     first = written(tmp_path, "a-20261101.snap", made(HERE, START))
     written(tmp_path, "b-20261101.snap", made(HERE, START + timedelta(minutes=9)))
