@@ -102,7 +102,7 @@ def test_the_explorer_compares_only_with_originals():
 def test_no_advice_names_the_copy():
     with pytest.raises(snapkit.SnapshotError) as caught:
         snapkit.open("b")
-    assert caught.value.advice.endswith("b/friday.snap")
+    assert caught.value.advice.endswith("`snapkit fleet list b`")
 
 
 def test_fleet_counts_and_queries_only_the_originals():
