@@ -16,6 +16,8 @@ from contextvars import copy_context
 from functools import wraps
 from typing import Any, NamedTuple, TypeVar, cast
 
+from snapkit._internal.urls import split_url
+
 F = TypeVar("F", bound=Callable[..., Any])
 
 DELAY = 1.0  # seconds of silence before the indicator appears
@@ -177,5 +179,5 @@ def title_of(activity: str, *arguments: object) -> str:
 
 def _file_name(source: str) -> str:
     if "://" in source:  # the credentials and the query of a URL are secret
-        source = source.partition("?")[0].rpartition("@")[2]
+        source = split_url(source).location
     return source.rstrip("/").rpartition("/")[2]

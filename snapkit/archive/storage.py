@@ -11,7 +11,9 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import IO, Any, cast
+from urllib.parse import unquote
 
+from snapkit._internal.urls import split_url
 from snapkit.archive.model import Source
 from snapkit.archive.pipes import read_interruptibly
 from snapkit.errors import SnapshotError, SourceError, requires
@@ -55,11 +57,10 @@ def describe(source: Source) -> str:
         return f"{len(source):,} bytes in memory"
     if isinstance(source, str | os.PathLike):
         path = os.fspath(source)
-        scheme, separator, rest = path.partition("://")
         if AZURE_CONTAINER.match(path):
             return path.partition("?")[0]
-        if separator:
-            return f"{scheme}://{rest.partition('?')[0].rpartition('@')[2]}"
+        if "://" in path:
+            return split_url(path).shown
         return path
     if hasattr(source, "name"):
         return str(source.name)
@@ -194,6 +195,8 @@ def storage_errors(
                 advice = "No such object. Check the bucket and the path."
         if re.fullmatch(r"https?://[^/?]+(/|/ui\b.*)?", address):  # no file, but a server
             advice = "To save a snapshot of the cluster at NOMAD_ADDR, run `snapkit save`."
+        if split_url(address).has_unencoded_login:
+            advice = "If the URL has a password, percent-encode its characters / ? # [ ]. Otherwise, check the address."
         # Not `from error`: a traceback would show credentials.
         raise _error_type(error, address)(f"The file can't be {action} ({reason}).", name, advice) from None
 
@@ -211,14 +214,17 @@ def _error_type(error: Exception, address: str) -> type[SourceError]:
 
 def reason_without_credentials(error: Exception, address: str, options: Mapping[str, Any] = _NO_OPTIONS) -> str:
     """Return the reason of an error as one line, without secrets from the address, the options or the environment."""
+    url = split_url(address)
+    if url.has_unencoded_login:  # the text may quote any piece of the password
+        return type(error).__name__
     text = str(getattr(error, "strerror", None) or str(error) or type(error).__name__)
     text = text.replace(address, describe(address))
     secrets = {*_secret_strings(options)}
     secrets |= {value for name, value in os.environ.items() if _SECRET_NAMES.search(name)}
     secrets = {value for value in secrets if len(value) > 3}  # shorter ones are in many words
-    path, _, query = address.partition("://")[2].partition("?")
-    user = "" if AZURE_CONTAINER.match(address) else path.rpartition("@")[0]
-    secrets |= {user, user.partition(":")[2], query} - {""}
+    login = "" if AZURE_CONTAINER.match(address) else url.login
+    password = login.partition(":")[2]
+    secrets |= {login, password, unquote(password), url.query} - {""}
     for secret in sorted(secrets, key=len, reverse=True):
         text = text.replace(secret, "…")
     # Other URLs in the text lose their user and query, too.

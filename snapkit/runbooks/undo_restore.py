@@ -11,6 +11,7 @@ from typing import Any
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.parameters import check_arguments
+from snapkit.archive import describe
 from snapkit.restore.journal import CHANGED_NOTHING, moved_with, read, state_of
 from snapkit.restore.restore import apply_restore, plan_restore
 from snapkit.restore.state.rollback import preview, refuse_empty_state
@@ -102,7 +103,7 @@ class UndoRestore(RestoreSteps):
             self.fail("The state from before the restore was not saved.", "Use the runbook restore-cluster.")
         actor = "For practice, someone" if self.practice else f"At {begun.time}, {begun.who}"
         source = begun.details["plan"]["archive"]["source"]
-        name = source.partition("?")[0].rpartition("/")[2]
+        name = describe(source).rpartition("/")[2]
         origin = f"{actor} restored `{name}`."
         self._forget_wanted()
         self._require_known_jobs(self._restart)

@@ -1,0 +1,47 @@
+"""Separates the secret parts of a URL from those that a message may show."""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+_HOST = r"(\[[0-9A-Fa-f:.]+\]|[\w.-]+)(:\d+)?"
+
+
+class UrlParts(NamedTuple):
+    """The parts of `scheme://login@location?query`. The login and the query may be secret."""
+
+    scheme: str
+    login: str
+    location: str
+    query: str
+
+    @property
+    def shown(self) -> str:
+        return f"{self.scheme}://{self.location}"
+
+    @property
+    def has_unencoded_login(self) -> bool:
+        """Whether a parser may take a part of the password for the host, the port or the path, and quote that part."""
+        authority, *others = re.split(r"[/?#\[\]]", self.login)
+        return bool(others) and (":" in authority or "?" in self.login or "#" in self.login)
+
+
+def split_url(url: str) -> UrlParts:
+    """Split a URL whose password may have any character without percent-encoding, and whose query may have an `@`."""
+    scheme, _, rest = url.partition("://")
+    marks = (match.start() for match in re.finditer(r"\?", rest))
+    end = next((mark for mark in marks if _begins_query(rest[:mark], rest[mark + 1 :])), len(rest))
+    login, _, location = rest[:end].rpartition("@")
+    if "?" in login and not re.fullmatch(rf"{_HOST}(/[^&]*)?", location):  # this may be the end of a query
+        login, location = rest[:end], "…"
+    return UrlParts(scheme, login, location, rest[end + 1 :])
+
+
+def _begins_query(before: str, after: str) -> bool:
+    """Whether the question mark between two texts begins the query, and is not a part of the password."""
+    until_at, at, _ = after.partition("@")
+    if not at:
+        return True
+    follows_path = re.match(f"{_HOST}/", before.rpartition("@")[2]) is not None
+    return follows_path and "=" in until_at
