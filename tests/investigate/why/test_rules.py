@@ -193,6 +193,25 @@ def test_the_scheduler_outranks_the_checks_that_are_repeated():
     assert cluster.rows() == [("likely cause", "changed node old: Meta.rack changed")]
 
 
+@pytest.mark.parametrize(
+    ("group", "is_suspect"),
+    [
+        ({}, False),
+        ({"Constraints": [{"LTarget": "${meta.rack_row}", "Operand": "is_not_set"}]}, False),
+        ({"Constraints": [{"LTarget": "${meta.rack}", "Operand": "is_set"}]}, True),
+        ({"Constraints": [{"LTarget": "c", "Operand": "!=", "RTarget": "${meta.rack}"}]}, True),
+        ({"Networks": [{"DynamicPorts": [{"Label": "p", "HostNetwork": "${meta.rack}"}]}]}, True),
+    ],
+    ids=["unused", "other key", "attribute", "value", "host network"],
+)
+def test_node_metadata_is_a_suspect_only_if_the_job_refers_to_it(group, is_suspect):
+    cluster = Cluster(meta={"rack": "a"}, group=group)
+    cluster.nodes[0] |= {"Meta": {"rack": "b"}, "ModifyIndex": cluster.write()["ModifyIndex"]}
+    blocked(cluster, "computed class ineligible")  # which names no constraint
+    summaries = [summary for _, summary in cluster.rows()]
+    assert summaries == (["changed node old: Meta.rack changed"] if is_suspect else [])
+
+
 def test_a_credential_in_a_constraint_stays_masked():
     constraint = {"LTarget": "${meta.join_token}", "Operand": "=", "RTarget": "Tok-zq01aa"}
     cluster = Cluster(meta={"join_token": "Tok-zq01aa"}, constraints=[constraint])
