@@ -73,6 +73,12 @@ def test_a_snapshot_is_found_behind_other_files(form, others, tmp_path):
     assert run("verify", tmp_path).status == 0
 
 
+@pytest.mark.parametrize(("others", "severities"), [({"README": b"text"}, []), (OTHERS["jobs"], ["note"])])
+def test_a_bundle_with_much_other_data_has_a_note(others, severities):
+    findings = snapkit.verify(bundle(others | {"state": day(1)})).finding_list
+    assert [finding.severity for finding in findings if finding.check == "archive.bundle"] == severities
+
+
 @pytest.mark.parametrize("form", ["plain", "zip"])
 def test_the_error_states_the_limit_on_members(form, monkeypatch):
     monkeypatch.setattr("snapkit.archive.targz.MAX_BUNDLE_MEMBERS", 100)
