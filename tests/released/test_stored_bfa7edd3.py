@@ -12,6 +12,7 @@ import snapkit
 from snapkit import training
 from snapkit.restore.restore import Plan
 from snapkit.training import live
+from snapkit.training.learner import PROGRESS, CourseFolder
 from tests.cli import run
 
 from .work_directories import plan_in, unpack
@@ -108,6 +109,17 @@ def test_the_course_keeps_its_progress(monkeypatch):
     training.prepare_training(".")
     tried = training.course().table.query("Tries > 0")
     assert tried[["Right", "Tries", "Hints", "State"]].values.tolist() == [[6, 7, 1, "done"], [1, 1, 0, "begun"]]
+
+
+def test_the_next_write_raises_the_format_of_a_course():
+    unpack("course.tar.xz")
+    path = Path("course", PROGRESS)
+    released = json.loads(path.read_bytes())
+    course = CourseFolder(path.parent)
+    with course.entry("broken-backups"):
+        pass
+    assert json.loads(path.read_bytes()) == released | {"version": 2}
+    assert course.progress() == released["exercises"]
 
 
 @pytest.mark.parametrize("number", range(1, 7))
