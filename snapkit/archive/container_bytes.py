@@ -5,7 +5,9 @@ from __future__ import annotations
 import os
 from array import array
 from bisect import bisect_left
-from functools import cache
+from collections.abc import Callable, Iterable
+from functools import cache, lru_cache
+from operator import itemgetter
 
 from snapkit.archive.value_limits import MIN_CONTAINER_BYTES, SAMPLE_BYTES
 
@@ -53,9 +55,18 @@ class ContainerBytes:
 
 def _hits_in(part: memoryview, offset: int) -> int:
     """Return how many probes hit such a byte, in a part at this offset of its window."""
+    return bytes(_prober(offset, len(part))(part)).translate(_MARKS).count(1)
+
+
+@lru_cache(maxsize=16)  # an archive's chunks divide each window in the same way
+def _prober(offset: int, size: int) -> Callable[[memoryview], Iterable[int]]:
+    """Return a function that picks the probed bytes from a part."""
     probes = _probes()
-    in_part = probes[bisect_left(probes, offset) : bisect_left(probes, offset + len(part))]
-    return bytes([part[probe - offset] for probe in in_part]).translate(_MARKS).count(1)
+    in_window = probes[bisect_left(probes, offset) : bisect_left(probes, offset + size)]
+    in_part = [probe - offset for probe in in_window]
+    if len(in_part) < 2:  # itemgetter() would return no tuple
+        return lambda part: [part[probe] for probe in in_part]
+    return itemgetter(*in_part)
 
 
 @cache

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from array import array
+from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import groupby, pairwise
@@ -89,15 +90,21 @@ class RecordOffsets:
 
 
 class Framer:
-    """Finds the records of a state.bin that is passed to `write()` in chunks. After `close()`, `index` is complete."""
+    """Finds the records of a state.bin that is passed to `write()` in chunks. After `close()`, `index` is complete.
 
-    def __init__(self, limits: Limits = DEFAULT_LIMITS) -> None:
+    `counts_values`: whether `Limits.values` applies. A server has no such limit.
+    """
+
+    def __init__(self, limits: Limits = DEFAULT_LIMITS, *, counts_values: bool = True) -> None:
         self.index = RecordOffsets()
         self.tallies: dict[int, TypeCount] = {}  # empty until close()
-        #: The numbers of the records that may have too many values, in order. Call `check_values()` for each.
-        self.large = array("Q")
-        self._next_sample = SAMPLE_BYTES  # the record at this offset counts as large, whatever its size is
-        self._window = ContainerBytes()  # all records from its excess to its end count as large too
+        #: Set by the record with too many values. `close()` raises it, so that damage of the archive is found first.
+        self.refusal: LimitError | None = None
+        self._counts_values = counts_values
+        self._parts: deque[memoryview] = deque()  # the bytes that were fed, from the part in which the record begins
+        self._parts_start = 0  # their offset
+        self._next_sample = SAMPLE_BYTES  # the record at this offset is counted, whatever its size is
+        self._window = ContainerBytes()  # all records from its excess to its end are counted too
         self._dense = ValueCount()  # an estimate for all records that are denser than Nomad's
         self._limits = limits
         # A value has at least one byte, so only longer records can have too many.
@@ -116,13 +123,17 @@ class Framer:
             if not is_map(view[0]):
                 message = "The header is not a map, so this is not a Nomad state."
                 raise RecordError(message, self._place(), check="state.header")
-        while view:
+        while view and self.refusal is None:
             size = min(FEED_BYTES, SAMPLE_BYTES - self._fed % SAMPLE_BYTES)  # a part lies in one window
             part, view = view[:size], view[size:]
-            self._count_container_bytes(part)
+            offset = self._fed
             self._fed += len(part)
             try:
                 self._unpacker.feed(part)
+                if self._counts_values:
+                    self._drop_parts()
+                    self._parts.append(part)
+                    self._count_container_bytes(part, offset)  # after `feed()`, which has loaded it into the cache
                 self._read_records()
             except msgpack.OutOfData:  # the record continues in the next part
                 self._check_length(self._fed)
@@ -134,11 +145,26 @@ class Framer:
                 advice = "The state is damaged here or before. Fetch the file again, or use an earlier copy."
                 raise RecordError(message, self._place(), advice, check) from error
 
-    def _count_container_bytes(self, part: memoryview) -> None:
-        if self._fed < SAMPLE_BYTES:  # too few bytes to matter, so small states need no count
+    def _drop_parts(self) -> None:
+        """Drop the parts before the last record."""
+        while self._parts and self._parts_start + len(self._parts[0]) <= self._start:
+            self._parts_start += len(self._parts.popleft())
+
+    def _last_value(self, end: int) -> memoryview:
+        """Return the last record without its type byte."""
+        self._drop_parts()
+        pieces = []
+        offset = self._parts_start
+        for part in self._parts:
+            pieces.append(part[max(0, self._start + 1 - offset) : max(0, end - offset)])
+            offset += len(part)
+        return memoryview(b"".join(pieces))
+
+    def _count_container_bytes(self, part: memoryview, offset: int) -> None:
+        if offset < SAMPLE_BYTES:  # too few bytes to matter, so small states need no count
             return
-        if self._fed % SAMPLE_BYTES == 0:
-            self._window = ContainerBytes(self._fed)
+        if offset % SAMPLE_BYTES == 0:
+            self._window = ContainerBytes(offset)
         self._window.add(part)
         if self._window.excess_at is not None:
             self._next_sample = min(self._next_sample, self._window.excess_at)
@@ -164,33 +190,37 @@ class Framer:
             if end - self._start > self._max_unchecked_length or end > self._next_sample:
                 self._check_length(end)
                 self._next_sample = self._window.excess_at or end + -end % SAMPLE_BYTES
-                self.large.append(len(types) - 1)
+                if self._counts_values:
+                    self.refusal = self._too_many_values(self._last_value(end))
+                if self.refusal is not None:
+                    return
             self._in_record = False
             if len(types) > self._limits.records:
                 message = f"The state has more than {self._limits.records:,} records."
                 raise LimitError(message, self._place(), "Raise Limits.records if the file is genuine.")
 
-    def check_values(self, number: int, record: memoryview) -> None:
-        """Count the values in one of the large records.
+    def _too_many_values(self, record: memoryview) -> LimitError | None:
+        """Count the values in the last record, and return the error if they exceed a limit.
 
         Dense records also share the limits, so that it does not help to spread the values over many of them. Counting
         all records would double the time to open a snapshot, so a short one at a window's end represents that window.
         """
-        place = f"state.bin record {number + 1:,}"
+        place = f"state.bin record {len(self.index):,}"
         advice = "Raise Limits.values if the file is genuine."
         count = count_values(record, self._limits)
         if excess := count.excess(self._limits):
-            raise LimitError(f"The record has {excess}.", place, advice)
+            return LimitError(f"The record has {excess}.", place, advice)
         if not count.is_dense(len(record)):
-            return
+            return None
         similar_records = 1
-        is_at_window_end = -self.index.starts[number] % SAMPLE_BYTES <= len(record)
+        is_at_window_end = -self._start % SAMPLE_BYTES <= len(record)
         if is_at_window_end and len(record) < self._max_unchecked_length:
             similar_records = max(1, SAMPLE_BYTES // len(record))
         self._dense.containers += similar_records * count.containers
         self._dense.items += similar_records * count.items
         if excess := self._dense.excess(self._limits):
-            raise LimitError(f"This record and similar ones are estimated to have {excess}.", place, advice)
+            return LimitError(f"This record and similar ones are estimated to have {excess}.", place, advice)
+        return None
 
     def _check_length(self, end: int) -> None:
         if end - self._start > self._limits.record:
@@ -198,7 +228,9 @@ class Framer:
             raise LimitError(message, self._place(), "Raise Limits.record if the file is genuine.")
 
     def close(self) -> None:
-        """Finish parsing. Raises RecordError if its last record is incomplete."""
+        """Finish parsing. Raises RecordError if its last record is incomplete, and LimitError for too many values."""
+        if self.refusal is not None:
+            raise self.refusal
         end = self._unpacker.tell()
         if not self._header_read or self._in_record:
             advice = "The state is truncated. Fetch the file again, or use an earlier copy."

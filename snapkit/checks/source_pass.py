@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -139,6 +138,7 @@ class _StateReader:
             try:
                 self.framer.write(chunk)
                 self._dispatch(len(self.framer.index) - 1)  # the last record may continue in the next part
+                self._error = self.framer.refusal
             except (RecordError, LimitError) as error:
                 self._error = error.with_traceback(None)  # a traceback would keep this object in memory
 
@@ -173,12 +173,6 @@ class _StateReader:
 
     def _take(self, byte: int, first: int, records: Sequence[memoryview]) -> None:
         """Pass consecutive records of one type to each consumer. `first`: the number of the first one."""
-        # The framer lists the long records, which may have too many values. It keeps no bytes, so it can't count them.
-        large = self.framer.large
-        start = bisect_left(large, first)
-        end = bisect_left(large, first + len(records))
-        for number in large[start:end]:
-            self.framer.check_values(number, records[number - first])
         self._sample.take(byte, records)
         if self._decoding is not None:
             self._decoding.take(byte, first, records)

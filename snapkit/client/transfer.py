@@ -280,7 +280,7 @@ def check_archive(source: NamedStream, sink: Sink | None = None) -> Archive:
 
     If there is a `sink`, it receives state.bin, and checks the framing itself.
     """
-    framer = Framer()
+    framer = Framer(counts_values=False)
     container = archive.read(source.stream, sink or framer)
     try:
         if sink is None:

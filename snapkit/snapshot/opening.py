@@ -148,14 +148,12 @@ class StateWriter:
         report: Salvage | None = None,
         tallies: Mapping[int, TypeCount] | None = None,
     ) -> Snapshot:
-        """Finish the state, check its largest records, and return the snapshot.
+        """Finish the state, and return the snapshot.
 
         If only a sample of the records was written, `tallies` has the sizes of the complete tables.
         """
         try:
             self._framer.close()
-            for number in self._framer.large:
-                self._framer.check_values(number, memoryview(self.store.bytes)[self._framer.index.value(number)])
         except SnapshotError as error:
             raise error.at(container.source) from error.__cause__
         sizes = {byte: tally.bytes for byte, tally in (tallies or self._framer.tallies).items()}

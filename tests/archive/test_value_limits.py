@@ -1,9 +1,14 @@
 """A small file with millions of values is refused before they are decoded."""
 
+import io
+
 import pytest
 
 import snapkit
+from snapkit.archive.records import Framer
+from snapkit.archive.storage import NamedStream
 from snapkit.archive.value_limits import count_values
+from snapkit.client.transfer import check_archive
 from snapkit.errors import LimitError
 from tests.cli import run
 from tests.conftest import DATA
@@ -48,6 +53,27 @@ def test_too_many_values_are_refused(name):
     with pytest.raises(LimitError, match=r"Limits\.values"):
         snapkit.open(data)
     assert "state.limit" in {finding.check for finding in snapkit.verify(data).finding_list}
+
+
+@pytest.mark.parametrize("name", ["between samples", "short records", "one list"])
+def test_inspect_refuses_too_many_values(name, tmp_path):
+    (tmp_path / "a.snap").write_bytes(FILES[name]())
+    ran = run("show", tmp_path / "a.snap")
+    assert ran.status == 2
+    assert "Limits.values" in ran.err
+
+
+def test_no_record_is_parsed_after_the_refusal():
+    framer = Framer()
+    framer.write(EMPTY_MAP + (b"\x01" + EMPTY_MAP) * 3_000_000)
+    assert len(framer.index) < 1_100_000
+    with pytest.raises(LimitError, match=r"Limits\.values"):
+        framer.close()
+
+
+def test_a_save_or_restore_has_no_limit_on_values():
+    source = NamedStream(io.BytesIO(FILES["one list"]()), "a.snap")
+    assert check_archive(source).kind == "archive"
 
 
 @pytest.mark.parametrize("name", ["one list", "many records"])
