@@ -3,17 +3,13 @@
 from __future__ import annotations
 
 import shlex
-from collections import Counter
-from collections.abc import Generator, Iterator, Sequence
+import textwrap
+from collections.abc import Generator, Sequence
 from contextlib import ExitStack, closing, suppress
-from itertools import cycle, groupby
-from operator import attrgetter
 from pathlib import Path
-from string import ascii_lowercase
 
 from snapkit._internal.display.dates import format_time
-from snapkit._internal.display.incident_picture import capitalized
-from snapkit._internal.display.text import counted, listed
+from snapkit._internal.display.text import counted
 from snapkit._internal.files import atomic, read_errors
 from snapkit._internal.manual import manual_page
 from snapkit._internal.parameters import as_text, is_number_of
@@ -27,8 +23,11 @@ from snapkit.investigate.triage.lock_out import RotationRow
 from snapkit.investigate.triage.rotation_list import Rotation, plan_rotation
 from snapkit.restore.messages import nomad_command
 from snapkit.restore.planning.preflight_inputs import oldest_release, region_servers, release
+from snapkit.runbooks import rotation_tables
 from snapkit.runbooks.inputs import ask_secret
-from snapkit.runbooks.lock_out.steps import CHECK_LOCK_OUT, LIST, LOCK_OUT, REVOKE, SAVE_BACKUP, LockOutSteps
+from snapkit.runbooks.lock_out.check_step import SAVE_BACKUP
+from snapkit.runbooks.lock_out.steps import CHECK_LOCK_OUT, LIST, LOCK_OUT, PROMPT_WIDTH, REVOKE
+from snapkit.runbooks.lock_out.way_back_step import WayBackStep
 from snapkit.runbooks.lock_out.work_files import (
     EVIDENCE_FILE,
     TOKEN_FILE,
@@ -40,7 +39,7 @@ from snapkit.runbooks.next_runbook import NO_LEADER
 from snapkit.runbooks.runbook import step
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.tokens import Token, has_management_rights, management_tokens
-from snapkit.runbooks.verdict import UNKNOWN_SERVER_DIRECTORY, Code, Detail, Table, Verdict
+from snapkit.runbooks.verdict import UNKNOWN_SERVER_DIRECTORY, Code, Detail, Verdict
 from snapkit.snapshot import Snapshot, open_snapshot
 
 ANY_MANAGEMENT = "management"  # the value of `leaked` for an unknown management token, or for a stolen backup
@@ -64,8 +63,11 @@ _SAY_IF_LEAKED = (
 )
 
 
-class LostToken(LockOutSteps):
-    """Regain management access, revoke a leaked token, and lock out. See `Runbook` for the parameters."""
+class LostToken(WayBackStep):
+    """Regain management access, revoke a leaked token, lock out, and bring access back.
+
+    `baseline` is a backup from before the leak. See `Runbook` for the other parameters.
+    """
 
     _goal = _ACCESS_GOAL
     _borrowed = ""  # the description of the backup's token that gave access
@@ -125,7 +127,12 @@ class LostToken(LockOutSteps):
             return self.not_tried("The backup has no management token.", *self._reset_steps())
         if client is None:
             message = f"The cluster accepts neither your token nor any of {counted(len(tried), 'token')} from backups."
+            hint = self._other_directories_hint()
             question = f"{message} Paste another secret, or press Enter to see how to reset the bootstrap: "
+            if hint:
+                question = (
+                    f"{textwrap.fill(hint, PROMPT_WIDTH, break_long_words=False, break_on_hyphens=False)}\n{question}"
+                )
             secret = ask_secret(question, self.address)
             client = self.management_client([secret] if secret else [])
             if client is None:
@@ -135,7 +142,7 @@ class LostToken(LockOutSteps):
                     "Set `backup`, or reset the ACL bootstrap. Then run this cell again. "
                     "If the servers are new and empty, use the runbook restore-cluster."
                 )
-                self._pause(message, advice, *self._reset_steps())
+                self._pause(message, advice, hint, *self._reset_steps())
         self.client = client
         with client.snapshot() as live:
             self.cluster_id = live.meta.cluster_id or ""
@@ -194,14 +201,14 @@ class LostToken(LockOutSteps):
         if not self._leak:
             newer = [row for row in rows if row.step == "review" and row.when and compared_with]
             text = "Nobody has said whether the token has leaked."
-            return self.ok(text, *_tables(newer, compared_with), warn=True, todo=_SAY_IF_LEAKED)
+            return self.ok(text, *rotation_tables.tables(newer, compared_with), warn=True, todo=_SAY_IF_LEAKED)
         if rotation.lock_out:
             return self._announce_lock_out(rotation, rows, compared_with)
-        todo = _tasks(rows)
+        todo = rotation_tables.rotation_tasks(rows)
         if self._leaked and state is live:
             details.append(f"The leaked token {self._leaked} still exists. Delete it before you rotate anything:")
             details.append(Code(self._command("acl token delete", self._leaked.accessor)))
-        steps = list(_instructions(rows, compared_with))
+        steps = list(rotation_tables.instructions(rows, compared_with))
         if not todo:
             return self.ok("The leaked token could read no other secret.", *details, *steps, warn=details)
         return self.ok("Deleting the leaked token is not enough.", *details, *steps, warn=True, todo=todo)
@@ -209,28 +216,30 @@ class LostToken(LockOutSteps):
     def _announce_lock_out(self, rotation: Rotation, rows: Sequence[RotationRow], compared_with: str) -> Verdict:
         self._needs_lock_out = True
         self._goal = _LOCK_OUT_GOAL
-        self._rotation_tasks = _tasks(rotation.others)
-        to_review = _tables([row for row in rows if row.step == "review"], compared_with)
-        to_rotate = _instructions(rotation.others, compared_with)
+        self._rotation_tasks = rotation_tables.rotation_tasks(rotation.others)
+        to_review = [row for row in rows if row.step == "review"]
+        details = rotation_tables.before_lock_out(to_review, rotation.others, compared_with)
         text = "The leak exposes all tokens, so deleting one is not enough."
-        return self.ok(text, *to_review, *to_rotate, warn=True, todo=_LOCK_OUT_FIRST)
+        return self.ok(text, *details, warn=True, todo=_LOCK_OUT_FIRST)
 
     def _rotation(self, stack: ExitStack, state: Snapshot, live: Snapshot) -> tuple[Rotation, str]:
         """Return the steps that end the leak, and words about the baseline or "".
 
-        The baseline is the oldest of the recent backups, because the newest may already have an intruder's token.
-        `state` has the leaked token.
+        Without the parameter `baseline`, it is the oldest of the recent backups, because the newest may already have
+        an intruder's token. `state` has the leaked token.
         """
         states = [live] if state is live else [state, live]
         backups = []
         with suppress(SnapshotError):  # The list needs no backup.
             backups = self.list_backups()[:MAX_BACKUPS]
+        given = self._baseline() if self._baseline_source else None
         accessor = self._leaked.accessor if self._leaked else None
-        for backup in reversed(backups):
+        for backup in [given, *reversed(backups)] if given else reversed(backups):
             with suppress(SnapshotError):  # It is damaged, or from another cluster.
                 baseline = stack.enter_context(self.open_backup(backup))
                 rotation = plan_rotation([baseline, *states], token=accessor, now=self.now)
-                return rotation, f", compared with the backup of {format_time(backup.time)} UTC"
+                name = "baseline" if backup is given else "backup"
+                return rotation, f", compared with the {name} of {format_time(backup.time)} UTC"
         return plan_rotation(states, token=accessor, now=self.now), ""
 
     def _find_leaked(self, leaked: object, stack: ExitStack, live: Snapshot) -> tuple[Token, Snapshot]:
@@ -260,7 +269,7 @@ class LostToken(LockOutSteps):
         """
         name = as_text(name)
         export_command = Code(f"export NOMAD_TOKEN=$(cat {shlex.quote(str(self._token_file))})")
-        todo = self._keep_token_task
+        todo = "" if self._needs_lock_out else self._keep_token_task  # The lock-out replaces this token.
         if not self._borrowed and not self._uses_leaked():
             text = "You have a management token, so none was created."
             return self.ok(text, export_command, todo=todo) if self._token_file.exists() else self.ok(text)
@@ -383,43 +392,3 @@ def _find_token(snapshot: Snapshot, leaked: object) -> Token:
         return as_numbers[0]
     (accessor,) = snapshot.find("acl_tokens", as_text(leaked))
     return next(token for token in tokens if token.accessor == accessor)
-
-
-def _tasks(rows: Sequence[RotationRow]) -> list[str]:
-    """Return what is left to the operator."""
-    tasks = []
-    if to_review := [row for row in rows if row.step == "review"]:
-        names = listed([row.name for row in to_review], 5)
-        tasks.append(f"Review {_counts(to_review)}, because each can be a way back in: {names}.")
-    if to_rotate := [row for row in rows if row.step == "rotate"]:
-        tasks.append(f'Rotate {_counts(to_rotate)}, in the order of "{LIST}".')
-    return tasks
-
-
-def _counts(rows: Sequence[RotationRow]) -> str:
-    """Return the number of objects of each kind, such as `2 tokens, 1 root key`."""
-    kinds = Counter(row.kind for row in rows)
-    return ", ".join(counted(count, kind) for kind, count in kinds.items())
-
-
-def _instructions(rows: Sequence[RotationRow], baseline: str) -> Iterator[Detail]:
-    """Yield each kind of object with its instruction. It has a letter, because the cells have numbers."""
-    letters = cycle(ascii_lowercase)
-    for _, group in groupby(rows, key=attrgetter("step", "kind", "how")):
-        alike = list(group)
-        yield f"{next(letters)}. {alike[0].how}"
-        yield from _tables(alike, baseline)
-
-
-def _tables(rows: Sequence[RotationRow], baseline: str) -> Iterator[Table]:
-    """Yield a table for each kind of object, the newest object on top."""
-    for (rotation_step, kind), group in groupby(rows, key=attrgetter("step", "kind")):
-        title = capitalized(counted(2, kind).removeprefix("2 "))  # the plural
-        columns = {"name": "Name", "what": "Description", "why": "Reason"}
-        if rotation_step == "review":
-            title += f" to review{baseline}"
-            columns = {"name": "Name", "what": "Description", "why": "Change", "when": "Time (UTC)"}
-        elif kind == "token":
-            columns = {"name": "Name", "what": "Description", "when": "Created (UTC)"}
-        newest_first = sorted(group, key=attrgetter("when"), reverse=True)
-        yield Table(title, tuple(columns.values()), list(map(attrgetter(*columns), newest_first)))

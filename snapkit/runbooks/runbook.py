@@ -38,6 +38,7 @@ from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError, SourceError, as_sentence, suggest
 from snapkit.findings import Finding, Report
 from snapkit.restore.planning.confirmation import confirms
+from snapkit.restore.planning.lock_outs import INCIDENTS
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError
 from snapkit.restore.planning.preflight_inputs import live_server_ids, oldest_release, region_servers
 from snapkit.runbooks.backups import ListedBackup, filter_by_cluster, newest_first, why_uncertain
@@ -57,7 +58,6 @@ if TYPE_CHECKING:
     from snapkit.emulator.server import ServedCluster
 
 BARRIER_TIMEOUT = 75.0  # seconds. The leader adds a Raft entry each minute: ReconcileInterval in Nomad
-INCIDENTS = Path("~/snapkit-incidents")  # the parent of the default work directories
 #: The keys of the parameter `tls` -> the environment variables that they replace.
 TLS_VARIABLES = {
     "ca_cert": "NOMAD_CACERT",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import uuid
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
@@ -20,7 +20,7 @@ from snapkit.restore.planning.plan import ConfirmationError
 from snapkit.runbooks.inputs import is_attended
 from snapkit.runbooks.next_runbook import with_next_runbook
 from snapkit.runbooks.screen import quiet_stop, show, show_in_place
-from snapkit.runbooks.timeline import CONFIRMED, WRITTEN, Entry, Timeline
+from snapkit.runbooks.timeline import CONFIRMED, SEEN, WRITTEN, Entry, Timeline
 from snapkit.runbooks.verdict import Detail, StepFailedError, Verdict
 
 
@@ -131,6 +131,13 @@ class StepRunner:
         clock = format_time(at) if at and not self.practice else self._clock()
         entry = Entry(uuid.uuid4().hex, clock, self._name, self._step, WRITTEN, self._reword(text), "", deleted_token)
         self._timeline.add(entry)
+
+    def _saw(self, observations: Mapping[str, str]) -> None:
+        """Add observations to the timeline, each only the first time. Their keys identify them."""
+        known = {entry.id for entry in self._timeline.entries()}
+        for key, text in observations.items():
+            if key not in known:
+                self._timeline.add(Entry(key, self._clock(), self._name, self._step, SEEN, self._reword(text)))
 
     def _about_writes(self) -> str:
         """Return a sentence if this run has written nothing. Otherwise, the outcomes of the steps describe that."""

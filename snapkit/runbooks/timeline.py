@@ -17,17 +17,18 @@ from snapkit.runbooks.verdict import Table
 FILE_NAME = "timeline.jsonl"
 CONFIRMED = "confirmed"
 WRITTEN = "written"
+SEEN = "seen"
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """An attempt of a step, or a confirmation or a write in it."""
+    """An attempt of a step, or a confirmation, a write or an observation in it."""
 
     id: str  # An attempt is recorded when it starts, and again with the same ID when it ends.
     time: str  # when it started, in UTC; empty in a practice run
     runbook: str
     step: str
-    status: str  # that of a verdict, `confirmed` or `written`
+    status: str  # that of a verdict, `confirmed`, `written` or `seen`
     text: str
     ended: str = ""  # when it ended; empty if it never did, or if the release did not record that
     deleted_token: str = ""  # the name of the token that this write deleted
@@ -37,7 +38,7 @@ class Entry:
         """The time of the result, or else that of the start."""
         if not self.time:
             return "practice"
-        if self.ended or self.status in (CONFIRMED, WRITTEN):
+        if self.ended or self.status in (CONFIRMED, WRITTEN, SEEN):
             return self.ended or self.time
         return f"{self.time} (start)"
 

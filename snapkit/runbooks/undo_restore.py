@@ -13,6 +13,7 @@ from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.parameters import check_arguments
 from snapkit.archive import describe
 from snapkit.restore.journal import CHANGED_NOTHING, moved_with, read, state_of
+from snapkit.restore.planning.lock_outs import INCIDENTS
 from snapkit.restore.restore import apply_restore, plan_restore
 from snapkit.restore.state.rollback import preview, refuse_empty_state
 from snapkit.restore.sticky.cancel import advising_cancel
@@ -27,7 +28,7 @@ from snapkit.runbooks.restore_steps import (
     effects_table,
     newest_journal,
 )
-from snapkit.runbooks.runbook import INCIDENTS, Runbook, step
+from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.verdict import Verdict
 from snapkit.snapshot import Snapshot, open_snapshot

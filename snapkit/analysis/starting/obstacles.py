@@ -59,6 +59,7 @@ class StartCheck:
     def __init__(self, evidence: Evidence, nodes: Iterable[Node] | None = None) -> None:
         self._evidence = evidence
         self._nodes = list(evidence.nodes.values() if nodes is None else nodes)
+        self._node_ids = {node.ID for node in self._nodes}
         self._classes = NodeClasses(self._nodes)
         # Many task groups need the same.
         self._fitting: dict[bytes, list[Node]] = {}
@@ -95,6 +96,7 @@ class StartCheck:
             of_each = (self.obstacles(job, single, 1, likely) for single in singles)
             return next(filter(None, of_each), [])
         key = _demand_key(job, group), wanted
+        likely = [node for node in likely if node.ID in self._node_ids]
         if key not in self._placements:
             self._placements[key] = self._placement(_Demand(self._evidence, job, group), wanted, likely)
         found = dict.fromkeys([self._placements[key], *self._variables(job, group)])

@@ -16,7 +16,7 @@ from snapkit.analysis.health.desired_allocations import live_slot
 from snapkit.analysis.health.evidence import Evidence, JobKey
 from snapkit.analysis.health.job_states import NOT_FINE
 from snapkit.analysis.health.periodic_jobs import is_parent
-from snapkit.analysis.health.records import Job, JobGroup, Periodic, decoded, read
+from snapkit.analysis.health.records import Job, JobGroup, Node, Periodic, decoded, read
 from snapkit.analysis.starting.obstacles import Obstacle, ObstacleKind, StartCheck
 from snapkit.archive import Source
 from snapkit.archive.copy_marks import describe_copy
@@ -72,13 +72,18 @@ def risk_headline(count: int) -> str:
 
 
 @gc_paused()
-def jobs_at_risk(cluster: ClusterHealth, jobs: Sequence[Job] | None = None) -> list[JobAtRisk]:
-    """Return the jobs that work and have an obstacle, by name. `jobs` selects some, with the runs of parent jobs."""
+def jobs_at_risk(
+    cluster: ClusterHealth, jobs: Sequence[Job] | None = None, *, nodes: Sequence[Node] | None = None
+) -> list[JobAtRisk]:
+    """Return the jobs that work and have an obstacle, by name.
+
+    `jobs` selects some, with the runs of parent jobs. `nodes` are those on which they could start; by default, all.
+    """
     if not _is_faithful(cluster.snapshot):
         return []
     if jobs is None:
         jobs = read(cluster.snapshot, "jobs", Job)
-    check = StartCheck(cluster.evidence)
+    check = StartCheck(cluster.evidence, nodes)
     runs = defaultdict(list)
     for job in jobs:
         runs[job.Namespace, job.ParentID].append(job)

@@ -93,14 +93,18 @@ def baseline_differences(*snapshots: Snapshots) -> pd.DataFrame:
     return typed_frame(("Kind", "Name", "Reason"), rows)
 
 
-def net_differences(baseline: Snapshot, current: Snapshot) -> list[NetDifference]:
+def net_differences(
+    baseline: Snapshot, current: Snapshot, tables: Mapping[str, Records] | None = None
+) -> list[NetDifference]:
     """Return the differences. Nodes are first, because a node gets the new secrets of each job that it runs.
+
+    `tables` has records to compare in place of those in `current`.
 
     Raises:
         SnapshotError: The snapshots are from different clusters, or a record can't be read.
     """
     require_one_cluster([baseline, current])
-    return list(_Comparison(baseline, current).differences())
+    return list(_Comparison(baseline, current).differences(tables or {}))
 
 
 def _node_digest(record: bytes | None) -> str:
@@ -117,7 +121,7 @@ class _Comparison:
         self._current = current
         self._mask = current.mask
 
-    def differences(self) -> Iterator[NetDifference]:
+    def differences(self, tables: Mapping[str, Records]) -> Iterator[NetDifference]:
         reasons = {
             "nodes": self._node,
             "acl_auth_methods": self._auth_method,
@@ -129,7 +133,8 @@ class _Comparison:
         }
         for table, reason_of in reasons.items():
             rows = []
-            for key, before, after in differing(self._baseline.records(table), self._current.records(table)):
+            records = tables[table] if table in tables else self._current.records(table)
+            for key, before, after in differing(self._baseline.records(table), records):
                 reason = self._deleted(table, key, before) if after is None else reason_of(key, before, after)
                 if reason:
                     rows.append(self._row(table, key, after or before, reason, is_new=before is None))

@@ -1,70 +1,164 @@
-"""The tables and commands below the verdict of the lock-out's check."""
+"""The parts of the lock-out's check, each with its tasks, tables and commands."""
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
 
+from snapkit._internal.display.text import counted, listed
 from snapkit.investigate.triage.net_differences import NetDifference
-from snapkit.runbooks.backups import ListedBackup
+from snapkit.restore.messages import nomad_command
+from snapkit.runbooks.lock_out.differences import Authorship
+from snapkit.runbooks.lock_out.jobs import DownJob
 from snapkit.runbooks.lock_out.leftovers import OldAllocations
 from snapkit.runbooks.lock_out.procedure import ListedToken, created_at
-from snapkit.runbooks.lock_out.way_back import DeletedObject
+from snapkit.runbooks.lock_out.root_keys import OldKeys
+from snapkit.runbooks.lock_out.steps import MAX_NAMES, SET_BASELINE
 from snapkit.runbooks.verdict import Code, Detail, Table
 
+_PUBLIC_KEYS = (
+    "The new root key signs the identities of the new allocations. If Vault or a cloud provider has a copy of Nomad's "
+    "public keys, update that copy first."
+)
 
-def difference_details(differences: Sequence[NetDifference], accepted: Sequence[str]) -> Iterator[Detail]:
-    """There is no line to paste into `accepted`, because a ready list gets accepted unread."""
-    columns = ("Difference", "Reason")
-    unsettled = [each for each in differences if each.id not in accepted]
-    yield Table("Not accounted for", columns, [(each.id, each.reason) for each in unsettled], always_open=True)
-    if any(each.table == "nodes" for each in unsettled):
-        yield (
-            "Cut an unknown node off outside Nomad, and then purge it. An ineligible node still gets secrets, and a "
-            "purged one registers again."
+
+class Part(NamedTuple):
+    """One question of the check. It has passed if it has no task."""
+
+    state: str  # for the summary
+    tasks: Sequence[str] = ()
+    details: Sequence[Detail] = ()
+    has_commands: bool = False
+
+
+class ListedDifference(NamedTuple):
+    difference: NetDifference
+    authorship: Authorship
+    how_to_undo: str
+
+
+def keys_part(keys: OldKeys, rotate_command: str) -> Part:
+    """Check that no root key from before the lock-out encrypts new secrets."""
+    if not keys.will_encrypt:
+        return Part("No key from before the lock-out is active or prepublished.")
+    commands = [nomad_command("operator root keyring remove", key_id) for key_id in keys.prepublished]
+    sentences = [f"Nomad will activate the root key {key_id[:8]}." for key_id in keys.prepublished]
+    details: list[Detail] = []
+    if keys.active:
+        commands.append(rotate_command)
+        sentences.append(f"The root key {keys.active[0][:8]} is active.")
+        details.append("Afterwards, change each secret that you have stored since the lock-out.")
+    state = " ".join([*sentences, "A backup from before the lock-out can have such a key."])
+    task = "Replace the root keys from before the lock-out."
+    return Part(state, [task], [f"{state} Run:", Code.chain(*commands), *details], has_commands=True)
+
+
+def reencryption_part(keys: OldKeys, rotate_command: str, accept_id: str, accepted: Collection[str]) -> Part:
+    """Check that Nomad has re-encrypted the variables with a newer root key."""
+    if not keys.variables:
+        return Part("")
+    state = f"Nomad has NOT re-encrypted {counted(len(keys.variables), 'variable')} with a new root key."
+    if accept_id in accepted:
+        return Part(f"{state} You have accepted that.")
+    advice = "Nomad re-encrypts at most 100 a second. If the number does not fall, see the leader's log, and run:"
+    if keys.empty_variables:
+        advice = (
+            f"Nomad stops at a variable without items, such as a lock: {listed(keys.empty_variables, MAX_NAMES)}. "
+            "When no process holds its lock, remove it with `nomad var purge`, and run:"
         )
-    if unsettled:
-        yield "If you know who made a change and why, add its first column to `accepted`, and run all cells again."
-    settled = [(each.id, each.reason) for each in differences if each.id in accepted]
-    yield Table("Accepted", columns, settled, collapsed=True)
+    details = [
+        f"{state} A leaked backup's keys can read them until they are stored again. {advice}",
+        Code(rotate_command),
+        f"To go on without that, add `{accept_id}` to `accepted`.",
+    ]
+    return Part(state, ["Finish the re-encryption of the variables."], details, has_commands=True)
 
 
-def way_back_details(deleted: Sequence[DeletedObject], baseline: ListedBackup) -> Iterator[Detail]:
-    rows = []
-    for each in deleted:
-        words = ["snapkit", "recover", baseline.name, each.path]
-        if each.path.startswith("acl_tokens/"):
-            words.append("--reveal")
-        how = f"not before {each.waits_for}" if each.waits_for else f"`{shlex.join(words)}`"
-        rows.append((each.label, each.grant, how))
-    title = "The way back, with new secrets. Begin with the token for backups, and leave out what nobody needs"
-    yield Table(title, ("Deleted", "In the baseline", "Command"), rows)
-    yield "What the baseline lacks gets no command. The summary's timeline has all that was deleted."
+def differences_part(rows: Sequence[ListedDifference], accepted: Collection[str], baseline_name: str | None) -> Part:
+    """Check the differences. There is no line to paste into `accepted`, because a ready list gets accepted unread."""
+    if baseline_name is None:
+        return Part("They are unknown without a baseline.", [f"{SET_BASELINE} Then run all cells again."])
+    ordered = sorted(rows, key=lambda row: not row.authorship.is_by_leaked_token)
+    unsettled = [row for row in ordered if row.difference.id not in accepted]
+    settled = [row for row in ordered if row.difference.id in accepted]
+    columns = ("Difference", "Reason", "By", "When (UTC)")
+    accepted_table = Table("Accepted", columns, list(map(_difference_cells, settled)), collapsed=True)
+    if not unsettled:
+        return Part(f"None is left. You have accepted {len(settled):,}.", (), [accepted_table])
+    undo_rows = [(f"`{row.difference.id}`", row.how_to_undo) for row in unsettled]
+    details = [
+        Table("Not accounted for", columns, list(map(_difference_cells, unsettled)), always_open=True),
+        "If you know who made a change and why, add its first column to `accepted`. Undo each of the others. Then run "
+        "all cells again. Nomad records the author only for jobs.",
+        Table("How to undo a difference", ("Difference", "To undo it"), undo_rows, collapsed=True),
+        accepted_table,
+    ]
+    count = counted(len(unsettled), "difference")
+    task = f"Revert, remove or accept {count} from `{baseline_name}`."
+    return Part(f"You have not settled {count} from the baseline.", [task], details, has_commands=True)
 
 
-def allocations_table(old: Sequence[OldAllocations]) -> Table:
+def _difference_cells(row: ListedDifference) -> tuple[str, ...]:
+    return row.difference.id, row.difference.reason, row.authorship.by, row.authorship.when
+
+
+def observations(rows: Sequence[ListedDifference]) -> Mapping[str, str]:
+    """Return the differences for the timeline, which keeps them after they are undone."""
+    texts = {}
+    for difference, authorship, _ in rows:
+        author = f"Author: {authorship.by}. Time: {authorship.when}."
+        texts[difference.id] = f"`{difference.id}` differs from the baseline: {difference.reason}. {author}"
+    return texts
+
+
+def allocations_part(old: Sequence[OldAllocations], release: tuple[int, ...], *, is_next: bool) -> Part:
+    """Check the old allocations. Unless this is the next task, a new one could start on a planted node."""
+    if not old:
+        return Part("No allocation from before the lock-out runs.")
+    tasks = []
+    if jobs := [each.name for each in old if each.can_reschedule]:
+        verb = "Reschedule" if is_next else "Then reschedule"
+        tasks.append(f"{verb} {counted(len(jobs), 'job')} with old allocations: {listed(jobs, MAX_NAMES)}.")
+    for each in old:
+        if each.is_blocked:
+            tasks.append(f"Mend or stop the job {each.name}, which would not start again: {each.obstacle}.")
+    if jobs := [each.name for each in old if not each.can_reschedule and not each.is_blocked]:
+        tasks.append(f"Wait for the end of the old allocations of {listed(jobs, MAX_NAMES)}.")
     rows = [(each.name, each.type, len(each.running) + len(each.ending), each.next_step) for each in old]
     title = "Jobs with old allocations, whose identities may have been copied"
-    return Table(title, ("Job", "Type", "Allocations", "Next step"), rows)
-
-
-def reschedule_details(
-    old: Sequence[OldAllocations], deleted: Sequence[DeletedObject], release: tuple[int, ...]
-) -> Iterator[Detail]:
-    without_variables = {job.name for each in deleted for job in each.needed_by if job.can_reschedule}
-    commands = []
-    for job in sorted(old, key=lambda job: job.name in without_variables):
-        commands += job.commands(release, can_start=job.name not in without_variables)
+    details: list[Detail] = [Table(title, ("Job", "Type", "Allocations", "Next step"), rows, collapsed=not is_next)]
+    commands = [command for each in old for command in each.commands(release)] if is_next else []
     if commands:
-        yield "These commands replace the allocations. First let deployments end, and copy local files that you need:"
-        yield Code.chain(*commands)
-    if without_variables:
-        names = ", ".join(sorted(without_variables))
-        yield f"Then run this cell again at once, and bring back the policies that give variables to {names}."
+        details += [
+            _PUBLIC_KEYS,
+            "These commands replace the allocations. First let deployments end, and copy local files that you need:",
+            Code.chain(*commands),
+        ]
+    state = f"Allocations from before the lock-out are left in {counted(len(old), 'job')}."
+    return Part(state, tasks, details, has_commands=bool(commands))
+
+
+def health_part(ran: int, down: Sequence[DownJob], accepted: Collection[str]) -> Part:
+    """Check that the jobs that ran at the lock-out still do."""
+    if not down:
+        return Part(f"No job is down, of {ran:,} that ran at the lock-out.")
+    state = f"Down since the lock-out: {listed([job.name for job in down], MAX_NAMES)}."
+    unaccepted = [job for job in down if job.id not in accepted]
+    if not unaccepted:
+        return Part(f"{state} You have accepted that.")
+    names = listed([job.name for job in unaccepted], MAX_NAMES)
+    task = f"Repair, stop or accept {counted(len(unaccepted), 'job')} that ran at the lock-out, and went down: {names}."
+    rows = [(job.id, job.reason) for job in unaccepted]
+    details = [
+        Table("Jobs that are down", ("Job", "Reason"), rows, always_open=True),
+        "A job that calls Nomad's API may need its full policy, which the next step brings back. To leave a job down, "
+        "stop it, or add its first column to `accepted`.",
+    ]
+    return Part(state, [task], details)
 
 
 def newer_tokens_table(tokens: Sequence[ListedToken], index: int) -> Table:
     newer = [token for token in tokens if token["CreateIndex"] > index]
     rows = [(token["Name"], token["AccessorID"][:8], token["Type"], created_at(token)) for token in newer]
-    title = "Tokens created since the lock-out. If nobody knows one of them, start again"
+    title = "Tokens created since the lock-out, other than by this runbook. One that nobody knows shows a NEW leak"
     return Table(title, ("Name", "Accessor", "Type", "Created (UTC)"), rows)

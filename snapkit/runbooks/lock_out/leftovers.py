@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
-from snapkit.analysis.access.acl import ANONYMOUS
-from snapkit.analysis.records.packed import index_of
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError
-from snapkit.investigate.triage.acl_grants import describe_grant
-from snapkit.investigate.triage.net_differences import NetDifference, net_differences
 from snapkit.restore.messages import nomad_command
 from snapkit.runbooks.tokens import Token
 from snapkit.snapshot import Snapshot
@@ -31,6 +27,7 @@ class OldAllocations(NamedTuple):
     type: str
     running: list[str]  # their IDs
     ending: list[str]  # those that are stopped or disconnected, and whose node has not reported an end
+    obstacle: str = ""  # why the job would not start again
 
     @property
     def name(self) -> str:
@@ -39,23 +36,30 @@ class OldAllocations(NamedTuple):
     @property
     def can_reschedule(self) -> bool:
         """A stop would repeat the work of a batch job, and leave that of a sysbatch job unfinished."""
-        return bool(self.running) and self.type in ("service", "system")
+        return bool(self.running) and self.type in ("service", "system") and not self.obstacle
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether the job would be down after a reschedule."""
+        return bool(self.running and self.obstacle)
 
     @property
     def next_step(self) -> str:
         if self.can_reschedule:
             return "reschedule"
+        if self.is_blocked:
+            return f"Do NOT reschedule. The job would not start again: {self.obstacle}. Mend that, or stop the job."
         return "let it finish" if self.running else "wait for its node to report the end"
 
-    def commands(self, release: tuple[int, ...], *, can_start: bool) -> list[str]:
+    def commands(self, release: tuple[int, ...]) -> list[str]:
         """Return the commands that replace the allocations. `job restart` waits until each replacement runs."""
         if not self.can_reschedule:
             return []
-        if self.type == "system" and (release < _SYSTEM_RESTART_SINCE or not can_start):
+        if self.type == "system" and release < _SYSTEM_RESTART_SINCE:
             # The evaluation that stops a system allocation does not replace it.
             stops = [nomad_command("alloc stop", each, namespace=self.namespace) for each in self.running]
             return [*stops, nomad_command("job eval -detach", self.job, namespace=self.namespace)]
-        if release < _JOB_RESTART_SINCE or not can_start:
+        if release < _JOB_RESTART_SINCE:
             return [nomad_command("alloc stop -detach", each, namespace=self.namespace) for each in self.running]
         return [nomad_command("job restart -yes -on-error=fail -reschedule", self.job, namespace=self.namespace)]
 
@@ -92,7 +96,7 @@ def anonymous_lists(client: Client) -> list[str]:
     return kinds
 
 
-def old_allocations(client: Client, index: int) -> list[OldAllocations]:
+def old_allocations(client: Client, index: int, obstacles: Mapping[tuple[str, str], str]) -> list[OldAllocations]:
     """Return the allocations from before a Raft index that have not ended, by job."""
     running = defaultdict(list)
     ending = defaultdict(list)
@@ -104,16 +108,5 @@ def old_allocations(client: Client, index: int) -> list[OldAllocations]:
             running[job].append(allocation["ID"])
         else:
             ending[job].append(allocation["ID"])
-    return [OldAllocations(*job, running[job], ending[job]) for job in sorted({*running, *ending})]
-
-
-def differences_to_settle(baseline: Snapshot, live: Snapshot) -> list[NetDifference]:
-    """Return the net differences, and the policy `anonymous` even if the baseline has it: it serves an intruder too."""
-    differences = net_differences(baseline, live)
-    table, key = "acl_policies", (ANONYMOUS,)
-    policy = live.records(table).get(key)
-    is_listed = any((each.table, each.key) == (table, key) for each in differences)
-    if policy is not None and not is_listed:
-        reason = describe_grant(table, key, None, bytes(policy), live.mask)
-        differences.append(NetDifference(table, key, ANONYMOUS, False, reason, index_of(policy)))
-    return differences
+    jobs = sorted({*running, *ending})
+    return [OldAllocations(*job, running[job], ending[job], obstacles.get(job[:2], "")) for job in jobs]

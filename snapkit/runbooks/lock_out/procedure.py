@@ -9,7 +9,6 @@ Two rules make sure that somebody holds a management token, wherever a run stops
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -18,19 +17,21 @@ from typing import Any, TypeAlias
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.files import atomic
+from snapkit.analysis.access.lock_out_tokens import run_of, token_name
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError
-from snapkit.runbooks.lock_out.ways_in import ways_in
-from snapkit.runbooks.lock_out.work_files import TOKEN_FILE, LockOutRecord, token_file_lock, write_record
+from snapkit.runbooks.lock_out.root_keys import prepublished_keys
+from snapkit.runbooks.lock_out.ways_in import WayIn, ways_in
+from snapkit.runbooks.lock_out.work_files import RECORD_FILE, TOKEN_FILE, LockOutRecord, token_file_lock, write_record
 from snapkit.runbooks.tokens import has_management_rights
 
 ListedToken: TypeAlias = dict[str, Any]
 
 MAX_ROUNDS = 5
 REPLICATION_TIMEOUT = 30.0  # seconds until a follower must know a new token
-_NAME = re.compile(r"lock-out ([0-9a-f]{8}) \((?:running|done)\)")
+_REJECTED = (400, 404)  # Nomad's responses to an invalid policy
 _UNSUPPORTED = (404, 501)  # Nomad has no keyring before 1.4, and a served snapshot lacks some writes.
 
 
@@ -44,16 +45,16 @@ def created_at(token: ListedToken) -> str:
     return format_time(datetime.fromisoformat(token["CreateTime"]).astimezone(UTC))
 
 
-def run_of(token: ListedToken) -> str:
+def run_of_token(token: ListedToken) -> str:
     """Return the lock-out that a token is named after, or ""."""
-    match = _NAME.fullmatch(token.get("Name") or "")
-    return match[1] if match else ""
+    return run_of(token.get("Name") or "")
 
 
 class LockOutProcedure:
     """One attempt. `client` always has the newest token."""
 
     has_rotated_key = False
+    deleted_tokens = 0
 
     def __init__(
         self,
@@ -67,6 +68,7 @@ class LockOutProcedure:
         self.client = client
         self._work = work
         self._record = record
+        self._is_first = not (work / RECORD_FILE).exists()
         self._known = {token["AccessorID"] for token in seen}
         self._on_write = on_write
         self._accessor = ""
@@ -76,10 +78,13 @@ class LockOutProcedure:
         """Save the state, leave one token and no other way in, and rotate the root key."""
         try:
             with token_file_lock(self._work):
-                self.client.save(evidence)
+                saved = self.client.save(evidence)
+                if self._is_first:
+                    self._record = replace(self._record, began=saved.meta.get("Index") or 0)
                 write_record(self._work, self._record)
                 self._switch_token()
                 self._delete_until_alone()
+                self._delete_prepublished_keys()
                 self._rotate_key()
                 self._finish()
         except PermissionDeniedError as error:
@@ -90,7 +95,7 @@ class LockOutProcedure:
         for _ in range(MAX_ROUNDS):
             self._delete_other_tokens()
             for way in ways_in(self.client):
-                self._delete(way.api_path, f"the {way.kind} {way.name}")
+                self._close(way)
             if not self._is_alone():
                 continue
             # Everything that was deleted could read the current token.
@@ -101,8 +106,20 @@ class LockOutProcedure:
         message = f"New tokens or ways in have appeared in each of {MAX_ROUNDS} rounds."
         raise SnapshotError(message, "", "Close the API to everybody else, and run all cells again.")
 
+    def _close(self, way: WayIn) -> None:
+        if way.reduced is not None:
+            try:
+                self.client.put(way.api_path, way.reduced)
+            except ServerError as error:
+                if error.status not in _REJECTED:
+                    raise
+            else:
+                self._on_write(f"Reduced the policy {way.name} to its variables and denials.")
+                return
+        self._delete(way.api_path, f"the {way.kind} {way.name}")
+
     def _switch_token(self) -> None:
-        name = f"lock-out {self._record.run} (running)"
+        name = token_name(self._record.run, done=False)
         with atomic(self._work / TOKEN_FILE, overwrite=True) as file:
             token = self.client.put("/v1/acl/token", {"Name": name, "Type": "management"}).value
             self._on_write(f'Created the token "{name}".')
@@ -119,7 +136,7 @@ class LockOutProcedure:
     def _other_tokens(self) -> list[ListedToken]:
         others = [token for token in live_tokens(self.client) if token["AccessorID"] != self._accessor]
         for token in others:
-            if run_of(token) and token["AccessorID"] not in self._known:
+            if run_of_token(token) and token["AccessorID"] not in self._known:
                 message = f'Another lock-out has begun, with the token "{token["Name"]}".'
                 raise SnapshotError(message, "", "Agree on who goes on. That person runs all cells again.")
         return others
@@ -132,8 +149,9 @@ class LockOutProcedure:
         tokens = sorted(self._other_tokens(), key=lambda token: token["Type"] != "management")
         for token in tokens:
             accessor = token["AccessorID"]
-            short_id = "" if run_of(token) == self._record.run else f" ({accessor[:8]})"
+            short_id = "" if run_of_token(token) == self._record.run else f" ({accessor[:8]})"
             self._delete(f"/v1/acl/token/{accessor}", f'the token "{token["Name"]}"{short_id}')
+            self.deleted_tokens += 1
         return [token["AccessorID"] for token in tokens]
 
     def _delete(self, path: str, description: str) -> None:
@@ -154,15 +172,28 @@ class LockOutProcedure:
             raise
         return True
 
+    def _delete_prepublished_keys(self) -> None:
+        """Nomad would activate such a key within 15 days, even after a rotation. It prepares a new one by itself."""
+        for key_id in prepublished_keys(self.client):
+            try:
+                self.client.delete(f"/v1/operator/keyring/key/{key_id}")
+            except ServerError as error:
+                # If Nomad has just activated the key, the rotation replaces it.
+                if error.status not in _UNSUPPORTED and key_id in prepublished_keys(self.client):
+                    raise
+            else:
+                self._on_write(f"Deleted the prepublished root key {key_id[:8]}.")
+
     def _rotate_key(self) -> None:
         self.has_rotated_key = self._put_if_supported("/v1/operator/keyring/rotate", {}, full=True)
         if self.has_rotated_key:
             self._on_write("Rotated the root key.")
 
     def _finish(self) -> None:
-        name = f"lock-out {self._record.run} (done)"
+        name = token_name(self._record.run, done=True)
         token = {"AccessorID": self._accessor, "Name": name, "Type": "management"}
         if self._put_if_supported(f"/v1/acl/token/{self._accessor}", token):
             self._on_write(f'Renamed the remaining token to "{name}".')
         finished = format_time(datetime.now(UTC))
-        write_record(self._work, replace(self._record, finished=finished, index=self._index))
+        record = replace(self._record, finished=finished, index=self._index, can_rotate_key=self.has_rotated_key)
+        write_record(self._work, record)

@@ -1,101 +1,297 @@
-"""Lists what a lock-out has deleted and a clean backup can bring back."""
+"""Decides which of the objects that a lock-out has removed may come back. It only reads."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+from enum import Enum, auto
+from functools import cached_property
 from typing import Any, NamedTuple
 
+from snapkit._internal.display.text import listed
+from snapkit._internal.schema.codec import maps
+from snapkit.analysis.access.acl import ANONYMOUS
+from snapkit.analysis.access.lock_out_tokens import run_of
 from snapkit.analysis.access.permissions import Access
-from snapkit.analysis.records.packed import json_of
-from snapkit.investigate.triage.acl_grants import describe_grant
+from snapkit.analysis.records.packed import index_of, json_of
+from snapkit.investigate.triage.net_differences import NetDifference
+from snapkit.runbooks.lock_out.differences import unsettled_differences
 from snapkit.runbooks.lock_out.leftovers import OldAllocations
-from snapkit.runbooks.lock_out.procedure import run_of
-from snapkit.runbooks.lock_out.ways_in import is_way_in
+from snapkit.runbooks.lock_out.reduction import is_of_job, is_way_in, policy_body, reduced
+from snapkit.runbooks.lock_out.removed import (
+    BINDING_FIELDS,
+    POLICIES,
+    RULES,
+    TOKENS,
+    AclObject,
+    Removed,
+    find_object,
+    objects_of,
+    policy_content,
+)
+from snapkit.runbooks.lock_out.situation import Situation
+from snapkit.runbooks.lock_out.work_files import LockOutRecord
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import job_of_run
 
-#: The fields by which a recovered object is recognized. Tokens and rules get new IDs.
-_IDENTITY = {
-    "acl_tokens": ("Name", "Type", "Policies"),
-    "acl_binding_rules": ("AuthMethod", "Selector", "BindType", "BindName"),
-    "acl_policies": ("Name",),
-}
+MAX_NAMES = 5
+MIN_LIFETIME = timedelta(days=1)  # By default, Nomad allows no longer one. So a token with less is a login's.
 _FOR_BACKUPS = re.compile("backup|snap", re.IGNORECASE)
 
 
-class DeletedObject(NamedTuple):
-    """An object of the baseline that the cluster lacks since the lock-out."""
-
-    label: str
-    grant: str
-    path: str  # for `snapkit recover`
-    waits_for: str  # what must happen before it may return, or ""
-    needed_by: Sequence[OldAllocations] = ()  # the jobs that read variables with this policy
+class Stage(Enum):
+    READY = auto()  # it comes back with the next confirmation
+    WAITING = auto()  # for a difference, or for old allocations
+    UNACCEPTED = auto()  # it stays away unless the responder accepts it
+    BACK = auto()
+    OMITTED = auto()  # it never comes back
 
 
-def acl_paths(state: Snapshot) -> set[str]:
-    """Return the paths of the objects that a lock-out may delete."""
-    return {f"{table}/{name}" for table in _IDENTITY for (name,) in state.records(table)}
+class Item(NamedTuple):
+    """An object that the lock-out has removed, and what happens to it next."""
+
+    removed: Removed
+    comparison: str  # `as in the baseline`, `changed` or `new`
+    stage: Stage
+    note: str  # a sentence with the reason for its stage, or ""
+    version: AclObject  # the one that comes back, or is back
+    body: Mapping[str, Any] | None = None  # what to write now. While a policy waits, that can be its reduced form
+    live: AclObject | None = None  # the object that has taken its place
+    saves_backups: bool = False
 
 
-def way_back(
-    baseline: Snapshot,
-    live: Snapshot,
-    existed: Container[str],
-    old: Sequence[OldAllocations],
-    *,
-    has_differences: bool,
-) -> Iterator[DeletedObject]:
-    """Yield the tokens, those for backups first, and then the binding rules and the policies.
+class WayBack:
+    """The plan for one moment. Its items are valid while the situation's snapshots are open."""
 
-    `existed` has the paths of the evidence, so that nothing returns that was revoked before the incident.
-    """
+    def __init__(
+        self, situation: Situation, record: LockOutRecord, old: Sequence[OldAllocations], now: datetime
+    ) -> None:
+        self._situation = situation
+        self._record = record
+        self._old = old
+        self._now = now
+        self._unsettled = unsettled_differences(situation)
+        self._accesses: dict[int, Access] = {}
 
-    def missing(table: str) -> Iterator[tuple[dict[str, Any], str, str]]:
-        present = [_identity(table, json_of(table, bytes(record))) for record in live.records(table).values()]
-        for key, record in baseline.records(table).items():
-            path = f"{table}/{key[0]}"
-            fields = json_of(table, bytes(record))
-            if path not in existed:
-                continue
-            if _identity(table, fields) in present:
-                present.remove(_identity(table, fields))  # Several tokens can have one name.
-            else:
-                yield fields, describe_grant(table, key, None, bytes(record), baseline.mask), path
+    @cached_property
+    def items(self) -> list[Item]:
+        """All objects: the tokens for backups, the other tokens, the binding rules, and the policies."""
+        # Several tokens can have the same content. Each new one stands for one old one, first for the baseline's.
+        replacements = [
+            each
+            for table in (TOKENS, RULES)
+            for each in objects_of(self._situation.live, table)
+            if index_of(each.record, "CreateIndex") > self._record.index
+        ]
+        known_first = sorted(self._situation.removed, key=self._claim)
+        items = [self._item(removed, replacements) for removed in known_first]
+        return sorted(items, key=_order)
 
-    access = Access(baseline, None, strict=False)
-    for token, grant, path in sorted(missing("acl_tokens"), key=lambda each: _rank(access, each[0])):
-        if not token.get("ExpirationTime") and not run_of(token):
-            policies = ", ".join(access.holders.named("token", token["AccessorID"]).policies)
-            yield DeletedObject(f"token {token.get('Name')}", f"policies {policies}" if policies else grant, path, "")
-    # A rule would revive a changed auth method, and a policy would serve a changed job.
-    unsettled = "the differences are settled" if has_differences else ""
-    for rule, grant, path in missing("acl_binding_rules"):
-        yield DeletedObject(f"binding rule of {rule.get('AuthMethod')}", grant, path, unsettled)
-    for policy, grant, path in missing("acl_policies"):
-        if is_way_in(policy):
-            jobs = [each for each in old if _applies_to(policy, each)]
-            copied = "its old allocations have ended" if jobs else ""
-            has_variables = access.acl([policy["Name"]]).grants["variable"].by_name
-            needed_by = jobs if has_variables else []
-            yield DeletedObject(f"policy {policy['Name']}", grant, path, unsettled or copied, needed_by)
+    def _claim(self, removed: Removed) -> tuple[bool, bool]:
+        return removed.last.id not in self._record.returned, removed.in_baseline is None
+
+    def _item(self, removed: Removed, replacements: list[AclObject]) -> Item:
+        doubt = self._doubt(removed)
+        comparison = "as in the baseline"
+        if removed.in_baseline is None:
+            comparison = "new"
+        elif removed.is_changed or self._lost_grants(removed.last):
+            comparison = "changed"
+        item = Item(removed, comparison, Stage.BACK, "", removed.last, saves_backups=self._saves_backups(removed.last))
+
+        if live := self._replacement(removed, replacements):
+            return item._replace(version=live, live=live)
+        if removed.last.id in self._record.returned:
+            return item._replace(
+                stage=Stage.OMITTED, note="It was brought back, and has been changed or deleted since."
+            )
+        if reason := self._reason_to_omit(removed.last):
+            return item._replace(stage=Stage.OMITTED, note=reason)
+
+        accepted = [version for version in removed.versions if version.id in self._situation.accepted]
+        if len(accepted) > 1:
+            return item._replace(stage=Stage.WAITING, note="Both versions are in `accepted`. Remove one of them.")
+        if not accepted and (doubt or comparison != "as in the baseline"):
+            return item._replace(stage=Stage.UNACCEPTED, note=doubt)
+        version = accepted[0] if accepted else removed.last
+        return self._when_wanted(item._replace(version=version))
+
+    def _when_wanted(self, item: Item) -> Item:
+        version = item.version
+        waits_for = self._waits_for(version)
+        if not waits_for:
+            return item._replace(stage=Stage.READY, body=self._body(version))
+        return item._replace(stage=Stage.WAITING, note=waits_for, body=self._interim_policy(version))
+
+    # -- what is there already
+
+    def _replacement(self, removed: Removed, replacements: list[AclObject]) -> AclObject | None:
+        """Return the live object that has taken the place of a removed one, and take it from `replacements`."""
+        last = removed.last
+        if last.table == POLICIES:
+            live = find_object(self._situation.live, POLICIES, last.key)
+            is_reduced = live is not None and any(map(live.is_reduction_of, removed.versions))
+            return None if is_reduced else live
+        contents = [version.content for version in removed.versions]
+        if last.table == TOKENS:
+            contents += [self._content_as_written(version) for version in removed.versions]
+        for position, each in enumerate(replacements):
+            if each.table == last.table and each.content in contents:
+                return replacements.pop(position)
+        return None
+
+    def _content_as_written(self, token: AclObject) -> tuple[object, ...]:
+        policies, roles = self._live_grants(token)
+        return *token.content[:-2], tuple(policies), tuple(roles)
+
+    @cached_property
+    def _live_roles(self) -> dict[str, list[str]]:
+        """The policies of each role, by its name."""
+        return _roles_of(self._situation.live)
+
+    def _live_grants(self, token: AclObject) -> tuple[list[str], list[str]]:
+        """Return the policies and the roles of a token that still exist. Nomad rejects the others."""
+        policies = self._situation.live.records(POLICIES)
+        return (
+            [name for name in token.policies if (name,) in policies],
+            [name for name in token.roles if name in self._live_roles],
+        )
+
+    # -- what needs the responder
+
+    def _doubt(self, removed: Removed) -> str:
+        """Return why an object needs acceptance although its record may be as in the baseline, or ""."""
+        last = removed.last
+        if (last.table, last.key) == (TOKENS, (self._situation.leaked,)):
+            return "This token has leaked. First close the way by which it did."
+        if (last.table, last.key) == (POLICIES, (ANONYMOUS,)):
+            return "This policy serves an intruder too."
+        if lost := self._lost_grants(last):
+            return f"It would lack {listed(lost, MAX_NAMES)}, and any denial in that."
+        return ""
+
+    def _lost_grants(self, each: AclObject) -> list[str]:
+        """Return the policies and the roles that a token or a rule had in the baseline, and that no longer exist."""
+        baseline = self._situation.baseline
+        if baseline is None or each.table == POLICIES:
+            return []
+        policies, roles = self._named_by(each)
+        clean_roles = _roles_of(baseline)
+        live_policies = self._situation.live.records(POLICIES)
+        lost = [f"the role {name}" for name in roles if name in clean_roles and name not in self._live_roles]
+        for name in policies:
+            if (name,) in baseline.records(POLICIES) and (name,) not in live_policies:
+                lost.append(f"the policy {name}")
+        return lost
+
+    def _reason_to_omit(self, each: AclObject) -> str:
+        if each.table == RULES:
+            has_method = (each.fields.get("AuthMethod"),) in self._situation.live.records("acl_auth_methods")
+            return "" if has_method else "Its auth method no longer exists."
+        if each.table != TOKENS:
+            return ""
+        expires = each.fields.get("ExpirationTime")
+        if expires and datetime.fromisoformat(expires) < self._now + MIN_LIFETIME:
+            return "It had less than a day left, like the token of a login."
+        if run_of(each.name):
+            return "It is named like the token of another lock-out."
+        if each.fields.get("Type") != "management" and not any(self._live_grants(each)):
+            return "None of its policies and roles exists."
+        return ""
+
+    # -- what has to happen first
+
+    def _waits_for(self, each: AclObject) -> str:
+        involved = [difference.id for difference in self._unsettled if self._involves(each, difference)]
+        if involved:
+            return f"First settle {listed([f'`{name}`' for name in involved], MAX_NAMES)}."
+        if each.table == POLICIES and is_way_in(each.fields):
+            jobs = [old.name for old in self._old if _serves(each.fields, old.namespace, old.job)]
+            if jobs:
+                return f"First end the old allocations of {listed(jobs, MAX_NAMES)}."
+        return ""
+
+    def _involves(self, each: AclObject, difference: NetDifference) -> bool:
+        """Whether an object would give somebody the use of a difference, or a difference the use of the object."""
+        if each.table == POLICIES:
+            if difference.table == "jobs":
+                return _serves(each.fields, *difference.key)
+            return difference.table == "nodes" and is_of_job(each.fields)  # A node has the identities of its tasks.
+        if difference.table == "acl_auth_methods":
+            return difference.key == (each.fields.get("AuthMethod"),)
+        if "${" in (each.fields.get("BindName") or ""):  # The claims of a login choose the name.
+            return difference.table in ("acl_roles", POLICIES)
+        policies, roles = self._named_by(each)
+        if difference.table == "acl_roles":
+            return difference.name in roles
+        return difference.table == POLICIES and difference.key[0] in policies
+
+    def _named_by(self, each: AclObject) -> tuple[list[str], list[str]]:
+        """Return the policies that a token or a binding rule grants, also through roles, and these roles."""
+        if each.table == TOKENS:
+            policies, roles = list(each.policies), each.roles
+        else:
+            names = [str(each.fields.get("BindName"))]
+            policies = names if each.fields.get("BindType") == "policy" else []
+            roles = names if each.fields.get("BindType") == "role" else []
+        for role in roles:
+            policies += self._live_roles.get(role, ())
+        return policies, roles
+
+    # -- what to write
+
+    def _body(self, each: AclObject) -> Mapping[str, Any]:
+        if each.table == POLICIES:
+            return policy_body(each.fields)
+        if each.table == RULES:
+            return {name: each.fields.get(name) for name in (*BINDING_FIELDS, "Description")}
+        policies, roles = self._live_grants(each)
+        body = {name: each.fields.get(name) for name in ("Name", "Type", "Global", "ExpirationTime")}
+        return body | {"Policies": policies or None, "Roles": [{"Name": name} for name in roles] or None}
+
+    def _interim_policy(self, each: AclObject) -> Mapping[str, Any] | None:
+        """Return the reduced form of a waiting policy, unless the cluster has it.
+
+        The cluster lacks it if the responder chose the baseline's version, or if snapkit 0.9.0 deleted the policy.
+        """
+        body = reduced(each.fields) if each.table == POLICIES else None
+        live = find_object(self._situation.live, POLICIES, each.key)
+        if body is None or (live is not None and live.content == policy_content(body)):
+            return None
+        if live is None and any(self._involves(each, difference) for difference in self._unsettled):
+            return None
+        return body
+
+    def _saves_backups(self, each: AclObject) -> bool:
+        """Nomad does not record which token saves the backups, so permissions and names decide."""
+        if each.table == RULES:
+            return False
+        if id(each.state) not in self._accesses:
+            self._accesses[id(each.state)] = Access(each.state, None, strict=False)
+        access = self._accesses[id(each.state)]
+        if each.fields.get("Type") == "management":
+            return bool(_FOR_BACKUPS.search(each.name))
+        policies = [str(each.key[0])] if each.table == POLICIES else self._named_by(each)[0]
+        return access.acl(policies).allow_operator("snapshot-save")
 
 
-def _identity(table: str, fields: Mapping[str, Any]) -> list[object]:
-    return [fields.get(name) or None for name in _IDENTITY[table]]
+def _order(item: Item) -> tuple[int, bool, str]:
+    last = item.removed.last
+    return (TOKENS, RULES, POLICIES).index(last.table), not item.saves_backups, last.grant + last.name
 
 
-def _rank(access: Access, token: Mapping[str, Any]) -> tuple[int, str]:
-    """Nomad does not record which token saves the backups, so rights and names decide."""
-    holder = access.holders.named("token", token["AccessorID"])
-    if not holder.management:
-        saves_snapshots = access.acl(holder.policies).allow_operator("snapshot-save")
-        return (0 if saves_snapshots else 2), holder.name
-    return (0 if _FOR_BACKUPS.search(holder.name) else 1), holder.name
+def _roles_of(state: Snapshot) -> dict[str, list[str]]:
+    roles = (json_of("acl_roles", bytes(record)) for record in state.records("acl_roles").values())
+    return {str(role.get("Name")): list(_policy_names(role)) for role in roles}
 
 
-def _applies_to(policy: Mapping[str, Any], old: OldAllocations) -> bool:
+def _policy_names(role: Mapping[str, Any]) -> Iterator[str]:
+    return (str(link.get("Name")) for link in maps(role, "Policies"))
+
+
+def _serves(policy: Mapping[str, Any], namespace: str, job: str) -> bool:
+    """Whether a policy may apply to a job. Before Nomad 1.10.2, one for `shop-worker` also served the job `shop`."""
     workload = policy.get("JobACL") or {}
-    jobs = (None, "", old.job, job_of_run(old.job))
-    return workload.get("Namespace") == old.namespace and workload.get("JobID") in jobs
+    attached = workload.get("JobID") or ""
+    return workload.get("Namespace") == namespace and (not attached or attached.startswith(job_of_run(job)))

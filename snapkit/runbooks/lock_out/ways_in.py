@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
-from snapkit.analysis.access.acl import ANONYMOUS, Acl
-from snapkit.analysis.access.rules import DENY, parse_rules
 from snapkit.client.client import Client
-from snapkit.errors import SnapshotError
+from snapkit.runbooks.lock_out.reduction import is_way_in, reduced
 
 
 class WayIn(NamedTuple):
-    """A binding rule or a policy that the lock-out deletes."""
+    """A binding rule or a policy that the lock-out deletes or reduces."""
 
     kind: str
     name: str
     api_path: str
+    reduced: dict[str, Any] | None = None  # the policy that replaces it. None: it is deleted
 
 
 def ways_in(client: Client) -> list[WayIn]:
@@ -27,29 +25,21 @@ def ways_in(client: Client) -> list[WayIn]:
     for rule in (rules.value or ()) if rules else ():
         name = f"{rule['ID'][:8]} of {rule['AuthMethod']}"
         found.append(WayIn("binding rule", name, f"/v1/acl/binding-rule/{rule['ID']}"))
-    for stub in client.get("/v1/acl/policies").value or ():
-        path = f"/v1/acl/policy/{quote(stub['Name'], safe='')}"
-        policy = client.find(path)
-        if policy and is_way_in(policy.value):
-            found.append(WayIn("policy", stub["Name"], path))
+    for policy in live_policies(client):
+        if is_way_in(policy):
+            found.append(WayIn("policy", policy["Name"], policy_path(policy["Name"]), reduced(policy)))
     return found
 
 
-def is_way_in(policy: Mapping[str, Any]) -> bool:
-    """Whether a policy is `anonymous`, or grants a job more than variables. A task dies without its variables."""
-    if policy.get("Name") == ANONYMOUS:
-        return True
-    if not any((policy.get("JobACL") or {}).values()):
-        return False
-    try:
-        acl = Acl([parse_rules(policy.get("Rules") or "")])
-    except SnapshotError:  # Nomad has accepted these rules, so they may grant anything.
-        return True
-    capabilities: set[str] = set()
-    for scope, grants in acl.grants.items():
-        if scope != "variable":
-            capabilities.update(*grants.by_name.values())
-    return bool(capabilities - {DENY})
+def live_policies(client: Client) -> list[dict[str, Any]]:
+    """Return the policies with their rules."""
+    stubs = client.get("/v1/acl/policies").value or ()
+    responses = [client.find(policy_path(stub["Name"])) for stub in stubs]
+    return [response.value for response in responses if response]
+
+
+def policy_path(name: str) -> str:
+    return f"/v1/acl/policy/{quote(name, safe='')}"
 
 
 def known_regions(client: Client) -> list[str]:

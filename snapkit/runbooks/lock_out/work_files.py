@@ -12,9 +12,10 @@ from pathlib import Path
 from snapkit._internal.files import atomic, lock, open_regular, read_errors
 from snapkit._internal.formats import LOCK_OUT
 from snapkit.errors import SnapshotError, SourceError
+from snapkit.restore.planning.lock_outs import RECORD_FILE
 
 TOKEN_FILE = "management-token"
-RECORD_FILE = "lock-out.json"
+NEW_TOKENS_FILE = "new-tokens.tsv"  # the secrets of the tokens that were brought back
 EVIDENCE_FILE = "evidence.snap"  # Later ones are numbered.
 
 
@@ -26,6 +27,11 @@ class LockOutRecord:
     run: str = field(default_factory=lambda: secrets.token_hex(4))  # part of the names of its tokens
     finished: str = ""  # the time in UTC; empty if it has not finished
     index: int = 0  # the Raft index at which its last token was created. All that is older may have been copied
+    # The records of snapkit 0.9.0 lack the fields below.
+    began: int = 0  # the Raft index of the first evidence that a lock-out has saved in this directory
+    can_rotate_key: bool = True  # False if the server has no keyring, or is a served snapshot
+    returning: str = ""  # the ID of the object that the way back is about to write
+    returned: tuple[str, ...] = ()  # the IDs of those that it has brought back, also after earlier lock-outs
 
 
 def read_record(work: Path, cluster_id: str) -> LockOutRecord | None:
@@ -39,7 +45,16 @@ def read_record(work: Path, cluster_id: str) -> LockOutRecord | None:
     try:
         stored = json.loads(content)
         LOCK_OUT.require_known(LOCK_OUT.number_of(stored["schema"]) or 0, str(path))
-        record = LockOutRecord(stored["cluster_id"], str(stored["run"]), str(stored["finished"]), int(stored["index"]))
+        record = LockOutRecord(
+            cluster_id=stored["cluster_id"],
+            run=str(stored["run"]),
+            finished=str(stored["finished"]),
+            index=int(stored["index"]),
+            began=int(stored.get("began", 0)),
+            can_rotate_key=stored.get("can_rotate_key") is not False,
+            returning=str(stored.get("returning", "")),
+            returned=tuple(map(str, stored.get("returned", ()))),
+        )
     except (ValueError, KeyError, TypeError, OverflowError, RecursionError) as error:
         raise SourceError("The record of the lock-out is damaged.", str(path), "Move it aside.") from error
     return record if record.cluster_id == cluster_id else None
@@ -76,5 +91,5 @@ def token_file_lock(work: Path) -> Iterator[None]:
             is_locked = lock(file.fileno())
         if not is_locked:
             advice = "When it has ended, run all cells again."
-            raise SnapshotError("Another notebook is replacing the token in this directory.", str(work), advice)
+            raise SnapshotError("Another notebook is writing tokens to this directory.", str(work), advice)
         yield

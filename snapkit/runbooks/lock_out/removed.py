@@ -1,0 +1,169 @@
+"""Reads from the evidence which tokens, binding rules and policies a lock-out has deleted or reduced."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from snapkit._internal.display.html import plain_line
+from snapkit._internal.schema.codec import as_list, maps
+from snapkit._internal.schema.credentials import mask_credentials
+from snapkit.analysis.access.lock_out_tokens import run_of
+from snapkit.analysis.records.packed import Key, index_of, json_of
+from snapkit.investigate.triage.acl_grants import describe_grant
+from snapkit.runbooks.lock_out.reduction import is_way_in, reduced
+from snapkit.snapshot import Snapshot
+
+TOKENS = "acl_tokens"
+RULES = "acl_binding_rules"
+POLICIES = "acl_policies"
+BINDING_FIELDS = ("AuthMethod", "Selector", "BindType", "BindName")
+
+
+@dataclass(frozen=True)
+class AclObject:
+    """One version of a token, a binding rule or a policy."""
+
+    table: str
+    key: Key
+    record: bytes
+    state: Snapshot  # the snapshot that has it
+
+    @cached_property
+    def fields(self) -> Mapping[str, Any]:
+        return json_of(self.table, self.record)
+
+    @property
+    def index(self) -> int:
+        """The Raft index of its last change."""
+        return index_of(self.record)
+
+    @property
+    def name(self) -> str:
+        """Its name as it may be shown. A binding rule has only an ID."""
+        name = str(self.fields.get("Name") or self.key[0])
+        return plain_line(mask_credentials(name, self.state.mask))
+
+    @property
+    def id(self) -> str:
+        """The name under which a person accepts this version. A difference from the baseline has the same."""
+        return f"{self.table}/{self.name}@{self.index}"
+
+    @property
+    def label(self) -> str:
+        if self.table == RULES:
+            return f"binding rule {self.name[:8]}"
+        return f"{'token' if self.table == TOKENS else 'policy'} {self.name}"
+
+    @cached_property
+    def policies(self) -> list[str]:
+        """The names of a token's own policies."""
+        return sorted(map(str, as_list(self.fields.get("Policies"))))
+
+    @cached_property
+    def roles(self) -> list[str]:
+        """The names of a token's roles. A recovered role has a new ID, and Nomad ignores a link to a deleted one."""
+        roles = self.state.records("acl_roles")
+        keys = [(link.get("ID"),) for link in maps(self.fields, "Roles")]
+        return sorted(str(json_of("acl_roles", bytes(roles[key])).get("Name")) for key in keys if key in roles)
+
+    @cached_property
+    def content(self) -> tuple[object, ...]:
+        """What it grants, and to whom. A token or a rule that was brought back has a new ID, and the same content."""
+        if self.table == POLICIES:
+            return policy_content(self.fields)
+        if self.table == RULES:
+            return tuple(self.fields.get(name) or "" for name in BINDING_FIELDS)
+        settings = [self.fields.get(name) or None for name in ("Name", "Type", "Global")]
+        return *settings, tuple(self.policies), tuple(self.roles)
+
+    @property
+    def grant(self) -> str:
+        """What it grants, in words."""
+        if self.table != TOKENS:
+            return describe_grant(self.table, self.key, None, self.record, self.state.mask)
+        if self.fields.get("Type") == "management":
+            return "management"
+        parts = [f"policy {name}" for name in self.policies] + [f"role {name}" for name in self.roles]
+        return mask_credentials(", ".join(parts), self.state.mask) or "nothing"
+
+    def is_reduction_of(self, original: AclObject) -> bool:
+        """Whether this is what the lock-out makes of a policy."""
+        if self.table != POLICIES or not is_way_in(original.fields):
+            return False
+        body = reduced(original.fields)
+        return body is not None and policy_content(body) == self.content
+
+
+class Removed(NamedTuple):
+    """An object that the lock-out has deleted or reduced."""
+
+    last: AclObject  # as it was at the lock-out
+    in_baseline: AclObject | None  # None if it is new
+
+    @property
+    def is_changed(self) -> bool:
+        return self.in_baseline is not None and self.in_baseline.content != self.last.content
+
+    @property
+    def versions(self) -> list[AclObject]:
+        """The versions that could come back."""
+        if self.in_baseline is not None and self.is_changed:
+            return [self.last, self.in_baseline]
+        return [self.last]
+
+
+def policy_content(policy: Mapping[str, Any]) -> tuple[object, ...]:
+    workload = policy.get("JobACL") or {}
+    parts = [workload.get(name) or "" for name in ("Namespace", "JobID", "Group", "Task")]
+    return policy.get("Name"), policy.get("Rules") or "", *parts
+
+
+def objects_of(state: Snapshot, table: str) -> Iterator[AclObject]:
+    for key, record in state.records(table).items():
+        yield AclObject(table, key, bytes(record), state)
+
+
+def find_object(state: Snapshot | None, table: str, key: Key) -> AclObject | None:
+    record = None if state is None else state.records(table).get(key)
+    return None if state is None or record is None else AclObject(table, key, bytes(record), state)
+
+
+def removed_objects(evidence: Sequence[Snapshot], baseline: Snapshot | None, run: str) -> list[Removed]:
+    """Return the objects that the lock-out `run` has removed, except its own tokens.
+
+    `evidence` is in order. It has several states if the lock-out was interrupted, and the later ones are half done.
+    """
+    last: dict[tuple[str, Key], AclObject] = {}
+    for state in evidence:
+        for table in (TOKENS, RULES, POLICIES):
+            for each in objects_of(state, table):
+                earlier = last.get((table, each.key))
+                if earlier is None or not each.is_reduction_of(earlier):
+                    last[table, each.key] = each
+    removed = []
+    for each in last.values():
+        if each.table == POLICIES and not is_way_in(each.fields):
+            continue
+        if each.table == TOKENS and run_of(each.name) == run:
+            continue
+        removed.append(Removed(each, find_object(baseline, each.table, each.key)))
+    return removed
+
+
+def with_heirs(removed: Sequence[Removed], returned: Container[str]) -> list[Removed]:
+    """Merge each object that came back after an earlier lock-out with its copy, which the next one has deleted."""
+    merged = list(removed)
+    for original in removed:
+        if original.last.id not in returned:
+            continue
+        contents = [version.content for version in original.versions]
+        for heir in merged:
+            is_later = heir.last.index > (original.last.state.meta.index or 0)
+            if is_later and heir.in_baseline is None and heir.last.content in contents:
+                merged.remove(original)
+                merged[merged.index(heir)] = Removed(heir.last, original.in_baseline)
+                break
+    return merged

@@ -1,0 +1,111 @@
+"""The tables and sentences of the way back."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+
+from snapkit._internal.display.text import counted, listed
+from snapkit.investigate.triage.acl_grants import describe_grant
+from snapkit.runbooks.lock_out.removed import POLICIES, RULES, TOKENS
+from snapkit.runbooks.lock_out.steps import MAX_NAMES
+from snapkit.runbooks.lock_out.way_back import Item, Stage
+from snapkit.runbooks.verdict import Detail, Table
+
+_COLUMNS = ("Object", "Comparison", "Grants")
+_NOUNS = {TOKENS: "token", RULES: "binding rule", POLICIES: "policy"}
+
+
+def in_stage(items: Sequence[Item], stage: Stage) -> list[Item]:
+    return [item for item in items if item.stage is stage]
+
+
+def counts(items: Sequence[Item]) -> str:
+    """Return the number of objects of each kind, such as `2 tokens, 1 policy`."""
+    tables = Counter(item.removed.last.table for item in items)
+    return ", ".join(counted(count, _NOUNS[table]) for table, count in tables.items())
+
+
+def labels(items: Sequence[Item]) -> str:
+    return listed([item.removed.last.label for item in items], MAX_NAMES)
+
+
+def writes_table(items: Sequence[Item]) -> Table:
+    """Return what the confirmation covers."""
+    rows = []
+    for item in items:
+        grant = item.version.grant
+        if item.stage is not Stage.READY:
+            grant = f"for now, only the variables of this: {grant}"
+        rows.append((item.removed.last.label, _comparison(item), grant))
+    return Table("To bring back now", _COLUMNS, rows, always_open=True)
+
+
+def _comparison(item: Item) -> str:
+    if item.removed.is_changed and item.version.content != item.removed.last.content:
+        return "changed, and the baseline's version comes back"
+    return item.comparison
+
+
+def remaining_details(items: Sequence[Item]) -> Iterator[Detail]:
+    """Yield a table for each stage. There is no line to paste into `accepted`: a ready list gets accepted unread."""
+    unaccepted = in_stage(items, Stage.UNACCEPTED)
+    rows = [row for item in unaccepted for row in _unaccepted_rows(item)]
+    yield Table("These stay away unless you accept them", ("Object", *_COLUMNS[1:]), rows, always_open=True)
+    if rows:
+        yield "To bring one back, add its first column to `accepted`, and run all cells again."
+    for title, stage in (("Not confirmed", Stage.READY), ("Waiting", Stage.WAITING)):
+        waiting = [(*_cells(item), item.note) for item in in_stage(items, stage)]
+        yield Table(title, (*_COLUMNS, "Next step"), waiting)
+    yield Table("Back", _COLUMNS, list(map(_cells, in_stage(items, Stage.BACK))), collapsed=True)
+    omitted = [(*_cells(item), item.note) for item in in_stage(items, Stage.OMITTED)]
+    yield Table("Not brought back", (*_COLUMNS, "Reason"), omitted, collapsed=True)
+
+
+def _cells(item: Item) -> tuple[str, str, str]:
+    return item.removed.last.label, item.comparison, item.version.grant
+
+
+def _unaccepted_rows(item: Item) -> Iterator[tuple[str, str, str]]:
+    """Yield a row for each version that could come back."""
+    note = f". {item.note}" if item.note else ""
+    last, *others = item.removed.versions
+    yield last.id, item.comparison, f"{last.grant}{note}"
+    for clean in others:
+        yield clean.id, "the same, as the baseline has it", f"{clean.grant}{note}"
+
+
+def observations(items: Sequence[Item]) -> Mapping[str, str]:
+    """Return the objects that differ from the baseline, for the timeline. Logins are left out."""
+    texts = {}
+    for item in items:
+        last, clean = item.removed
+        if item.stage is Stage.OMITTED:
+            continue
+        if clean is None:
+            texts[last.id] = f"`{last.id}` was new since the baseline: {last.grant}."
+        elif item.removed.is_changed:
+            change = describe_grant(last.table, last.key, clean.record, last.record, last.state.mask)
+            texts[last.id] = f"`{last.id}` was changed since the baseline: {change}."
+    return texts
+
+
+def summary_rows(items: Sequence[Item]) -> list[tuple[str, str]]:
+    """Return how much of each kind of access is back."""
+    groups = {
+        "Logins": [item for item in items if item.removed.last.table == RULES],
+        "Backups": [item for item in items if item.saves_backups],
+        "Other access": [item for item in items if item.removed.last.table != RULES and not item.saves_backups],
+    }
+    return [(subject, _state(group)) for subject, group in groups.items()]
+
+
+def _state(items: Sequence[Item]) -> str:
+    sentences = []
+    if back := in_stage(items, Stage.BACK):
+        sentences.append(f"Back: {counts(back)}.")
+    if pending := [*in_stage(items, Stage.READY), *in_stage(items, Stage.WAITING)]:
+        sentences.append(f"NOT back yet: {labels(pending)}.")
+    if unaccepted := in_stage(items, Stage.UNACCEPTED):
+        sentences.append(f"Not accepted, and so not back: {labels(unaccepted)}.")
+    return " ".join(sentences) or "snapkit has found nothing of this kind to bring back."

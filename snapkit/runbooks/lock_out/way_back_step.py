@@ -1,0 +1,136 @@
+"""The step of the runbook lost-token that brings access back after a lock-out."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+
+from snapkit.runbooks.backups import ListedBackup
+from snapkit.runbooks.lock_out import leftovers, way_back_details
+from snapkit.runbooks.lock_out.check_step import CheckStep
+from snapkit.runbooks.lock_out.removed import TOKENS
+from snapkit.runbooks.lock_out.steps import CHECK_LOCK_OUT, LOCK_OUT, SET_BASELINE, WAY_BACK
+from snapkit.runbooks.lock_out.way_back import Item, Stage, WayBack
+from snapkit.runbooks.lock_out.way_back_details import counts, in_stage, labels
+from snapkit.runbooks.lock_out.way_back_writes import WayBackWriter
+from snapkit.runbooks.lock_out.work_files import NEW_TOKENS_FILE, token_file_lock
+from snapkit.runbooks.runbook import step
+from snapkit.runbooks.screen import show
+from snapkit.runbooks.step_runner import DeclinedError
+from snapkit.runbooks.verdict import Table, Verdict
+
+_RUN_THE_STEP = (
+    f'Bring back logins, CI and backups with the step "{WAY_BACK}". If this notebook lacks it, run '
+    "`run.bring_back(baseline, accepted)` in a new cell."
+)
+
+
+class WayBackStep(CheckStep):
+    """The part of `LostToken` that undoes the deletions. No other step calls it, so old notebooks never do."""
+
+    _returned: Sequence[tuple[str, str]] = ()  # the kinds of access with their states, for the summary
+
+    @step(WAY_BACK, after=CHECK_LOCK_OUT)
+    def bring_back(self, baseline: str | os.PathLike[str] = "", accepted: str | Sequence[str] = ()) -> Verdict:
+        """Bring back the tokens, binding rules and policies that the lock-out has removed, after one confirmation.
+
+        An object that is not as in the baseline needs acceptance. Nothing returns while it involves an unsettled
+        difference. Tokens get new secrets, which are saved in the work directory.
+
+        Args:
+            baseline: A backup from before the leak. Default: the run's parameter.
+            accepted: As in `check_lock_out()`, and the changed or new objects to bring back.
+        """
+        self._returned = ()
+        if not self._needs_lock_out:
+            return self.ok("There is nothing to bring back, because no lock-out is needed.")
+        if self.verdicts[LOCK_OUT].status != "ok":
+            return self.ok("Nothing was brought back, because no lock-out is known to have finished.", warn=True)
+        backup = self._baseline(baseline)
+        if backup is None:
+            todo = f"{SET_BASELINE} Then run all cells again."
+            return self.ok("Nothing was brought back, because there is no baseline.", warn=True, todo=todo)
+        with self._way_back(backup, accepted) as (items, _):
+            self._saw(way_back_details.observations(items))
+            offered = [item for item in items if item.body is not None]
+            if not offered or not self._confirm_way_back(offered):
+                return self._way_back_verdict(items, "Nothing was brought back in this run.")
+            confirmed = {(item.version.id, item.stage) for item in offered}
+        # The cluster may have changed while the prompt waited.
+        with token_file_lock(self.work), self._way_back(backup, accepted) as (items, writer):
+            due = [item for item in items if item.body is not None and (item.version.id, item.stage) in confirmed]
+            for item in due:
+                writer.write(item)
+            outcome = _outcome(due)
+        with self._way_back(backup, accepted) as (items, _):
+            return self._way_back_verdict(items, outcome)
+
+    @contextmanager
+    def _way_back(
+        self, backup: ListedBackup, accepted: str | Sequence[str]
+    ) -> Iterator[tuple[list[Item], WayBackWriter]]:
+        """Plan the way back from the current state, and complete a write that an earlier run has left unrecorded."""
+        with self._situation(backup, accepted) as situation:
+            record = situation.record
+            if record is None or not situation.evidence:
+                message = f"The work directory `{self.work}` has no evidence of the lock-out."
+                self.fail(message, "Put its files `lock-out.json` and `evidence*.snap` back, and run all cells again.")
+            old = leftovers.old_allocations(self.client, record.index, {})
+            items = WayBack(situation, record, old, self.now).items
+            writer = WayBackWriter(self.client, self.work, record, self._wrote)
+            writer.finish_interrupted(items)
+            yield items, writer
+
+    def _confirm_way_back(self, offered: Sequence[Item]) -> bool:
+        table = way_back_details.writes_table(offered)
+        if self.practice:
+            self._confirmations.append(table)
+        else:
+            show(Verdict("ok", "This access can come back now.", (table,)))
+        change = f"This brings back {counts(offered)}: {labels(offered)}."
+        if any(item.version.table == TOKENS for item in offered):
+            change += " The tokens get new secrets."
+        try:
+            self.require_confirmation(change)
+        except DeclinedError:
+            return False
+        return True
+
+    def _way_back_verdict(self, items: Sequence[Item], text: str) -> Verdict:
+        self._returned = way_back_details.summary_rows(items)
+        open_tasks = []
+        if ready := in_stage(items, Stage.READY):
+            open_tasks.append(f'Run the step "{WAY_BACK}" again, and confirm it, for {labels(ready)}.')
+        if waiting := in_stage(items, Stage.WAITING):
+            open_tasks.append(f"When the check has passed, run all cells again to bring back {labels(waiting)}.")
+        tokens_file = self.work / NEW_TOKENS_FILE
+        hand_out = []
+        if tokens_file.exists():
+            hand_out.append(f"Give the new secrets in `{tokens_file}` to their owners, and delete the file.")
+        details = way_back_details.remaining_details(items)
+        return self.ok(text, *details, warn=open_tasks, todo=[*hand_out, *open_tasks])
+
+    def finish(self) -> Verdict:
+        """Say what was checked and what is still to do, and show the timeline of all attempts.
+
+        Raises:
+            StepFailedError: The last attempt of a step failed, or no step has run.
+        """
+        summary = super().finish()
+        if not self._checked or CHECK_LOCK_OUT not in self.verdicts:
+            return summary
+        rows, todo = [*self._checked, *self._returned], summary.todo
+        if WAY_BACK not in self.verdicts:
+            rows, todo = list(self._checked), (*todo, _RUN_THE_STEP)
+        state = Table("State", ("Subject", "State"), rows)
+        return replace(summary, details=(state, *summary.details), todo=todo)
+
+
+def _outcome(written: Sequence[Item]) -> str:
+    whole = in_stage(written, Stage.READY)
+    sentences = [f"Brought back {counts(whole)}."] if whole else []
+    if partial := in_stage(written, Stage.WAITING):
+        sentences.append(f"Brought back only the variables of {labels(partial)}.")
+    return " ".join(sentences) or "Nothing was brought back, because the cluster changed while the prompt waited."

@@ -1,0 +1,75 @@
+"""Writes the objects of the way back, and saves the secrets of new tokens.
+
+The record names an object before it is written. So if a run stops between the creation of a token and the saving of
+its secret, the next run finds that token, and neither creates a second one nor takes it for finished.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from snapkit._internal.display.html import plain_line
+from snapkit._internal.files import atomic, read_errors
+from snapkit.client.client import Client
+from snapkit.runbooks.lock_out.removed import POLICIES, TOKENS
+from snapkit.runbooks.lock_out.way_back import Item, Stage
+from snapkit.runbooks.lock_out.ways_in import policy_path
+from snapkit.runbooks.lock_out.work_files import NEW_TOKENS_FILE, LockOutRecord, write_record
+
+_HEADER = b"SecretID\tAccessorID\tName\n"
+
+
+class WayBackWriter:
+    """The caller holds the lock of the work directory."""
+
+    def __init__(self, client: Client, work: Path, record: LockOutRecord, on_write: Callable[[str], None]) -> None:
+        self._client = client
+        self._work = work
+        self._record = record
+        self._on_write = on_write
+
+    def finish_interrupted(self, items: Iterable[Item]) -> None:
+        """Complete the object that an earlier run has written, but not recorded."""
+        for item in items:
+            if item.live is not None and item.removed.last.id == self._record.returning:
+                if item.live.table == TOKENS:
+                    self._save_secret(item.live.fields)
+                self._mark_as_returned(item)
+
+    def write(self, item: Item) -> None:
+        """Write the body of an item."""
+        assert item.body is not None
+        version = item.version
+        if item.stage is not Stage.READY:
+            self._client.put(policy_path(item.body["Name"]), item.body)
+            self._on_write(f"Wrote the variables and denials of `{version.id}`.")
+            return
+        self._update(replace(self._record, returning=item.removed.last.id))
+        if version.table == POLICIES:
+            self._client.put(policy_path(item.body["Name"]), item.body)
+        elif version.table == TOKENS:
+            self._save_secret(self._client.put("/v1/acl/token", item.body).value)
+        else:
+            self._client.put("/v1/acl/binding-rule", item.body)
+        self._mark_as_returned(item)
+
+    def _mark_as_returned(self, item: Item) -> None:
+        self._on_write(f"Brought back the {item.removed.last.label}: {item.version.grant}.")
+        self._update(replace(self._record, returning="", returned=(*self._record.returned, item.removed.last.id)))
+
+    def _update(self, record: LockOutRecord) -> None:
+        write_record(self._work, record)
+        self._record = record
+
+    def _save_secret(self, token: Mapping[str, Any]) -> None:
+        path = self._work / NEW_TOKENS_FILE
+        with read_errors(path):
+            content = path.read_bytes() if path.exists() else _HEADER
+        if token["AccessorID"].encode() in content:
+            return
+        line = "\t".join((token["SecretID"], token["AccessorID"], plain_line(token.get("Name") or "")))
+        with atomic(path, overwrite=True) as file:
+            file.write(content.rstrip(b"\r\n") + f"\n{line}\n".encode())
