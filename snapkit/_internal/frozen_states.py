@@ -12,7 +12,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
+from snapkit._internal.time_units import DAY, MILLISECOND
+
 FROZEN_AFTER = 15 * 60_000  # milliseconds for which an index may stand still
+ROUND = 1 / 4  # the part of the time between two rounds of saves, such as two nights, that one round may take
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +41,7 @@ class FrozenState:
 
 
 def frozen_states(saves: Iterable[Save], after: int = FROZEN_AFTER) -> list[FrozenState]:
-    """Return the states whose saves span more than `after` milliseconds."""
+    """Return the states whose saves span more than `after` milliseconds, and those that `_is_left_behind()`."""
     ordered = sorted(saves, key=lambda save: (save.time, save.index, save.path))
     positions_of_state = defaultdict(list)
     for position, save in enumerate(ordered):
@@ -55,7 +58,7 @@ def frozen_states(saves: Iterable[Save], after: int = FROZEN_AFTER) -> list[Froz
     states = []
     for positions in runs:
         since = min(ordered[position].first_saved or ordered[position].time for position in positions)
-        if ordered[positions[-1]].time - since > after:
+        if ordered[positions[-1]].time - since > after or _is_left_behind(ordered, positions[0]):
             states.append(_frozen_state(ordered, positions, since))
     return states
 
@@ -72,6 +75,37 @@ def _frozen_state(ordered: Sequence[Save], positions: Sequence[int], since: int)
             outdated = frozenset(save.path for save in saves if save.time > other.time)
             return FrozenState(saves, since, outdated)
     return FrozenState(saves, since, frozenset())
+
+
+def _is_left_behind(ordered: Sequence[Save], position: int) -> bool:
+    """Whether a save is the first of a server that was cut off since the last round of saves.
+
+    Its index is lower than one of this round, which it also is after a reset. A restore alone never lowers the index.
+    Unlike a save after a reset, it is on the daily schedule, and it continues the last round in index and term.
+    """
+    save = ordered[position]
+    earlier = (ordered[each] for each in reversed(range(position)) if _is_same_cluster(ordered[each], save))
+    ahead = None  # the first save of this round with a higher index
+    for before in earlier:
+        if before.index <= save.index:
+            break
+        ahead = before
+    else:
+        return False
+    if ahead is None or save.time - ahead.time > ROUND * (ahead.time - before.time):
+        return False
+    if not (before.term or 0) <= (save.term or 0) <= (ahead.term or 0):  # a reset or a recovery begins another term
+        return False
+    is_scheduled = any(_is_days_later(other, save) for other in (before, *earlier))
+    later = [other for other in ordered[position + 1 :] if _is_same_cluster(other, save)]
+    has_gone_on = any(save.index < other.index < ahead.index for other in later)
+    return is_scheduled and not has_gone_on
+
+
+def _is_days_later(earlier: Save, later: Save) -> bool:
+    """Whether two saves were taken on different days, at about the same time of day."""
+    days, rest = divmod(later.time - earlier.time + FROZEN_AFTER, DAY // MILLISECOND)
+    return days > 0 and rest <= 2 * FROZEN_AFTER
 
 
 def _went_back(earlier: Save, later: Save) -> bool:

@@ -113,7 +113,9 @@ def _decide(cluster: Cluster, keep: Keep, links: Collection[str]) -> list[Decisi
     candidates = [backup for backup in reversed(cluster.listed) if not exemptions[backup.path]]  # the newest first
     intact = [backup for backup in reversed(candidates) if backup.verdict == "ok"]
     # The repeats of a frozen state take the place of no other backup, and its first save not that of a newer state.
-    good = sorted(cluster.without_repeats(intact), key=cluster.state_time)[::-1]
+    highest = max((backup.index or 0 for backup in intact), default=0)
+    current = [backup for backup in intact if not cluster.is_outdated(backup) or backup.index == highest]
+    good = sorted(cluster.without_repeats(current), key=cluster.state_time)[::-1]
     kept_by = rule_matches(candidates, keep) | rule_matches(good, keep, cluster.state_time)
     decisions = []
     for backup in cluster.listed:

@@ -13,6 +13,7 @@ import pytest
 
 import snapkit
 from snapkit import Catalog
+from snapkit._internal.frozen_states import Save, outdated_paths
 from snapkit.investigate.fleet.check import check_backups
 from snapkit.runbooks.backups import newest_first, why_uncertain
 from tests.cli import run
@@ -57,6 +58,37 @@ def test_every_choice_prefers_the_newer_state_to_the_later_file():
     assert listed[0].name.endswith(name)
     assert not why_uncertain(listed[0], listed, None)
     assert name in run("show", folder).out
+
+
+@pytest.mark.parametrize("delay", [timedelta(seconds=20), timedelta(hours=2)])
+def test_the_first_save_of_a_cut_off_server_is_not_the_newest(delay, tmp_path):
+    for night, indexes in enumerate([(10, 11), (20, 21), (30, 25)]):
+        written(tmp_path, f"s1-2026110{night}.snap", made(HERE, START + night * DAY, indexes[0]))
+        written(tmp_path, f"s2-2026110{night}.snap", made(HERE, START + night * DAY + delay, indexes[1]))
+        result = checked(tmp_path, night + 1, keep={"daily": 2}, prune=True)
+    assert (result.clusters[0].newest_good.index, kinds(result)) == (30, [("frozen", False)])
+    with snapkit.Backups(tmp_path, newest=1) as backups:
+        assert backups[-1].meta.index == 30
+    assert (tmp_path / "s2-20261101.snap").exists(), "the stale save has displaced a real backup"
+
+
+#: The hour, index and term of the saves after those at the hours 0, 1, 24, 25 and 48, with 10, 11, 20, 21 and 30.
+RESETS = {
+    "empty": [(49, 5, 4)],
+    "an older backup was restored": [(49, 15, 4)],
+    "a new log has a lower term": [(49, 25, 2)],
+    "a recovery has a higher term": [(49, 25, 5)],
+    "saved by hand": [(48.5, 25, 4)],
+    "the next night": [(72, 25, 4)],
+    "the index rises from there": [(49, 25, 4), (72, 28, 4)],
+}
+
+
+@pytest.mark.parametrize("case", ["cut off", *RESETS])
+def test_a_save_after_a_reset_is_not_left_out(case):
+    rows = [(0, 10, 4), (1, 11, 4), (24, 20, 4), (25, 21, 4), (48, 30, 4), *RESETS.get(case, [(49, 25, 4)])]
+    saves = [Save(str(hour), frozenset("abc"), int(hour * 3_600_000), index, term) for hour, index, term in rows]
+    assert outdated_paths(saves) == (set() if case in RESETS else {"49"})
 
 
 def test_the_newer_state_is_the_default_of_files_that_are_served():
