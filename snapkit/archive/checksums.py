@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import string
 from collections.abc import Iterator, Mapping
 
@@ -13,6 +14,9 @@ from snapkit.archive.model import (
     SUMS,
 )
 from snapkit.errors import ArchiveError, LimitError
+
+MAX_LINE = 65_535  # bytes that Go's scanner reads as one line
+_WORD = re.compile(r"[\S\x1c-\x1f]+")  # Python takes these four characters for white space, and Go does not
 
 
 def checksum_errors(sums: str, hashes: Mapping[str, str], max_lines: int) -> Iterator[ArchiveError]:
@@ -33,7 +37,7 @@ def checksum_errors(sums: str, hashes: Mapping[str, str], max_lines: int) -> Ite
         if error is not None:
             yield error
         if error is None or error.check == "archive.hash":  # the line has a hash, even if it does not match
-            listed.add(line.split()[1])
+            listed.add(_WORD.findall(line)[1])
     for name in (META, STATE):
         if name not in listed and name in hashes and SUMS in hashes:
             advice = "Its integrity can't be verified. Use another copy."
@@ -43,7 +47,10 @@ def checksum_errors(sums: str, hashes: Mapping[str, str], max_lines: int) -> Ite
 
 def _line_error(number: int, line: str, hashes: Mapping[str, str]) -> ArchiveError | None:
     """Return the error in a line of SHA256SUMS, if any: in its format, file name or hash."""
-    digest, name, *_ = [*line.split(), "", ""]
+    if len(line.encode()) > MAX_LINE:
+        message = f"Line {number} is longer than {MAX_LINE:,} bytes."
+        return ArchiveError(message, SUMS, "Fetch the file again.", check="archive.sums")
+    digest, name, *_ = [*_WORD.findall(line), "", ""]
     digest = digest.lower()
     if not name or set(digest) - set(string.hexdigits):
         message = f"Line {number} is not a hash and a name."

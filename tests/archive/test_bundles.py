@@ -13,6 +13,7 @@ import pytest
 import snapkit
 from snapkit.archive import bundle_search
 from snapkit.archive.backup_search import find_backups
+from snapkit.archive.checksums import checksum_errors
 from snapkit.archive.locations import BackupAccess
 from snapkit.errors import LimitError, SourceError
 from tests.archive.test_backup_search import CONSUL, PACKINGS, day
@@ -137,3 +138,14 @@ def test_a_directory_suggests_no_old_backup():
 def test_a_carriage_return_ends_no_line_of_the_checksums():
     report = snapkit.verify(SCRIPTS / "checksums-with-cr.snap")
     assert [finding.check for finding in report.finding_list if finding.severity == "error"] == ["archive.sums"]
+
+
+@pytest.mark.parametrize(
+    ("end", "is_accepted"),
+    [("\r", True), ("\xa0", True), ("\x1c", False), (" " * 65_460, True), (" " * 65_461, False)],
+    ids=["CR", "no-break space", "file separator", "longest line", "longer line"],
+)
+def test_a_line_of_the_checksums_is_read_as_in_go(end, is_accepted):
+    hashes = {"meta.json": "ab" * 32, "state.bin": "cd" * 32, "SHA256SUMS": ""}
+    sums = f"{hashes['meta.json']}  meta.json{end}\n{hashes['state.bin']}  state.bin\n"
+    assert (not list(checksum_errors(sums, hashes, 64))) == is_accepted
