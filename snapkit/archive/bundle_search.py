@@ -10,7 +10,6 @@ import zlib
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import IO, Any
 
@@ -20,6 +19,7 @@ from snapkit.archive.locations import Location
 from snapkit.archive.model import BLOCK, CHUNK, GZIP_MAGIC, MAX_BUNDLE_MEMBERS
 from snapkit.archive.sniffing import HEAD, Header, bytes_needed, sniff
 from snapkit.archive.source import PeekedStream
+from snapkit.archive.spool import Spool
 from snapkit.archive.storage import file_system
 from snapkit.archive.targz import Inflater, TarReader
 from snapkit.archive.unwrapping import ARCHIVE_BEGIN, DECOMPRESSORS, MAX_LAYERS, ZIP_ERRORS, open_member
@@ -61,7 +61,16 @@ def _member_starts(file: Location, stack: ExitStack, to_the_end: bool) -> Iterat
     """Yield the beginning of each member. Raises LimitError where the search ends before the archive does."""
     if file.head(BLOCK).startswith(b"PK\3\4"):
         return _zip_starts(stack.enter_context(_open_seekable(file)))
-    return _tar_starts(file, stack, to_the_end)
+    stream, is_slow = _without_layers(file, stack)
+    budget = QUICK_SEARCH_IF_SLOW if is_slow else QUICK_SEARCH
+    if stream.head.startswith(b"PK\3\4"):  # its directory is at the end, and decrypted content stays in memory
+        max_size = max(budget, file.size or 0) if to_the_end else budget
+        copy = Spool(max_size, spills=False)
+        return _zip_starts(stack.enter_context(copy.fill(stream.chunks())).open())
+    chunks = stream.chunks(CHUNK)
+    if stream.head.startswith(GZIP_MAGIC):
+        chunks = Inflater(stream.chunks(), file.access.limits).chunks()
+    return _tar_starts(chunks, file, budget, to_the_end)
 
 
 def _open_seekable(file: Location) -> Any:
@@ -86,9 +95,7 @@ def _zip_starts(stream: IO[bytes]) -> Iterator[bytes]:
         raise LimitError(f"The zip file has more than {MAX_BUNDLE_MEMBERS:,} members.")
 
 
-def _tar_starts(file: Location, stack: ExitStack, to_the_end: bool) -> Iterator[bytes]:
-    chunks, is_slow = _tar_chunks(file, stack)
-    budget = QUICK_SEARCH_IF_SLOW if is_slow else QUICK_SEARCH
+def _tar_starts(chunks: Iterator[bytes], file: Location, budget: int, to_the_end: bool) -> Iterator[bytes]:
     tar = TarReader(chunks, file.access.limits, is_bundle=True)
     for name, size, content in tar.members():
         to_the_end = to_the_end or _SUGGESTIVE_MEMBER.search(name.rpartition("/")[2]) is not None
@@ -105,19 +112,17 @@ def _tar_starts(file: Location, stack: ExitStack, to_the_end: bool) -> Iterator[
             pass
 
 
-def _tar_chunks(file: Location, stack: ExitStack) -> tuple[Iterator[bytes], bool]:
-    """Return the decrypted and decompressed content of a file, and whether it is slow to read."""
+def _without_layers(file: Location, stack: ExitStack) -> tuple[PeekedStream, bool]:
+    """Return a file without its encryption and its compression other than gzip, and whether it is slow to read."""
     stream = PeekedStream(stack.enter_context(file.stream()))
     is_slow = file.remote
     for _ in range(MAX_LAYERS):
-        if stream.head.startswith(GZIP_MAGIC):
-            return Inflater(stream.chunks(), file.access.limits).chunks(), is_slow
         inner = _open_layer(stream, file, stack)
         if inner is None:
             break
         is_slow = is_slow or isinstance(inner, bz2.BZ2File | lzma.LZMAFile)
         stream = PeekedStream(inner)
-    return iter(partial(stream.read, CHUNK), b""), is_slow
+    return stream, is_slow
 
 
 def _open_layer(stream: PeekedStream, file: Location, stack: ExitStack) -> Any:

@@ -50,7 +50,7 @@ def open_decrypted(
         reject_other_nomad_file(stream.head, Path(source) if isinstance(source, str | os.PathLike) else None)
         if needs_unwrapping or not unwrapping.is_plain(stream.head):
             copy = Spool(limits.total)
-            stream = _unwrapped(stream, copy, limits, stack, on_wrapped, on_large_bundle)
+            stream = _unwrapped(stream, copy, identity, limits, stack, on_wrapped, on_large_bundle)
         for _ in range(unwrapping.MAX_LAYERS):  # it can be encrypted more than once
             if not age_encryption.is_encrypted(stream.head):
                 break
@@ -59,13 +59,14 @@ def open_decrypted(
             stream = PeekedStream(stack.enter_context(decrypted))
             if not unwrapping.is_plain(stream.head):
                 copy_in_memory = Spool(limits.total, spills=False)
-                stream = _unwrapped(stream, copy_in_memory, limits, stack, on_wrapped, on_large_bundle)
+                stream = _unwrapped(stream, copy_in_memory, identity, limits, stack, on_wrapped, on_large_bundle)
         yield stream  # type: ignore[misc] # only read() is used
 
 
 def _unwrapped(
     stream: PeekedStream,
     copy: Spool,
+    identity: Identity | None,
     limits: Limits,
     stack: ExitStack,
     on_wrapped: Callable[[str], object],
@@ -73,7 +74,7 @@ def _unwrapped(
 ) -> PeekedStream:
     """Copy a stream, and return the content of the copy without its wrappers."""
     stack.enter_context(copy.fill(stream.chunks()))
-    content, names = unwrapping.unwrap(copy, limits, stack, on_large_bundle)
+    content, names = unwrapping.unwrap(copy, limits, stack, on_large_bundle, identity)
     for name in names:
         on_wrapped(name)
     return PeekedStream(content.open())

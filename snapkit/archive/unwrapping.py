@@ -60,8 +60,9 @@ _Unwrapped: TypeAlias = tuple[str, Spool] | None
 class _Budget:
     """Tracks the decompressed size of all layers and members of a file. The outer file's size sets the limit."""
 
-    def __init__(self, outer_size: int, limits: Limits) -> None:
+    def __init__(self, outer_size: int, limits: Limits, identity: age_encryption.Identity | None = None) -> None:
         self.limits = limits
+        self.identity = identity  # shows which of a bundle's encrypted members are snapshots
         self._outer_size = outer_size
         self._spent = 0
         self.is_large_bundle = False  # whether a layer has much other data. See `_unpack()` and `_concatenated()`
@@ -75,7 +76,11 @@ class _Budget:
 
 
 def unwrap(
-    content: Spool, limits: Limits, stack: ExitStack, on_large_bundle: Callable[[], object] = lambda: None
+    content: Spool,
+    limits: Limits,
+    stack: ExitStack,
+    on_large_bundle: Callable[[], object] = lambda: None,
+    identity: age_encryption.Identity | None = None,
 ) -> tuple[Spool, list[str]]:
     """Return the content without any wrappers, and the name of each wrapper.
 
@@ -83,7 +88,7 @@ def unwrap(
     """
     names: list[str] = []
     outer_size = len(content.bytes)
-    budget = _Budget(outer_size, limits)
+    budget = _Budget(outer_size, limits, identity)
     while layer := _unwrap_once(content, budget):
         name, inner = layer
         stack.enter_context(inner)
@@ -464,10 +469,10 @@ def _unpack(
             if has_others or backups or nested:
                 return None
             return name, archive.derive(_as_archive(files))
-        if any(map(_begins_like_nomad, [*backups, *nested])):
-            # A member that is damaged or encrypted may be a newer backup, but an empty gzip file is a failed dump.
-            snapshots = [file for file in backups if not _is_empty_gzip(file)]
-            packed = [file for file in nested if _begins_like_nomad(file)]
+        kinds = {file: _kind_of(file, budget.identity) for file in (*backups, *nested)}
+        if "nomad" in kinds.values():
+            snapshots = [file for file in backups if _may_be_a_snapshot(file, kinds[file])]
+            packed = [file for file in nested if kinds[file] == "nomad"]
             has_dump = len(snapshots) < len(backups) or len(packed) < len(nested)
             budget.is_large_bundle |= has_dump or (has_gzip and bool(backups))
             backups, nested = snapshots, packed
@@ -484,16 +489,20 @@ def _unpack(
         return name, archive.derive(backups[times.index(max(times))].chunks())
 
 
-def _is_empty_gzip(member: Spool) -> bool:
+def _may_be_a_snapshot(member: Spool, kind: str) -> bool:
+    """Whether a member in gzip or age may be a backup, also a damaged one. An empty gzip file is a failed dump."""
     head = member.open().read(BLOCK)
-    return head.startswith(GZIP_MAGIC) and head.endswith(bytes(8)) and not _inflated(head)  # its CRC and size are 0
+    if age_encryption.is_encrypted(head):
+        return kind in ("nomad", "opaque")
+    is_empty = head.endswith(bytes(8)) and not _inflated(head)  # its CRC and size are 0
+    return not is_empty
 
 
-def _begins_like_nomad(member: Spool) -> bool:
+def _kind_of(member: Spool, identity: age_encryption.Identity | None) -> str:
     from snapkit.archive.sniffing import bytes_needed, sniff  # it imports this module
 
     size = bytes_needed(member.open().read(BLOCK))
-    return sniff(member.open().read(size)).kind == "nomad"
+    return sniff(member.open().read(size), identity).kind
 
 
 def _is_of_other_product(member: Spool) -> bool:
