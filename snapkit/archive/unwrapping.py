@@ -12,6 +12,7 @@ from __future__ import annotations
 import binascii
 import bz2
 import copy
+import hashlib
 import io
 import lzma
 import mmap
@@ -482,6 +483,10 @@ def _unpack(
         backups = backups or nested
         if not backups:
             return None
+        if len(backups) > 1:  # `latest.snap` is often a copy, and no further backup
+            distinct = {hashlib.sha256(backup.bytes).digest(): backup for backup in backups}
+            budget.is_large_bundle |= len(distinct) < len(backups)
+            backups = list(distinct.values())
         times = [_time_taken(backup.bytes[:CHUNK]) for backup in backups]
         if len(backups) > 1:
             which = "the newest" if all(times) else "only one, because the time of some can't be read"

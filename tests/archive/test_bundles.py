@@ -74,6 +74,12 @@ def test_a_snapshot_is_found_behind_other_files(form, others, tmp_path):
     assert run("verify", tmp_path).status == 0
 
 
+@pytest.mark.parametrize(("other", "status"), [(1, 0), (2, 1)], ids=["a copy", "another backup"])
+def test_a_copy_in_a_bundle_is_no_second_backup(other, status, tmp_path):
+    written(tmp_path, "stack.zip", bundle({"latest.snap": day(other), "nomad.snap": day(1)}, "zip"))
+    assert run("verify", tmp_path).status == status
+
+
 @pytest.mark.parametrize(("others", "severities"), [({"README": b"text"}, []), (OTHERS["jobs"], ["note"])])
 def test_a_bundle_with_much_other_data_has_a_note(others, severities):
     findings = snapkit.verify(bundle(others | {"state": day(1)})).finding_list
