@@ -66,7 +66,7 @@ def reencryption_part(keys: OldKeys, rotate_command: str, accept_id: str, accept
             f"Nomad stops at a variable without items, such as a lock: {listed(keys.empty_variables, MAX_NAMES)}. "
             "When no process holds its lock, remove it with `nomad var purge`, and run:"
         )
-    details = [
+    details: list[Detail] = [
         f"{state} A leaked backup's keys can read them until they are stored again. {advice}",
         Code(rotate_command),
         f"To go on without that, add `{accept_id}` to `accepted`.",
@@ -85,12 +85,13 @@ def differences_part(rows: Sequence[ListedDifference], accepted: Collection[str]
     accepted_table = Table("Accepted", columns, list(map(_difference_cells, settled)), collapsed=True)
     if not unsettled:
         return Part(f"None is left. You have accepted {len(settled):,}.", (), [accepted_table])
+    undo_title = "How to undo a difference. With a clean baseline, recover's warning about the lock-out does not apply"
     undo_rows = [(f"`{row.difference.id}`", row.how_to_undo) for row in unsettled]
-    details = [
+    details: list[Detail] = [
         Table("Not accounted for", columns, list(map(_difference_cells, unsettled)), always_open=True),
         "If you know who made a change and why, add its first column to `accepted`. Undo each of the others. Then run "
         "all cells again. Nomad records the author only for jobs.",
-        Table("How to undo a difference", ("Difference", "To undo it"), undo_rows, collapsed=True),
+        Table(undo_title, ("Difference", "To undo it"), undo_rows, collapsed=True),
         accepted_table,
     ]
     count = counted(len(unsettled), "difference")
@@ -149,7 +150,7 @@ def health_part(ran: int, down: Sequence[DownJob], accepted: Collection[str]) ->
     names = listed([job.name for job in unaccepted], MAX_NAMES)
     task = f"Repair, stop or accept {counted(len(unaccepted), 'job')} that ran at the lock-out, and went down: {names}."
     rows = [(job.id, job.reason) for job in unaccepted]
-    details = [
+    details: list[Detail] = [
         Table("Jobs that are down", ("Job", "Reason"), rows, always_open=True),
         "A job that calls Nomad's API may need its full policy, which the next step brings back. To leave a job down, "
         "stop it, or add its first column to `accepted`.",

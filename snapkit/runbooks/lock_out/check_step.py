@@ -50,6 +50,7 @@ class CheckStep(LockOutSteps):
     """The part of `LostToken` that finds what is left after the lock-out."""
 
     _checked: Sequence[tuple[str, str]] = ()  # the subjects of the latest check with their states, for the summary
+    _may_store_secrets = False  # according to that check
 
     @step(CHECK_LOCK_OUT, after=LOCK_OUT)
     def check_lock_out(self, baseline: str | os.PathLike[str] = "", accepted: str | Sequence[str] = ()) -> Verdict:
@@ -113,7 +114,8 @@ class CheckStep(LockOutSteps):
         allocations = check_details.allocations_part(old, release(oldest_release(servers)), is_next=is_next)
         running = _check_jobs(situation, health)
 
-        secrets = _NO_NEW_SECRETS if keys.tasks or compared.tasks or allocations.tasks else _NEW_SECRETS
+        self._may_store_secrets = not (keys.tasks or compared.tasks or allocations.tasks)
+        secrets = _NEW_SECRETS if self._may_store_secrets else _NO_NEW_SECRETS
         self._checked = [
             ("Old tokens", f"{rejected} {without_token}"),
             ("Root keys", f"{keys.state} {reencryption.state}".strip()),

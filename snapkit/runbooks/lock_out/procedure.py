@@ -16,15 +16,22 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from snapkit._internal.display.dates import format_time
-from snapkit._internal.files import atomic
+from snapkit._internal.files import atomic, read_errors
 from snapkit.analysis.access.lock_out_tokens import run_of, token_name
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError
+from snapkit.restore.planning.lock_outs import RECORD_FILE
 from snapkit.runbooks.lock_out.root_keys import prepublished_keys
 from snapkit.runbooks.lock_out.ways_in import WayIn, ways_in
-from snapkit.runbooks.lock_out.work_files import RECORD_FILE, TOKEN_FILE, LockOutRecord, token_file_lock, write_record
+from snapkit.runbooks.lock_out.work_files import (
+    NEW_TOKENS_FILE,
+    TOKEN_FILE,
+    LockOutRecord,
+    token_file_lock,
+    write_record,
+)
 from snapkit.runbooks.tokens import has_management_rights
 
 ListedToken: TypeAlias = dict[str, Any]
@@ -194,6 +201,8 @@ class LockOutProcedure:
         token = {"AccessorID": self._accessor, "Name": name, "Type": "management"}
         if self._put_if_supported(f"/v1/acl/token/{self._accessor}", token):
             self._on_write(f'Renamed the remaining token to "{name}".')
+        with read_errors(self._work / NEW_TOKENS_FILE):  # The tokens of an earlier way back are deleted.
+            (self._work / NEW_TOKENS_FILE).unlink(missing_ok=True)
         finished = format_time(datetime.now(UTC))
         record = replace(self._record, finished=finished, index=self._index, can_rotate_key=self.has_rotated_key)
         write_record(self._work, record)

@@ -99,7 +99,7 @@ class LockOutSteps(Runbook):
 
     @property
     def _keep_token_task(self) -> str:
-        return f"Move the secret in `{self._token_file}` to your password manager, and delete the file."
+        return f"Copy the secret in `{self._token_file}` to your password manager. Delete the file when you are done."
 
     def _finished_lock_out(self) -> LockOutRecord | None:
         """Return this directory's lock-out if it has finished, unless the leaked token is newer."""
@@ -184,18 +184,17 @@ class LockOutSteps(Runbook):
         go_on = f"To go on, type {phrase}."
         if finished and not is_undone:
             tables = []
-            answer = "press Enter" if is_recent else "type same leak"
-            lines = [
-                " ".join([f"Only after a NEW leak, type {phrase}. That deletes ALL tokens again.", *warnings]),
-                *earlier,
-                f"To check that lock-out, {answer}: ",
-            ]
+            again = " ".join([f"Only after a NEW leak, type {phrase}. That deletes ALL tokens again.", *warnings])
+            if is_recent:
+                lines = [*earlier, "Press Enter to check it.", again, "Your answer:"]
+            else:
+                lines = [*earlier, again, "If the leak is older than that lock-out, type same leak:"]
         elif finished:
             undone = "The cluster has tokens from before that lock-out again, as after a restore."
-            lines = [*earlier, undone, question, *warnings, f"{go_on} To skip, press Enter: "]
+            lines = [*earlier, undone, question, *warnings, f"{go_on} To skip, press Enter:"]
         else:
             advice = ["Start again only if the leak is newer, or that lock-out was given up or is not your team's."]
-            lines = [*earlier, *(advice if earlier else ()), question, *warnings, f"{go_on} To skip, press Enter: "]
+            lines = [*earlier, *(advice if earlier else ()), question, *warnings, f"{go_on} To skip, press Enter:"]
         prompt = "\n".join(_wrapped(self._reword(line)) for line in lines) + " "
         if self.practice:
             self._confirmations += [*tables, "A real run waits at this prompt before it writes:", Code(prompt)]

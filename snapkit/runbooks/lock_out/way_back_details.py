@@ -12,7 +12,7 @@ from snapkit.runbooks.lock_out.steps import MAX_NAMES
 from snapkit.runbooks.lock_out.way_back import Item, Stage
 from snapkit.runbooks.verdict import Detail, Table
 
-_COLUMNS = ("Object", "Comparison", "Grants")
+COLUMNS = ("Object", "Comparison", "Grants")
 _NOUNS = {TOKENS: "token", RULES: "binding rule", POLICIES: "policy"}
 
 
@@ -30,7 +30,7 @@ def labels(items: Sequence[Item]) -> str:
     return listed([item.removed.last.label for item in items], MAX_NAMES)
 
 
-def writes_table(items: Sequence[Item]) -> Table:
+def write_rows(items: Sequence[Item]) -> list[tuple[str, str, str]]:
     """Return what the confirmation covers."""
     rows = []
     for item in items:
@@ -38,12 +38,13 @@ def writes_table(items: Sequence[Item]) -> Table:
         if item.stage is not Stage.READY:
             grant = f"for now, only the variables of this: {grant}"
         rows.append((item.removed.last.label, _comparison(item), grant))
-    return Table("To bring back now", _COLUMNS, rows, always_open=True)
+    return rows
 
 
 def _comparison(item: Item) -> str:
-    if item.removed.is_changed and item.version.content != item.removed.last.content:
-        return "changed, and the baseline's version comes back"
+    clean = item.removed.in_baseline
+    if clean is not None and item.removed.is_changed and item.version.content == clean.content:
+        return "changed; this is the baseline's version"
     return item.comparison
 
 
@@ -51,19 +52,20 @@ def remaining_details(items: Sequence[Item]) -> Iterator[Detail]:
     """Yield a table for each stage. There is no line to paste into `accepted`: a ready list gets accepted unread."""
     unaccepted = in_stage(items, Stage.UNACCEPTED)
     rows = [row for item in unaccepted for row in _unaccepted_rows(item)]
-    yield Table("These stay away unless you accept them", ("Object", *_COLUMNS[1:]), rows, always_open=True)
+    yield Table("These stay away unless you accept them", ("Object", *COLUMNS[1:]), rows, always_open=True)
     if rows:
         yield "To bring one back, add its first column to `accepted`, and run all cells again."
     for title, stage in (("Not confirmed", Stage.READY), ("Waiting", Stage.WAITING)):
         waiting = [(*_cells(item), item.note) for item in in_stage(items, stage)]
-        yield Table(title, (*_COLUMNS, "Next step"), waiting)
-    yield Table("Back", _COLUMNS, list(map(_cells, in_stage(items, Stage.BACK))), collapsed=True)
-    omitted = [(*_cells(item), item.note) for item in in_stage(items, Stage.OMITTED)]
-    yield Table("Not brought back", (*_COLUMNS, "Reason"), omitted, collapsed=True)
+        yield Table(title, (*COLUMNS, "Next step"), waiting)
+    yield Table("Back", COLUMNS, list(map(_cells, in_stage(items, Stage.BACK))), collapsed=True)
+    omitted = Counter((*_cells(item), item.note) for item in in_stage(items, Stage.OMITTED))
+    counted_rows = [(*cells, count) for cells, count in omitted.items()]
+    yield Table("Not brought back", (*COLUMNS, "Reason", "Count"), counted_rows, collapsed=True)
 
 
 def _cells(item: Item) -> tuple[str, str, str]:
-    return item.removed.last.label, item.comparison, item.version.grant
+    return item.removed.last.label, _comparison(item), item.version.grant
 
 
 def _unaccepted_rows(item: Item) -> Iterator[tuple[str, str, str]]:
@@ -72,7 +74,7 @@ def _unaccepted_rows(item: Item) -> Iterator[tuple[str, str, str]]:
     last, *others = item.removed.versions
     yield last.id, item.comparison, f"{last.grant}{note}"
     for clean in others:
-        yield clean.id, "the same, as the baseline has it", f"{clean.grant}{note}"
+        yield clean.id, "the baseline's version of the row above", f"{clean.grant}{note}"
 
 
 def observations(items: Sequence[Item]) -> Mapping[str, str]:

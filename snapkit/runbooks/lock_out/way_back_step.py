@@ -7,7 +7,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
+from snapkit._internal.display.incident_picture import capitalized
 from snapkit.runbooks.backups import ListedBackup
+from snapkit.runbooks.inputs import in_notebook
 from snapkit.runbooks.lock_out import leftovers, way_back_details
 from snapkit.runbooks.lock_out.check_step import CheckStep
 from snapkit.runbooks.lock_out.removed import TOKENS
@@ -46,6 +48,7 @@ class WayBackStep(CheckStep):
         self._returned = ()
         if not self._needs_lock_out:
             return self.ok("There is nothing to bring back, because no lock-out is needed.")
+        self._add_to_goal()
         if self.verdicts[LOCK_OUT].status != "ok":
             return self.ok("Nothing was brought back, because no lock-out is known to have finished.", warn=True)
         backup = self._baseline(baseline)
@@ -67,6 +70,12 @@ class WayBackStep(CheckStep):
         with self._way_back(backup, accepted) as (items, _):
             return self._way_back_verdict(items, outcome)
 
+    def _add_to_goal(self) -> None:
+        """Let the summary expect this step. It can't before, because older copies of the notebook lack the step."""
+        steps = [title for title in self._goal.steps if title != WAY_BACK]
+        steps.insert(steps.index(CHECK_LOCK_OUT) + 1, WAY_BACK)
+        self._goal = replace(self._goal, steps=steps)
+
     @contextmanager
     def _way_back(
         self, backup: ListedBackup, accepted: str | Sequence[str]
@@ -84,12 +93,15 @@ class WayBackStep(CheckStep):
             yield items, writer
 
     def _confirm_way_back(self, offered: Sequence[Item]) -> bool:
-        table = way_back_details.writes_table(offered)
+        rows = way_back_details.write_rows(offered)
+        table = Table("To bring back now", way_back_details.COLUMNS, rows, always_open=True)
         if self.practice:
             self._confirmations.append(table)
         else:
             show(Verdict("ok", "This access can come back now.", (table,)))
-        change = f"This brings back {counts(offered)}: {labels(offered)}."
+        change = f"This brings back {counts(offered)}."
+        if not in_notebook() and not self.practice:  # Nothing has shown the table.
+            change += "".join(f" {capitalized(label)} ({comparison}): {grant}." for label, comparison, grant in rows)
         if any(item.version.table == TOKENS for item in offered):
             change += " The tokens get new secrets."
         try:
@@ -108,7 +120,10 @@ class WayBackStep(CheckStep):
         tokens_file = self.work / NEW_TOKENS_FILE
         hand_out = []
         if tokens_file.exists():
-            hand_out.append(f"Give the new secrets in `{tokens_file}` to their owners, and delete the file.")
+            task = f"Give the new tokens in `{tokens_file}` to their owners, and delete the file."
+            if not self._may_store_secrets:
+                task += " Put none of them into a variable or a job yet."
+            hand_out.append(task)
         details = way_back_details.remaining_details(items)
         return self.ok(text, *details, warn=open_tasks, todo=[*hand_out, *open_tasks])
 

@@ -49,8 +49,27 @@ def before_lock_out(address, secret, work, leaked="management"):
     return run
 
 
+def way_back(address, work, baseline, accepted=()):
+    """Run all cells after a lock-out, up to the way back."""
+    run = before_lock_out(address, "", work)
+    run.lock_out()
+    run.check_lock_out(baseline, accepted)
+    run.bring_back(baseline, accepted)
+    return run
+
+
 def respond_until_killed(moment, *arguments):
-    """Lock out in this process, and kill it at a moment: 0 is before the first write, 1 after it, and so on."""
+    die_at(moment)
+    before_lock_out(*arguments).lock_out()
+
+
+def bring_back_until_killed(moment, *arguments):
+    die_at(moment)
+    way_back(*arguments)
+
+
+def die_at(moment):
+    """Answer all prompts, and kill this process at a moment: 0 is before the first write, 1 after it, and so on."""
     moments = itertools.count()
     request = Client._request
 
@@ -66,7 +85,13 @@ def respond_until_killed(moment, *arguments):
 
     Client._request = fatal_request
     steps.ask = runbook.ask = obey
-    before_lock_out(*arguments).lock_out()
+
+
+def new_tokens(work):
+    """Return the name and the secret of each token that the way back has saved."""
+    file = Path(work, "new-tokens.tsv")
+    rows = [line.split("\t") for line in file.read_text().splitlines()[1:]] if file.exists() else []
+    return [(name, secret) for secret, _, name in rows]
 
 
 def saved_secret(work):
@@ -93,6 +118,10 @@ def put_policy(client, name, rules, job=""):
     client.put(f"/v1/acl/policy/{name}", {"Name": name, "Rules": rules, "JobACL": workload})
 
 
+def rules_of(client, policy):
+    return client.get(f"/v1/acl/policy/{policy}").value["Rules"]
+
+
 def put_auth_method(client):
     """Write the auth method `sso` with a new key. Return the body of a login."""
 
@@ -109,5 +138,5 @@ def put_auth_method(client):
     return {"AuthMethodName": "sso", "LoginToken": b".".join((message, encoded(signature))).decode()}
 
 
-def add_binding_rule(client):
-    client.put("/v1/acl/binding-rule", {"AuthMethod": "sso", "BindType": "management"})
+def add_binding_rule(client, **fields):
+    return client.put("/v1/acl/binding-rule", {"AuthMethod": "sso", "BindType": "management", **fields}).value

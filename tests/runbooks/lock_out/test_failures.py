@@ -6,6 +6,7 @@ import re
 import signal
 import subprocess
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from os import environ
 from pathlib import Path
@@ -14,21 +15,26 @@ import pytest
 
 import snapkit
 from snapkit import Client
+from snapkit._internal.time_units import DAY
 from snapkit.runbooks.tokens import has_management_rights
 from snapkit.runbooks.verdict import StepFailedError
 from tests.runbooks.lock_out import responder
 from tests.runbooks.lock_out.responder import (
     READS_NODES,
+    READS_VARIABLES,
     add_binding_rule,
     answer_with,
     before_lock_out,
     insist,
     new_secret,
+    new_tokens,
     obey,
     put_auth_method,
     put_policy,
+    rules_of,
     saved_secret,
     token_names,
+    way_back,
 )
 from tests.runbooks.running import plain_commands, run_cells
 from tests.support.agents import binary, bootstrap, servers, until, wait_for_key
@@ -60,14 +66,18 @@ class Site:
         return has_management_rights(self.client(secret))
 
     def keys(self, secret):
-        return len(self.client(secret).get("/v1/operator/keyring/keys").value)
+        """Count the root keys, except the prepublished ones."""
+        return len([state for state in self.key_states(secret) if state != "prepublished"])
+
+    def key_states(self, secret):
+        return [key["State"] for key in self.client(secret).get("/v1/operator/keyring/keys").value]
 
     def environment(self, secret):
         path = f"{Path(self.server.nomad).parent}:{environ['PATH']}"
         return {"PATH": path, "NOMAD_ADDR": self.address, "ADDRESS": self.address, "NOMAD_TOKEN": secret}
 
     def reset(self):
-        """Leave two administrators, a binding rule and an open policy, whatever the last test did to the tokens."""
+        """Leave two administrators and one way in of each kind, whatever the last test did to the tokens."""
         with pytest.raises(snapkit.SnapshotError) as refusal:
             self.client("").put("/v1/acl/bootstrap", {})
         reset_file = self.server.data / "server" / "acl-bootstrap-reset"
@@ -80,7 +90,12 @@ class Site:
         for token in earlier:
             ann.delete(f"/v1/acl/token/{token['AccessorID']}")
         put_policy(ann, "anonymous", READS_NODES)
+        put_policy(ann, "scaler", f"{READS_VARIABLES}\n{READS_NODES}", job="scaler")
+        for rule in ann.get("/v1/acl/binding-rules").value:
+            ann.delete(f"/v1/acl/binding-rule/{rule['ID']}")
         add_binding_rule(ann)
+        if "prepublished" not in self.key_states(self.ann):
+            ann.put("/v1/operator/keyring/rotate", {}, publish_time=time.time_ns() + DAY)
 
     def assert_only_way_in(self, secret):
         client = self.client(secret)
@@ -88,7 +103,10 @@ class Site:
         assert not self.works(self.ann)
         assert not self.works(self.ben)
         assert not client.get("/v1/acl/binding-rules").value
-        assert not client.get("/v1/acl/policies").value
+        assert [policy["Name"] for policy in client.get("/v1/acl/policies").value] == ["scaler"]
+        assert "variables" in rules_of(client, "scaler")
+        assert "node" not in rules_of(client, "scaler")
+        assert "prepublished" not in self.key_states(secret)
 
 
 @pytest.fixture(scope="module")
@@ -104,24 +122,46 @@ def site(shared_site, monkeypatch):
     return shared_site
 
 
-def test_a_run_is_killed_before_and_after_each_write(site, tmp_path):
-    """Ann's own token has leaked, and she has no backup."""
+def is_killed(target, *arguments):
+    """Run a function in a new process. Return False if it has finished."""
     processes = multiprocessing.get_context("forkserver")
     processes.set_forkserver_preload([responder.__name__])
+    process = processes.Process(target=target, args=arguments)
+    process.start()
+    process.join()
+    assert process.exitcode in (0, -signal.SIGKILL)
+    return process.exitcode != 0
+
+
+def test_a_run_is_killed_before_and_after_each_write(site, tmp_path):
+    """Ann's own token has leaked, and she has no backup."""
     for moment in itertools.count():
         work = tmp_path / str(moment)
         arguments = (site.address, site.ann, work, "ann")
-        process = processes.Process(target=responder.respond_until_killed, args=(moment, *arguments))
-        process.start()
-        process.join()
-        if process.exitcode == 0:
+        if not is_killed(responder.respond_until_killed, moment, *arguments):
             break
-        assert process.exitcode == -signal.SIGKILL
         assert site.works(saved_secret(work)) or site.works(site.ann), moment
         assert before_lock_out(*arguments).lock_out().status == "ok", moment
         site.assert_only_way_in(saved_secret(work))
         site.reset()
-    assert moment == 2 * 11  # 3 new tokens, 4 deleted ones, the rule, the policy, the key, and the token's name
+    assert moment == 2 * 13  # 3 new tokens, 4 deleted ones, the rule, 2 policies, 2 keys, and the token's name
+
+
+def test_the_way_back_is_killed_before_and_after_each_write(site, tmp_path):
+    for moment in itertools.count():
+        work = tmp_path / str(moment)
+        baseline = site.client(site.ann).save(tmp_path / f"{moment}.snap").path
+        before_lock_out(site.address, site.ann, work).lock_out()
+        if not is_killed(responder.bring_back_until_killed, moment, site.address, work, baseline):
+            break
+        run = way_back(site.address, work, baseline)
+        assert run.verdicts["Bring back access"].status == "ok", moment
+        assert [name for name, secret in new_tokens(work) if site.works(secret)] == ["ann", "ben"], moment
+        assert len(token_names(run.client)) == 3, moment
+        assert len(run.client.get("/v1/acl/binding-rules").value) == 1, moment
+        assert READS_NODES in rules_of(run.client, "scaler"), moment
+        site.reset()
+    assert moment == 2 * 4  # 2 tokens, the rule, and the job's policy
 
 
 def test_two_responders_who_begin_together_both_stop(site, monkeypatch):
@@ -190,7 +230,8 @@ def test_a_run_continues_after_midnight_and_a_second_one_spares_new_tokens(site,
 
     assert run_cells("lost-token", **given).finish().status == "ok"
     (work,) = (tmp_path / "snapkit-incidents").iterdir()
-    site.assert_only_way_in(saved_secret(work))
+    assert not site.works(site.ben)
+    assert [name for name, secret in new_tokens(work) if site.works(secret)] == ["ann", "ben"]
 
     ci = new_secret(site.client(saved_secret(work)), "ci")
     assert run_cells("lost-token", **given).finish().status == "ok"
@@ -198,6 +239,7 @@ def test_a_run_continues_after_midnight_and_a_second_one_spares_new_tokens(site,
     answer_with(monkeypatch, insist)
     run_cells("lost-token", **given)
     assert not site.works(ci)
+    assert [(name, site.works(secret)) for name, secret in new_tokens(work)] == [("ann", True), ("ben", True)]
 
 
 def last_incident_secret():
@@ -205,14 +247,24 @@ def last_incident_secret():
 
 
 def test_the_plain_commands_lock_out(site):
-    replace_tokens, delete_rules, read_policies, delete_policy, rotate = plain_commands("lost-token")["Lock out"]
+    replace_tokens, *close_ways, rotate, remove_keys = plain_commands("lost-token")["Lock out"]
+    Path("reduced.hcl").write_text(READS_VARIABLES)
+    names = {"POLICY": "anonymous", "NAMESPACE": "default", "JOB": "scaler", "JOB_POLICY": "scaler"}
     keys = site.keys(site.ann)
-    blocks = [replace_tokens, delete_rules, read_policies, delete_policy, replace_tokens, rotate]
-    done = paste("\n".join(blocks), env=site.environment(site.ann) | {"POLICY": "anonymous"}, check=True)
+    blocks = [replace_tokens, *close_ways, replace_tokens, rotate, remove_keys]
+    done = paste("\n".join(blocks), env=site.environment(site.ann) | names | {"RULES": "reduced.hcl"}, check=True)
     assert READS_NODES in done.stdout
     site.assert_only_way_in(last_incident_secret())
     assert site.keys(last_incident_secret()) == keys + 1
     assert len(list(Path().glob("evidence-*/state.snap"))) == 2
+
+    client = site.client(last_incident_secret())
+    client.put("/v1/acl/role", {"Name": "scalers", "Policies": [{"Name": "scaler"}]})
+    names = {"NAME": "ci", "POLICY": "scaler", "METHOD": "sso", "SELECTOR": "value.team == ops", "ROLE": "scalers"}
+    commands = "\n".join(plain_commands("lost-token")["Bring back access"])
+    paste(commands, env=site.environment(last_incident_secret()) | names, check=True)
+    assert token_names(client) == ["ci", "incident"]
+    assert len(client.get("/v1/acl/binding-rules").value) == 1
 
 
 def listed_commands(site):

@@ -17,10 +17,12 @@ from tests.runbooks.lock_out.responder import (
     add_binding_rule,
     answer_with,
     new_secret,
+    new_tokens,
     obey,
     put_auth_method,
     put_policy,
     rows_of,
+    rules_of,
 )
 from tests.runbooks.running import plain_commands, run_cells
 from tests.support.agents import bootstrap, real_client, servers, until, wait_for_key
@@ -29,12 +31,15 @@ from tests.support.shells import paste
 SECRET = "/v1/var/nomad/jobs"  # Each workload identity can read it.
 
 
-def run_job(client, name, kind="service"):
+def run_job(client, name, kind="service", variable=""):
     """Start a job that runs until a file tells it to finish."""
     script = f"printenv NOMAD_TOKEN >>{Path.cwd()}/{name}.jwt; until [ -e {Path.cwd()}/{name}.end ]; do sleep 1; done"
     config = {"command": "/bin/sh", "args": ["-c", script]}
     task = {"Name": "app", "Driver": "raw_exec", "Config": config, "Identity": {"Env": True}}
     task["Resources"] = {"CPU": 10, "MemoryMB": 32}
+    if variable:
+        template = f'{{{{ with nomadVar "{variable}" }}}}{{{{ .password }}}}{{{{ end }}}}'
+        task["Templates"] = [{"DestPath": "secrets/password", "EmbeddedTmpl": template, "ChangeMode": "noop"}]
     group = {"Name": "main", "Tasks": [task], "Update": {"MaxParallel": 0} if kind == "service" else None}
     client.put("/v1/jobs", {"Job": {"ID": name, "Type": kind, "Datacenters": ["*"], "TaskGroups": [group]}})
     until(lambda: identities(name))
@@ -62,8 +67,13 @@ def test_the_summary_closes_only_when_no_copied_secret_works(tmp_path, monkeypat
         honest_login = put_auth_method(admin)
         add_binding_rule(admin)
         jobs = {"web": "service", "scaler": "service", "export": "batch", "patch": "sysbatch"}
+        for path in ("shared", "gone"):
+            admin.put(f"/v1/var/{path}", {"Items": {"password": "hunter2"}})
         for name, kind in jobs.items():
-            run_job(admin, name, kind)
+            run_job(admin, name, kind, variable="shared" if name == "scaler" else "")
+        put_policy(admin, "orphan", READS_VARIABLES, job="orphan")
+        run_job(admin, "orphan", variable="gone")
+        admin.delete("/v1/var/gone")
         baseline = admin.save(tmp_path / "before.snap").path
 
         def log_in(login):
@@ -83,9 +93,6 @@ def test_the_summary_closes_only_when_no_copied_secret_works(tmp_path, monkeypat
         def code_of(verdict):
             return [each.text for each in verdict.details if isinstance(each, Code)]
 
-        def way_back(verdict):
-            return {label: how.strip("`") for label, _, how in rows_of(verdict, "The way back") if "`" in how}
-
         put_policy(admin, "viewer", READS_NODES)  # an approved change
         put_policy(admin, "anonymous", READS_VARIABLES)
         run_job(admin, "planted")
@@ -93,42 +100,54 @@ def test_the_summary_closes_only_when_no_copied_secret_works(tmp_path, monkeypat
         copied += [log_in(intruders_login), *(identities(job)[0] for job in [*jobs, "planted"])]
         assert all(map(can_read, copied))
 
+        def run_all(accepted=()):
+            given = {"address": server.address, "leaked": "management", "baseline": baseline, "work": "work"}
+            run = run_cells("lost-token", **given, accepted=list(accepted))
+            return run, run.verdicts["Check the lock-out"]
+
         monkeypatch.setenv("NOMAD_TOKEN", secret)
         answer_with(monkeypatch, obey)
-        run = run_cells("lost-token", address=server.address, leaked="management", baseline=baseline)
-        check = run.verdicts["Check the lock-out"]
-        differences = [name for name, _ in rows_of(check, "Not accounted for")]
+        run, check = run_all()
+        differences = [name for name, *_ in rows_of(check, "Not accounted for")]
         paths = [name.partition("@")[0] for name in differences]
         assert paths == ["acl_auth_methods/sso", "acl_policies/viewer", "jobs/default/planted"]
         assert not log_in(intruders_login)
-        assert list(way_back(check)) == ["token nightly-backup", "token Bootstrap Token", "token ci"]
+        assert [name for name, _ in new_tokens("work")] == ["nightly-backup", "Bootstrap Token", "ci"]
         (setup,) = code_of(check)
         list_allocations, _ = plain_commands("lost-token")["Check the lock-out"]
-        output = type_in(setup, way_back(check)["token nightly-backup"], list_allocations)
-        assert "running sysbatch default patch" in output
-        type_in(setup, f"snapkit recover {baseline} {paths[0]} --overwrite", "nomad job stop -detach planted")
+        assert "running sysbatch default patch" in type_in(setup, list_allocations)
+        revert_method, _, stop_job = (command.strip("`") for _, command in rows_of(check, "How to undo"))
+        type_in(setup, revert_method, stop_job)
 
         accepted = [differences[1]]
-        check = run.check_lock_out(baseline, accepted)
-        assert "policy scaler" not in way_back(check)
-        type_in(*code_of(check), way_back(check)["binding rule of sso"])
+        run, check = run_all(accepted)
+        assert READS_NODES not in rules_of(run.client, "scaler")
+        setup, restarts = code_of(check)
+        assert "orphan" not in restarts
+        assert "its variable gone does not exist" in " ".join(check.todo)
+        type_in(
+            setup,
+            restarts,
+        )  # `scaler` needs its variable to start.
+        (orphan,) = run.client.get("/v1/job/orphan/allocations").value
+        run.client.put(f"/v1/allocation/{orphan['ID']}/stop", {})
         until(lambda: len(rows_of(run.check_lock_out(baseline, accepted), "Jobs with old allocations")) == 2)
         assert "Do NOT store" in run.finish().text
         Path("export.end").touch()
         Path("patch.end").touch()
-        until(lambda: run.check_lock_out(baseline, accepted).status == "ok")
-        type_in(setup, way_back(run.verdicts["Check the lock-out"])["policy scaler"])
+        until(lambda: len(run.check_lock_out(baseline, accepted).todo) == 1)
+        ((down, _),) = rows_of(run.verdicts["Check the lock-out"], "Jobs that are down")
+        assert (down, run.finish().status) == ("jobs/default/orphan@down", "warning")
+        assert run.check_lock_out(baseline, [*accepted, down]).status == "ok"
+        type_in(setup, "nomad job stop -detach orphan")
 
-        check = run.check_lock_out(baseline, accepted)
+        run, _ = run_all(accepted)
         assert run.finish().status == "ok"
-        assert list(way_back(check)) == ["token Bootstrap Token", "token ci"]
+        assert READS_NODES in rules_of(run.client, "scaler")
         assert not any(map(can_read, copied))
         assert not log_in(intruders_login)
         assert can_read(log_in(honest_login))
+        assert all(can_read(secret) for _, secret in new_tokens("work"))
         until(lambda: [len(identities(job)) for job in jobs] == [2, 2, 1, 1])
-        assert {each["Name"] for each in run.client.get("/v1/acl/policies").value} == {
-            "deploy",
-            "web",
-            "scaler",
-            "viewer",
-        }
+        policies = {each["Name"] for each in run.client.get("/v1/acl/policies").value}
+        assert policies == {"deploy", "web", "scaler", "viewer", "orphan"}

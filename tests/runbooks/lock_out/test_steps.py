@@ -9,7 +9,6 @@ import snapkit
 from snapkit import Client
 from snapkit.runbooks.lock_out import procedure
 from snapkit.runbooks.lock_out.leftovers import OldAllocations
-from snapkit.runbooks.lock_out.ways_in import is_way_in
 from snapkit.runbooks.lock_out.work_files import read_record, token_file_lock, write_record
 from snapkit.runbooks.verdict import StepFailedError
 from tests.conftest import path_of
@@ -103,7 +102,7 @@ def test_the_name_of_a_token_does_not_prove_a_lock_out(run):
 )
 def test_tokens_that_keep_appearing_stop_it(run, monkeypatch, name, error):
     monkeypatch.setattr(procedure, "ways_in", lambda client: new_secret(client, name) and [])
-    with pytest.raises(StepFailedError, match=error):
+    with pytest.raises(StepFailedError, match=f"HALF DONE.*{error}"):
         run.lock_out()
     assert name in token_names(run.client_with(saved_secret("work")))
 
@@ -129,7 +128,7 @@ def test_an_old_lock_out_counts_only_if_a_person_says_that_the_leak_is_the_same(
 
 def test_the_check_passes_only_when_nothing_is_left(run, monkeypatch):
     def unsettled(*arguments):
-        return [name for name, _ in rows_of(run.check_lock_out(*arguments), "Not accounted for")]
+        return [name for name, *_ in rows_of(run.check_lock_out(*arguments), "Not accounted for")]
 
     anonymous = run.client.get("/v1/acl/policy/anonymous").value
     run.lock_out()
@@ -164,22 +163,74 @@ def test_the_check_fails_after_a_restore_has_brought_old_tokens_back(cluster, ru
         again.check_lock_out(THURSDAY)
 
 
-@pytest.mark.parametrize(
-    ("rules", "expected"),
-    [(READS_VARIABLES, False), ('node { policy = "deny" }', False), (READS_NODES, True), ("not { known", True)],
-)
-def test_a_jobs_policy_is_deleted_only_if_it_may_grant_more_than_variables(rules, expected):
-    assert is_way_in({"Name": "p", "Rules": rules, "JobACL": {"Namespace": "shop"}}) == expected
-    assert not is_way_in({"Name": "p", "Rules": rules, "JobACL": {"Namespace": "", "JobID": ""}})
+def test_the_prompt_names_the_surviving_grants_that_the_baseline_lacks(cluster, monkeypatch):
+    admin = Client(cluster.address, token=cluster.token)
+    for name in ("honest", "moved", "widened"):
+        put_policy(admin, name, READS_VARIABLES.replace("*", "a") + READS_NODES, job="web")
+    baseline = admin.save("baseline.snap").path
+    put_policy(admin, "moved", READS_VARIABLES.replace("*", "a"), job="other")
+    put_policy(admin, "widened", READS_VARIABLES + READS_NODES, job="web")
+    put_policy(admin, "planted", READS_VARIABLES, job="web")
+    prompts = []
+    answer_with(monkeypatch, lambda prompt: prompts.append(prompt) or "")
+    run_cells("lost-token", address=cluster.address, leaked="management", baseline=baseline)
+    assert "through 3 policies: moved, planted, widened." in prompts[0]
+
+
+def test_a_repeated_run_offers_the_check_and_one_after_a_restore_the_lock_out(cluster, run, monkeypatch):
+    run.lock_out()
+    prompts = []
+    answer_with(monkeypatch, lambda prompt: prompts.append(prompt) or "")
+    run.lock_out()
+    run.client.restore(THURSDAY)
+    before_lock_out(cluster.address, cluster.token, "work").lock_out()
+    assert ["To go on" in prompt for prompt in prompts] == [False, True]
+
+
+def test_step_2_compares_with_the_baseline(cluster):
+    admin = Client(cluster.address, token=cluster.token)
+    new_secret(admin, "planted")
+    for _ in range(2):
+        new_secret(admin, "login")
+    given = {"address": cluster.address, "backup": admin.save("new.snap").path, "baseline": THURSDAY}
+    run = run_cells("lost-token", **given, leaked="management")
+    names = [row[0] for row in rows_of(run.verdicts["List what to rotate"], "Tokens to review")]
+    assert sorted(name.split()[0] for name in names) == ["login", "planted"]
+
+
+def test_another_address_names_the_directory_with_the_token(cluster, monkeypatch, tmp_path):
+    answer_with(monkeypatch, obey)
+    work = tmp_path / "snapkit-incidents" / "2001-01-01-server1-4646"
+    before_lock_out(cluster.address, cluster.token, work).lock_out()
+    monkeypatch.delenv("NOMAD_TOKEN")
+    with pytest.raises(StepFailedError) as failure:
+        snapkit.LostToken(address=cluster.address).regain_access()
+    assert str(work) in repr(failure.value.verdict)
+
+
+def test_the_leaked_tokens_differences_come_first_and_stay_in_the_timeline(cluster, monkeypatch):
+    admin = Client(cluster.address, token=cluster.token)
+    job = admin.get("/v1/job/payments", namespace="payments").value
+    admin.put("/v1/jobs", {"Job": job | {"ID": "a-release"}})
+    admin.with_token(new_secret(admin, "stolen")).put("/v1/jobs", {"Job": job | {"ID": "planted"}})
+    answer_with(monkeypatch, obey)
+    run = before_lock_out(cluster.address, cluster.token, "work", "stolen")
+    run.lock_out()
+    first, second = rows_of(run.check_lock_out(THURSDAY), "Not accounted for")
+    assert (first[0].partition("@")[0], first[2]) == ("jobs/payments/planted", "stolen (LEAKED)")
+    assert second[0].startswith("jobs/payments/a-release@")
+    run.client.delete("/v1/job/planted", namespace="payments")
+    assert len(rows_of(run.check_lock_out(THURSDAY), "Not accounted for")) == 1
+    assert [row[2] for row in rows_of(run.finish(), "Timeline") if first[0] in row[3]] == ["seen"]
 
 
 @pytest.mark.parametrize(("kind", "count"), [("service", 1), ("system", 1), ("batch", 0), ("sysbatch", 0)])
 def test_batch_work_is_never_stopped(kind, count):
-    assert len(OldAllocations("shop", "job", kind, ["a"], []).commands((1, 9, 7), can_start=True)) == count
+    assert len(OldAllocations("shop", "job", kind, ["a"], []).commands((1, 9, 7))) == count
 
 
 def test_a_stopped_system_allocation_is_replaced():
-    commands = OldAllocations("shop", "logs", "system", ["a"], []).commands((1, 4, 9), can_start=True)
+    commands = OldAllocations("shop", "logs", "system", ["a"], []).commands((1, 4, 9))
     assert commands == ["nomad alloc stop -namespace=shop a", "nomad job eval -detach -namespace=shop logs"]
 
 

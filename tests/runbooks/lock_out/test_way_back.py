@@ -1,0 +1,226 @@
+"""What comes back after a lock-out, and when. A served snapshot stands for the cluster."""
+
+import json
+import stat
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+import snapkit
+from snapkit import Client
+from snapkit.runbooks import runbook
+from snapkit.runbooks.lock_out.removed import AclObject
+from tests.conftest import ROOT
+from tests.restore.restoring import THURSDAY
+from tests.runbooks.lock_out.responder import (
+    READS_NODES,
+    READS_VARIABLES,
+    answer_with,
+    before_lock_out,
+    insist,
+    new_secret,
+    new_tokens,
+    obey,
+    put_policy,
+    rows_of,
+    rules_of,
+    token_names,
+    way_back,
+)
+
+pytestmark = [pytest.mark.essential, pytest.mark.usefixtures("operator")]
+FULL = f"{READS_VARIABLES}\n{READS_NODES}"
+BASELINE = "baseline.snap"
+
+
+class Incident:
+    """The sample has the auth method `ci` with one binding rule, and the running job `node-exporter`."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.client = Client(cluster.address, token=cluster.token)
+
+    def save_baseline(self):
+        self.client.save(BASELINE)
+
+    def lock_out(self, leaked="management"):
+        run = before_lock_out(self.cluster.address, self.cluster.token, "work", leaked)
+        run.lock_out()
+        self.client = run.client
+
+    def run_all(self, *accepted):
+        self.run = way_back(self.cluster.address, "work", BASELINE, accepted)
+        self.client = self.run.client
+
+    def ids(self, title, prefix=""):
+        rows = [row for verdict in self.run.verdicts.values() for row in rows_of(verdict, title)]
+        return [row[0] for row in rows if row[0].startswith(prefix)]
+
+    def selectors(self):
+        rules = self.client.get("/v1/acl/binding-rules").value
+        return sorted(self.client.get(f"/v1/acl/binding-rule/{rule['ID']}").value["Selector"] for rule in rules)
+
+    def end_allocations(self):
+        for allocation in self.client.get("/v1/job/node-exporter/allocations").value:
+            self.client.put(f"/v1/allocation/{allocation['ID']}/stop", {})
+
+
+@pytest.fixture
+def incident(operator, monkeypatch):
+    answer_with(monkeypatch, obey)
+    with snapkit.serve(THURSDAY) as cluster:
+        yield Incident(cluster)
+
+
+def test_only_what_is_as_in_the_baseline_returns_without_acceptance(incident):
+    admin = incident.client
+    old_secret = new_secret(admin, "backup", "ops-read")
+    revoked = admin.put("/v1/acl/token", {"Name": "revoked", "Type": "management"}).value
+    incident.save_baseline()
+    admin.delete(f"/v1/acl/token/{revoked['AccessorID']}")
+    new_secret(admin, "planted")
+    (rule,) = admin.get("/v1/acl/binding-rules").value
+    rule = admin.get(f"/v1/acl/binding-rule/{rule['ID']}").value
+    admin.put(f"/v1/acl/binding-rule/{rule['ID']}", rule | {"Selector": "value.a == b"})
+    admin.put("/v1/acl/binding-rule", {"AuthMethod": "ci", "BindType": "management", "Selector": "value.new == team"})
+    incident.lock_out()
+    incident.run_all()
+
+    secrets = dict(new_tokens("work"))
+    assert {"backup", "pager"} <= secrets.keys()
+    assert not {"revoked", "planted"} & set(token_names(incident.client))
+    assert secrets["backup"] != old_secret
+    assert incident.client.with_token(secrets["backup"]).self_token()["Policies"] == ["ops-read"]
+    assert stat.S_IMODE(Path("work/new-tokens.tsv").stat().st_mode) == 0o600
+    record = repr(incident.run.finish()) + repr(incident.run.verdicts)
+    assert not [secret for secret in secrets.values() if secret in record]
+    assert incident.selectors() == []
+    assert incident.client.find("/v1/acl/policy/anonymous") is None
+
+    widened, as_before = incident.ids("These stay away", f"acl_binding_rules/{rule['ID']}")
+    (new,) = set(incident.ids("These stay away", "acl_binding_rules")) - {widened, as_before}
+    incident.run_all(widened, as_before)
+    assert incident.selectors() == []
+    for _ in range(2):
+        incident.run_all(as_before, new)
+        assert incident.selectors() == ["value.new == team", rule["Selector"]]
+        assert incident.ids("Not accounted for") == []
+        assert dict(new_tokens("work")) == secrets
+
+
+def test_nothing_returns_while_it_involves_an_unsettled_difference(incident):
+    incident.save_baseline()
+    put_policy(incident.client, "shop-deploy", 'node { policy = "write" }')
+    incident.lock_out()
+    incident.run_all()
+    assert "pager" not in token_names(incident.client)  # through its role
+    assert incident.selectors() == []
+    assert incident.run.verdicts["Bring back access"].status == "warning"
+    incident.run_all(*incident.ids("Not accounted for"))
+    assert "pager" in token_names(incident.client)
+    assert len(incident.selectors()) == 1
+
+
+def test_a_full_policy_waits_for_old_allocations_and_is_compared_as_it_was(incident):
+    put_policy(incident.client, "exporter", FULL, job="node-exporter")
+    incident.save_baseline()
+    widened = 'namespace "*" { variables { path "*" { capabilities = ["write"] } } }\noperator { policy = "write" }'
+    put_policy(incident.client, "exporter", widened, job="node-exporter")
+    incident.lock_out()
+    incident.run_all()
+    (difference,) = rows_of(incident.run.verdicts["Check the lock-out"], "Not accounted for")
+    assert "operate the servers" in difference[1]
+    assert "operator" not in rules_of(incident.client, "exporter")
+
+    _, as_before = incident.ids("These stay away", "acl_policies/exporter")
+    assert as_before in repr(incident.run.verdicts["Check the lock-out"])
+    incident.run_all(as_before)
+    assert "write" not in rules_of(incident.client, "exporter")
+    assert READS_NODES not in rules_of(incident.client, "exporter")
+    incident.end_allocations()
+    incident.run_all(as_before)
+    assert incident.ids("Not accounted for") == []
+    assert rules_of(incident.client, "exporter") == FULL
+
+
+def test_a_policy_that_an_earlier_release_has_deleted_gets_its_variables_back_at_once(incident):
+    put_policy(incident.client, "exporter", FULL, job="node-exporter")
+    incident.save_baseline()
+    incident.lock_out()
+    incident.client.delete("/v1/acl/policy/exporter")
+    incident.run_all()
+    assert "variables" in rules_of(incident.client, "exporter")
+    assert READS_NODES not in rules_of(incident.client, "exporter")
+
+
+def test_a_token_that_has_lost_a_policy_and_the_leaked_one_need_acceptance(incident):
+    put_policy(incident.client, "no-payments", 'namespace "payments" { policy = "deny" }')
+    new_secret(incident.client, "limited", "ops-read", "no-payments")
+    new_secret(incident.client, "stolen")
+    incident.save_baseline()
+    incident.client.delete("/v1/acl/policy/no-payments")
+    run = before_lock_out(incident.cluster.address, incident.cluster.token, "work", "stolen")
+    run.lock_out(), run.check_lock_out(BASELINE)
+    waiting = [row[0].partition("@")[0] for row in rows_of(run.bring_back(BASELINE), "These stay away")]
+    assert {"acl_tokens/limited", "acl_tokens/stolen"} <= set(waiting)
+    assert not {"limited", "stolen"} & set(token_names(run.client))
+
+
+def test_only_tokens_with_less_than_a_day_left_are_omitted(incident, monkeypatch):
+    now = datetime.now(UTC)
+    expiry = {"Bootstrap Token": now + timedelta(hours=23), "break glass": now + timedelta(hours=25)}
+    stored = AclObject.fields.func
+
+    def with_expiry(self):
+        fields = stored(self)
+        time = expiry.get(fields.get("Name"))
+        return {**fields, "ExpirationTime": time.isoformat()} if time else fields
+
+    monkeypatch.setattr(AclObject, "fields", property(with_expiry))
+    incident.save_baseline()
+    incident.lock_out()
+    monkeypatch.setattr(runbook, "ask", lambda _: "")
+    incident.run_all()
+    assert "token Bootstrap Token" in incident.ids("Not brought back")
+    assert "token break glass" in incident.ids("Not confirmed")
+    assert len(token_names(incident.client)) == 1
+
+
+def test_what_is_deleted_after_its_return_stays_away(incident):
+    incident.save_baseline()
+    incident.lock_out()
+    incident.run_all()
+    token = incident.client.with_token(dict(new_tokens("work"))["pager"]).self_token()
+    incident.client.delete(f"/v1/acl/token/{token['AccessorID']}")
+    incident.run_all()
+    assert "pager" not in token_names(incident.client)
+
+
+def test_a_change_during_the_prompt_holds_an_object_back(incident, monkeypatch):
+    def widen_and_confirm(prompt):
+        put_policy(incident.client, "shop-deploy", 'node { policy = "write" }')
+        return insist(prompt)
+
+    incident.save_baseline()
+    incident.lock_out()
+    monkeypatch.setattr(runbook, "ask", widen_and_confirm)
+    incident.run_all()
+    assert "break glass" in token_names(incident.client)
+    assert "pager" not in token_names(incident.client)
+
+
+def test_a_released_copy_of_the_notebook_brings_nothing_back(incident, monkeypatch):
+    incident.save_baseline()
+    monkeypatch.setenv("NOMAD_TOKEN", incident.cluster.token)
+    released = json.loads((ROOT / "tests/released/notebooks-bfa7edd3.json").read_bytes())
+    parameters, *cells = released["runbooks/lost-token"]
+    values = {}
+    exec(parameters, values)
+    values |= {"address": incident.cluster.address, "leaked": "management", "baseline": BASELINE}
+    for cell in cells:
+        exec(cell, values)
+    run = values["run"]
+    assert len(token_names(run.client)) == 1
+    assert "run.bring_back(baseline, accepted)" in run.finish().todo[-1]
+    assert "did not run" not in run.finish().text
