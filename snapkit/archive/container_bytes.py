@@ -9,48 +9,37 @@ from collections.abc import Callable, Iterable
 from functools import cache, lru_cache
 from operator import itemgetter
 
-from snapkit.archive.value_limits import MIN_CONTAINER_BYTES, SAMPLE_BYTES
+from snapkit.archive.value_limits import SAMPLE_BYTES
 
-ALLOWED = SAMPLE_BYTES // MIN_CONTAINER_BYTES  # in a window. Nomad's jobs and allocations have a third of this
 PROBES = 2048  # in a window
-#: With `ALLOWED` such bytes, 128 probes are expected to hit one. The chance of fewer than this is below 1 in 10**9.
+#: At `MIN_CONTAINER_BYTES`, 128 probes are expected to hit such a byte. The chance of fewer than this is below 1 in
+#: 10**9. Nomad's jobs and allocations have at most a third of that density.
 MIN_HITS = 64
 #: Translates the bytes that can begin a list or a map to 1, and all others to 0.
 _MARKS = bytes(0x80 <= byte <= 0x9F or 0xDC <= byte <= 0xDF for byte in range(256))
 
 
 class ContainerBytes:
-    """Counts the bytes that can begin a list or a map, in one window of `SAMPLE_BYTES`.
+    """Estimates the bytes that can begin a list or a map, in one window of `SAMPLE_BYTES`.
 
-    Strings and numbers have such bytes too, so this is an upper bound. No layout of the records evades it. Random
-    probes only save the count where it is far below the limit, so the result does not depend on them.
+    Strings and numbers have such bytes too, and encrypted variables have many, so this is an upper bound. The probes
+    are random, so no layout of the records evades them.
     """
 
-    def __init__(self, start: int = 0) -> None:
-        self.excess_at: int | None = None  # the offset in the state of the first such byte that is not allowed
-        self._start = start  # the window's offset in the state
+    def __init__(self) -> None:
         self._size = 0  # bytes that were added
         self._hits = 0
-        self._uncounted: list[memoryview] = []
-        self._marks = bytearray()  # of the bytes before these
-        self._count = 0
+
+    @property
+    def is_suspect(self) -> bool:
+        """Whether the window may have more lists and maps than Nomad writes."""
+        return self._hits >= MIN_HITS
 
     def add(self, part: memoryview) -> None:
         """Take the next part of the window."""
-        if self.excess_at is not None:
-            return
-        self._hits += _hits_in(part, self._size)
+        if not self.is_suspect:
+            self._hits += _hits_in(part, self._size)
         self._size += len(part)
-        self._uncounted.append(part)
-        if self._hits < MIN_HITS:
-            return
-        marks = b"".join(self._uncounted).translate(_MARKS)
-        self._uncounted = []
-        self._marks += marks
-        self._count += marks.count(1)
-        if self._count > ALLOWED:
-            after_excess = self._marks.split(b"\1", ALLOWED + 1)[-1]
-            self.excess_at = self._start + self._size - len(after_excess) - 1
 
 
 def _hits_in(part: memoryview, offset: int) -> int:

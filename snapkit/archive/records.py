@@ -6,6 +6,7 @@ and a msgpack value. There are no lengths or checksums (Nomad: nomad/fsm.go, Per
 
 from __future__ import annotations
 
+import os
 import re
 from array import array
 from collections import deque
@@ -23,6 +24,7 @@ from snapkit.archive.value_limits import SAMPLE_BYTES, ValueCount, count_values
 from snapkit.errors import LimitError, RecordError
 
 FEED_BYTES = 1 << 20  # bytes fed to msgpack at once
+MAX_STRIDE = 1 << 17  # bytes between the records that are counted in a suspect window
 
 
 @dataclass(slots=True)
@@ -104,7 +106,7 @@ class Framer:
         self._parts: deque[memoryview] = deque()  # the bytes that were fed, from the part in which the record begins
         self._parts_start = 0  # their offset
         self._next_sample = SAMPLE_BYTES  # the record at this offset is counted, whatever its size is
-        self._window = ContainerBytes()  # all records from its excess to its end are counted too
+        self._window = ContainerBytes()  # if it is suspect, further records are counted
         self._dense = ValueCount()  # an estimate for all records that are denser than Nomad's
         self._limits = limits
         # A value has at least one byte, so only longer records can have too many.
@@ -164,10 +166,24 @@ class Framer:
         if offset < SAMPLE_BYTES:  # too few bytes to matter, so small states need no count
             return
         if offset % SAMPLE_BYTES == 0:
-            self._window = ContainerBytes(offset)
+            self._window = ContainerBytes()
         self._window.add(part)
-        if self._window.excess_at is not None:
-            self._next_sample = min(self._next_sample, self._window.excess_at)
+        if self._window.is_suspect:
+            self._next_sample = min(self._next_sample, offset + self._stride())
+
+    def _stride(self) -> int:
+        """Return the distance to the next sample in a suspect window. After one dense record, all are counted."""
+        if self._dense.containers or self._dense.items:
+            return 0
+        return int.from_bytes(os.urandom(4)) % MAX_STRIDE
+
+    def _sample(self, end: int) -> None:
+        """Count the values in the last record, and choose the next one."""
+        if self._counts_values:
+            self.refusal = self._too_many_values(self._last_value(end))
+        self._next_sample = end + -end % SAMPLE_BYTES
+        if self._window.is_suspect:
+            self._next_sample = min(self._next_sample, end + self._stride())
 
     def _read_records(self) -> None:
         """Read all complete records. Raises msgpack.OutOfData at the end."""
@@ -189,9 +205,7 @@ class Framer:
             end = tell()
             if end - self._start > self._max_unchecked_length or end > self._next_sample:
                 self._check_length(end)
-                self._next_sample = self._window.excess_at or end + -end % SAMPLE_BYTES
-                if self._counts_values:
-                    self.refusal = self._too_many_values(self._last_value(end))
+                self._sample(end)
                 if self.refusal is not None:
                     return
             self._in_record = False

@@ -1,13 +1,14 @@
 """A small file with millions of values is refused before they are decoded."""
 
 import io
+import random
 
 import pytest
 
 import snapkit
 from snapkit.archive.records import Framer
 from snapkit.archive.storage import NamedStream
-from snapkit.archive.value_limits import count_values
+from snapkit.archive.value_limits import ValueCount, count_values
 from snapkit.client.transfer import check_archive
 from snapkit.errors import LimitError
 from tests.cli import run
@@ -35,7 +36,16 @@ def between_samples():
     return forge.archive(EMPTY_MAP + ordinary + (dense + ordinary) * 4)
 
 
+def behind_text():
+    """Short dense records lie between ordinary ones, whose text has only bytes that can begin a map."""
+    dense = b"\x01\x81\xa4Meta" + packed_list(EMPTY_MAP, 500)
+    length = 1024 - len(dense) - 10  # so that each MiB ends in the same ordinary byte
+    ordinary = b"\x01\x81\xa4Name\xda" + length.to_bytes(2) + EMPTY_MAP * length
+    return forge.archive(EMPTY_MAP + (dense + ordinary) * 6000)
+
+
 FILES = {
+    "behind text": behind_text,
     "between samples": between_samples,
     "short records": lambda: jobs(packed_list(EMPTY_MAP, 35), 50_000),
     "one list": lambda: jobs(packed_list(NIL, 2_000_001)),
@@ -69,6 +79,17 @@ def test_no_record_is_parsed_after_the_refusal():
     assert len(framer.index) < 1_100_000
     with pytest.raises(LimitError, match=r"Limits\.values"):
         framer.close()
+
+
+def test_few_encrypted_variables_are_counted(monkeypatch):
+    noise = random.Random(0)
+    state = EMPTY_MAP + b"".join(b"\x16\x81\xa4Data\xda\x03\xe8" + noise.randbytes(1000) for _ in range(4000))
+    counted = []
+    monkeypatch.setattr("snapkit.archive.records.count_values", lambda *_: counted.append(1) or ValueCount())
+    framer = Framer()
+    framer.write(state)
+    framer.close()
+    assert 10 < len(counted) < 400
 
 
 def test_a_save_or_restore_has_no_limit_on_values():
