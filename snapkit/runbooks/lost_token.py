@@ -232,7 +232,9 @@ class LostToken(WayBackStep):
         backups = []
         with suppress(SnapshotError):  # The list needs no backup.
             backups = self.list_backups()[:MAX_BACKUPS]
-        given = self._baseline() if self._baseline_source else None
+        given = None
+        with suppress(SnapshotError):  # The check reports a bad baseline. It must not delay the revocation.
+            given = self._baseline() if self._baseline_source else None
         accessor = self._leaked.accessor if self._leaked else None
         for backup in [given, *reversed(backups)] if given else reversed(backups):
             with suppress(SnapshotError):  # It is damaged, or from another cluster.

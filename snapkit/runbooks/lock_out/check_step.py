@@ -19,8 +19,7 @@ from snapkit.runbooks.lock_out import check_details, differences, jobs, leftover
 from snapkit.runbooks.lock_out.check_details import ListedDifference, Part
 from snapkit.runbooks.lock_out.procedure import live_tokens
 from snapkit.runbooks.lock_out.situation import Situation
-from snapkit.runbooks.lock_out.steps import CHECK_LOCK_OUT, LOCK_OUT, MAX_NAMES, SET_BASELINE, WAY_BACK, LockOutSteps
-from snapkit.runbooks.lock_out.way_back import WayBack
+from snapkit.runbooks.lock_out.steps import CHECK_LOCK_OUT, LOCK_OUT, MAX_NAMES, SET_BASELINE, LockOutSteps
 from snapkit.runbooks.lock_out.work_files import LockOutRecord, evidence_files
 from snapkit.runbooks.runbook import step
 from snapkit.runbooks.tokens import Token
@@ -61,7 +60,6 @@ class CheckStep(LockOutSteps):
             accepted: The differences from it that somebody has accounted for, such as `jobs/shop/web@502`.
         """
         self._checked = ()
-        self.verdicts.pop(WAY_BACK, None)
         if not self._needs_lock_out:
             return self.ok("There is no lock-out to check.")
         backup = self._baseline(baseline)
@@ -128,8 +126,7 @@ class CheckStep(LockOutSteps):
         if any(part.has_commands for part in parts):
             details += ["For the commands below, prepare a shell:", self._shell_setup()]
         details += [detail for part in parts for detail in part.details]
-        own = {item.live.key[0] for item in WayBack(situation, record, old, self.now).items if item.live}
-        others = [token for token in live_tokens(self.client) if token["AccessorID"] not in own]
+        others = [token for token in live_tokens(self.client) if token["AccessorID"] not in record.new_tokens]
         details += [check_details.newer_tokens_table(others, record.index), _UNSEEN]
         text = f"{secrets} {rejected} {without_token}"
         if todo:

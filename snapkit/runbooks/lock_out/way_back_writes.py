@@ -65,6 +65,7 @@ class WayBackWriter:
         self._record = record
 
     def _save_secret(self, token: Mapping[str, Any]) -> None:
+        self._record = replace(self._record, new_tokens=(*self._record.new_tokens, token["AccessorID"]))
         path = self._work / NEW_TOKENS_FILE
         with read_errors(path):
             content = path.read_bytes() if path.exists() else _HEADER

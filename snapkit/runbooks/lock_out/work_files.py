@@ -32,6 +32,7 @@ class LockOutRecord:
     can_rotate_key: bool = True  # False if the server has no keyring, or is a served snapshot
     returning: str = ""  # the ID of the object that the way back is about to write
     returned: tuple[str, ...] = ()  # the IDs of those that it has brought back, also after earlier lock-outs
+    new_tokens: tuple[str, ...] = ()  # the accessor IDs of the tokens that it has created
 
 
 def read_record(work: Path, cluster_id: str) -> LockOutRecord | None:
@@ -54,6 +55,7 @@ def read_record(work: Path, cluster_id: str) -> LockOutRecord | None:
             can_rotate_key=stored.get("can_rotate_key") is not False,
             returning=str(stored.get("returning", "")),
             returned=tuple(map(str, stored.get("returned", ()))),
+            new_tokens=tuple(map(str, stored.get("new_tokens", ()))),
         )
     except (ValueError, KeyError, TypeError, OverflowError, RecursionError) as error:
         raise SourceError("The record of the lock-out is damaged.", str(path), "Move it aside.") from error

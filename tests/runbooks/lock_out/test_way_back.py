@@ -197,6 +197,29 @@ def test_what_is_deleted_after_its_return_stays_away(incident):
     assert "pager" not in token_names(incident.client)
 
 
+def test_a_token_that_only_looks_like_one_of_the_way_back_is_listed(incident):
+    new_secret(incident.client, "planted")
+    incident.client.save("with-token.snap")
+    incident.lock_out()
+    new_secret(incident.client, "planted")
+    for _ in range(2):
+        run = way_back(incident.cluster.address, "work", "with-token.snap")
+    assert [row[0] for row in rows_of(run.verdicts["Check the lock-out"], "Tokens created since")] == ["planted"]
+
+
+def test_a_second_lock_out_brings_back_what_the_first_one_did(incident, monkeypatch):
+    incident.save_baseline()
+    incident.lock_out()
+    incident.run_all()
+    first = dict(new_tokens("work"))
+    answer_with(monkeypatch, insist)
+    incident.run_all()
+    second = new_tokens("work")
+    assert [name for name, _ in second] == list(first)
+    assert not {secret for _, secret in second} & set(first.values())
+    assert len(incident.selectors()) == 1
+
+
 def test_a_change_during_the_prompt_holds_an_object_back(incident, monkeypatch):
     def widen_and_confirm(prompt):
         put_policy(incident.client, "shop-deploy", 'node { policy = "write" }')

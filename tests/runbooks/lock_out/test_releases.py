@@ -1,0 +1,66 @@
+"""Each Nomad release accepts the reduced policies and the writes of the way back."""
+
+import pytest
+
+from snapkit import Client
+from snapkit.runbooks.lock_out.reduction import is_way_in
+from tests.runbooks.lock_out.responder import (
+    answer_with,
+    before_lock_out,
+    new_secret,
+    new_tokens,
+    obey,
+    put_policy,
+    rules_of,
+    way_back,
+)
+from tests.support.agents import bootstrap, servers, until, wait_for_key
+
+POLICIES = {
+    "only-reads": 'agent { policy = "read" }',
+    "mixed": """
+        namespace "*" { policy = "read" }
+        namespace "secret" { policy = "deny" }
+        namespace "default" {
+          variables {
+            path "shared/*" { capabilities = ["read"] }
+            path "shared/root" { capabilities = ["deny"] }
+          }
+        }
+        host_volume "data" { policy = "read" }
+        node { policy = "deny" }
+    """,
+}
+
+
+@pytest.mark.nomad
+@pytest.mark.usefixtures("operator", "each_release")
+def test_the_lock_out_and_the_way_back(tmp_path, monkeypatch):
+    answer_with(monkeypatch, obey)
+    with servers(tmp_path, 1, acl={"token_max_expiration_ttl": "9000h"}) as (server,):
+        secret = bootstrap(server.address)
+        wait_for_key(server.address, secret)
+        admin = Client(server.address, token=secret)
+        for path in ("shared/db", "shared/root"):
+            admin.put(f"/v1/var/{path}", {"Items": {"password": "old"}})
+        for name, rules in POLICIES.items():
+            put_policy(admin, name, rules, job="web")
+        admin.put("/v1/acl/role", {"Name": "readers", "Policies": [{"Name": "mixed"}]})
+        new_secret(admin, "yearly", "only-reads", Roles=[{"Name": "readers"}], ExpirationTTL="8760h")
+        new_secret(admin, "login", "only-reads", ExpirationTTL="8h")
+        baseline = admin.save("baseline.snap").path
+
+        run = before_lock_out(server.address, secret, "work")
+        run.lock_out()
+        assert not [name for name in POLICIES if is_way_in(run.client.get(f"/v1/acl/policy/{name}").value)]
+        reader = run.client.with_token(new_secret(run.client, "reader", "mixed"))
+        assert [each["Path"] for each in reader.get("/v1/vars").value] == ["shared/db"]
+        until(lambda: run.check_lock_out(baseline).status == "ok")
+
+        run = way_back(server.address, "work", baseline)
+        assert {name: rules_of(run.client, name) for name in POLICIES} == POLICIES
+        secrets = dict(new_tokens("work"))
+        assert secrets.keys() == {"Bootstrap Token", "yearly"}
+        yearly = run.client.with_token(secrets["yearly"]).self_token()
+        assert yearly["ExpirationTime"]
+        assert (yearly["Policies"], yearly["Roles"][0]["Name"]) == (["only-reads"], "readers")
