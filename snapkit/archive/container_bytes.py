@@ -11,10 +11,10 @@ from operator import itemgetter
 
 from snapkit.archive.value_limits import SAMPLE_BYTES
 
-PROBES = 2048  # in a window
-#: At `MIN_CONTAINER_BYTES`, 128 probes are expected to hit such a byte. The chance of fewer than this is below 1 in
-#: 10**9. Nomad's jobs and allocations have at most a third of that density.
-MIN_HITS = 64
+PROBES = 1024  # in a window
+#: At `MIN_CONTAINER_BYTES`, 64 probes are expected to hit such a byte. The chance of fewer than this is below 1 in
+#: 10,000. Nomad's jobs and allocations have at most a third of that density.
+MIN_HITS = 36
 #: Translates the bytes that can begin a list or a map to 1, and all others to 0.
 _MARKS = bytes(0x80 <= byte <= 0x9F or 0xDC <= byte <= 0xDF for byte in range(256))
 
