@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shlex
-import textwrap
 from collections.abc import Generator, Sequence
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
@@ -26,7 +25,7 @@ from snapkit.restore.planning.preflight_inputs import oldest_release, region_ser
 from snapkit.runbooks import rotation_tables
 from snapkit.runbooks.inputs import ask_secret
 from snapkit.runbooks.lock_out.check_step import SAVE_BACKUP
-from snapkit.runbooks.lock_out.steps import CHECK_LOCK_OUT, LIST, LOCK_OUT, PROMPT_WIDTH, REVOKE
+from snapkit.runbooks.lock_out.steps import CHECK_LOCK_OUT, LIST, LOCK_OUT, REVOKE, wrapped
 from snapkit.runbooks.lock_out.way_back_step import WayBackStep
 from snapkit.runbooks.lock_out.work_files import (
     EVIDENCE_FILE,
@@ -130,9 +129,7 @@ class LostToken(WayBackStep):
             hint = self._other_directories_hint()
             question = f"{message} Paste another secret, or press Enter to see how to reset the bootstrap: "
             if hint:
-                question = (
-                    f"{textwrap.fill(hint, PROMPT_WIDTH, break_long_words=False, break_on_hyphens=False)}\n{question}"
-                )
+                question = f"{wrapped(hint)}\n{question}"
             secret = ask_secret(question, self.address)
             client = self.management_client([secret] if secret else [])
             if client is None:

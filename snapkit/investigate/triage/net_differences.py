@@ -38,7 +38,7 @@ from snapkit.snapshot.ids import job_of_run
 _INDEX_FIELDS = {"nodes": "CreateIndex", "jobs": "JobModifyIndex"}
 #: Which machine a node is, and which jobs it attracts.
 _NODE_SETTINGS = ("SecretID", "HTTPAddr", "Datacenter", "NodePool", "NodeClass", "Meta")
-_BINDING = ("AuthMethod", "Selector", "BindType", "BindName")
+BINDING_FIELDS = ("AuthMethod", "Selector", "BindType", "BindName")
 _DESCRIPTIVE = ("Description", "Meta", "Quota")  # of a namespace
 
 
@@ -203,7 +203,7 @@ class _Comparison:
     def _binding_rule(self, key: Key, before: bytes | None, after: bytes) -> str:
         rule = json_of("acl_binding_rules", after)
         for known in _objects(self._baseline, "acl_binding_rules"):  # A recovered rule has a new ID.
-            if all(known.get(field) == rule.get(field) for field in _BINDING):
+            if all(known.get(field) == rule.get(field) for field in BINDING_FIELDS):
                 return ""
         return self._grant("acl_binding_rules", key, before, after)
 
@@ -213,7 +213,7 @@ class _Comparison:
         known = next((each for each in self._baseline_roles if each.get("Name") == role.get("Name")), None)
         if known is None:
             return self._grant("acl_roles", key, before, after)
-        was, now = _policy_names(known), _policy_names(role)
+        was, now = policy_names(known), policy_names(role)
         policies = self._baseline.records("acl_policies")
         parts = [f"now also has the policy {name}" for name in sorted(now - was)]
         for name in sorted(was - now):
@@ -247,7 +247,7 @@ class _Comparison:
             return ""
         names = {str(rule.get("BindName")) for rule in _objects(self._current, "acl_binding_rules")}
         for role in _objects(self._current, "acl_roles"):
-            names |= _policy_names(role)
+            names |= policy_names(role)
         for token in _objects(self._current, "acl_tokens"):
             names.update(map(str, as_list(token.get("Policies"))))
         if key_text(key) not in names:
@@ -298,7 +298,8 @@ def _objects(snapshot: Snapshot, table: str) -> Iterator[dict[str, Any]]:
     return (json_of(table, bytes(record)) for record in snapshot.records(table).values())
 
 
-def _policy_names(role: Mapping[str, Any]) -> set[str]:
+def policy_names(role: Mapping[str, Any]) -> set[str]:
+    """Return the names of a role's policies."""
     return {str(link.get("Name")) for link in maps(role, "Policies")}
 
 

@@ -6,11 +6,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from snapkit._internal.display.text import counted, listed
+from snapkit._internal.display.text import counted
 from snapkit.analysis.access.acl import ANONYMOUS, Acl
 from snapkit.analysis.access.scopes import explain_acl
 from snapkit.investigate.triage.permissions import gained
-from snapkit.runbooks.lock_out.reduction import is_of_job, rules_of
+from snapkit.runbooks.lock_out.reduction import is_of_job, rules_of, workload_of
 from snapkit.runbooks.lock_out.removed import POLICIES, find_object
 from snapkit.runbooks.lock_out.ways_in import WayIn
 from snapkit.runbooks.verdict import Table
@@ -31,19 +31,14 @@ def surviving_grants(policies: Sequence[Mapping[str, Any]], baseline: Snapshot |
         if not is_of_job(policy) or policy["Name"] == ANONYMOUS:
             continue
         clean = find_object(baseline, POLICIES, (policy["Name"],))
-        is_for_same_job = clean is not None and _workload(clean.fields) == _workload(policy)
+        is_for_same_job = clean is not None and workload_of(clean.fields) == workload_of(policy)
         earlier = _variables_of(clean.fields) if clean is not None and is_for_same_job else Acl()
         variables = _variables_of(policy)
         if gained(earlier, variables):
-            job = "/".join(filter(None, _workload(policy)))
+            job = "/".join(filter(None, workload_of(policy)))
             if not policy["JobACL"].get("JobID"):
                 job = f"each job in {job}"
             yield SurvivingGrant(policy["Name"], job, "; ".join(explain_acl(variables)))
-
-
-def _workload(policy: Mapping[str, Any]) -> list[str]:
-    workload = policy.get("JobACL") or {}
-    return [workload.get(name) or "" for name in ("Namespace", "JobID", "Group", "Task")]
 
 
 def _variables_of(policy: Mapping[str, Any]) -> Acl:
@@ -98,4 +93,4 @@ def unreadable_policies(ways: Sequence[WayIn]) -> list[str]:
 
 
 def _policies(names: Sequence[str]) -> str:
-    return f"{counted(len(names), 'policy')}: {listed(names, len(names))}"
+    return f"{counted(len(names), 'policy')}: {', '.join(names)}"

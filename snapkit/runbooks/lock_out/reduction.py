@@ -23,9 +23,15 @@ def rules_of(policy: Mapping[str, Any]) -> Rules | None:
         return None
 
 
+def workload_of(policy: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the namespace, the job, the group and the task that a policy is associated with. Each may be empty."""
+    workload = policy.get("JobACL") or {}
+    return tuple(workload.get(name) or "" for name in ("Namespace", "JobID", "Group", "Task"))
+
+
 def is_of_job(policy: Mapping[str, Any]) -> bool:
     """Whether a policy is associated with a workload."""
-    return any((policy.get("JobACL") or {}).values())
+    return any(workload_of(policy))
 
 
 def is_way_in(policy: Mapping[str, Any]) -> bool:

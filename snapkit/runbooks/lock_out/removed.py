@@ -13,13 +13,13 @@ from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.lock_out_tokens import run_of
 from snapkit.analysis.records.packed import Key, index_of, json_of
 from snapkit.investigate.triage.acl_grants import describe_grant
-from snapkit.runbooks.lock_out.reduction import is_way_in, reduced
+from snapkit.investigate.triage.net_differences import BINDING_FIELDS
+from snapkit.runbooks.lock_out.reduction import is_way_in, reduced, workload_of
 from snapkit.snapshot import Snapshot
 
 TOKENS = "acl_tokens"
 RULES = "acl_binding_rules"
 POLICIES = "acl_policies"
-BINDING_FIELDS = ("AuthMethod", "Selector", "BindType", "BindName")
 
 
 @dataclass(frozen=True)
@@ -116,9 +116,7 @@ class Removed(NamedTuple):
 
 
 def policy_content(policy: Mapping[str, Any]) -> tuple[object, ...]:
-    workload = policy.get("JobACL") or {}
-    parts = [workload.get(name) or "" for name in ("Namespace", "JobID", "Group", "Task")]
-    return policy.get("Name"), policy.get("Rules") or "", *parts
+    return policy.get("Name"), policy.get("Rules") or "", workload_of(policy)
 
 
 def objects_of(state: Snapshot, table: str) -> Iterator[AclObject]:

@@ -195,7 +195,7 @@ class LockOutSteps(Runbook):
         else:
             advice = ["Start again only if the leak is newer, or that lock-out was given up or is not your team's."]
             lines = [*earlier, *(advice if earlier else ()), question, *warnings, f"{go_on} To skip, press Enter:"]
-        prompt = "\n".join(_wrapped(self._reword(line)) for line in lines) + " "
+        prompt = "\n".join(wrapped(self._reword(line)) for line in lines) + " "
         if self.practice:
             self._confirmations += [*tables, "A real run waits at this prompt before it writes:", Code(prompt)]
             self._begin_writing()
@@ -286,5 +286,6 @@ def _only_backup(backups: Sequence[ListedBackup]) -> ListedBackup:
     return backups[0]
 
 
-def _wrapped(line: str) -> str:
+def wrapped(line: str) -> str:
+    """Return a line of a prompt with line breaks."""
     return textwrap.fill(line, PROMPT_WIDTH, break_long_words=False, break_on_hyphens=False)

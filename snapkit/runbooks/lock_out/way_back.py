@@ -3,24 +3,22 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from enum import Enum, auto
 from functools import cached_property
 from typing import Any, NamedTuple
 
 from snapkit._internal.display.text import listed
-from snapkit._internal.schema.codec import maps
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.lock_out_tokens import run_of
 from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.records.packed import index_of, json_of
-from snapkit.investigate.triage.net_differences import NetDifference
+from snapkit.investigate.triage.net_differences import BINDING_FIELDS, NetDifference, policy_names
 from snapkit.runbooks.lock_out.differences import unsettled_differences
 from snapkit.runbooks.lock_out.leftovers import OldAllocations
-from snapkit.runbooks.lock_out.reduction import is_of_job, is_way_in, policy_body, reduced
+from snapkit.runbooks.lock_out.reduction import is_of_job, is_way_in, policy_body, reduced, workload_of
 from snapkit.runbooks.lock_out.removed import (
-    BINDING_FIELDS,
     POLICIES,
     RULES,
     TOKENS,
@@ -283,15 +281,10 @@ def _order(item: Item) -> tuple[int, bool, str]:
 
 def _roles_of(state: Snapshot) -> dict[str, list[str]]:
     roles = (json_of("acl_roles", bytes(record)) for record in state.records("acl_roles").values())
-    return {str(role.get("Name")): list(_policy_names(role)) for role in roles}
-
-
-def _policy_names(role: Mapping[str, Any]) -> Iterator[str]:
-    return (str(link.get("Name")) for link in maps(role, "Policies"))
+    return {str(role.get("Name")): sorted(policy_names(role)) for role in roles}
 
 
 def _serves(policy: Mapping[str, Any], namespace: str, job: str) -> bool:
     """Whether a policy may apply to a job. Before Nomad 1.10.2, one for `shop-worker` also served the job `shop`."""
-    workload = policy.get("JobACL") or {}
-    attached = workload.get("JobID") or ""
-    return workload.get("Namespace") == namespace and (not attached or attached.startswith(job_of_run(job)))
+    its_namespace, its_job, *_ = workload_of(policy)
+    return its_namespace == namespace and (not its_job or its_job.startswith(job_of_run(job)))

@@ -136,9 +136,12 @@ class WayBackStep(CheckStep):
         summary = super().finish()
         if not self._checked or CHECK_LOCK_OUT not in self.verdicts:
             return summary
-        rows, todo = [*self._checked, *self._returned], summary.todo
-        if WAY_BACK not in self.verdicts:
-            rows, todo = list(self._checked), (*todo, _RUN_THE_STEP)
+        rows = list(self._checked)
+        todo = summary.todo
+        if WAY_BACK in self.verdicts:
+            rows += self._returned
+        else:
+            todo = (*todo, _RUN_THE_STEP)
         state = Table("State", ("Subject", "State"), rows)
         return replace(summary, details=(state, *summary.details), todo=todo)
 
