@@ -64,6 +64,7 @@ def test_a_script_s_failed_save_fails(folder, command):
     ran = run(*command, SCRIPTS / folder)
     assert ran.status == 1
     assert "-20261109.t" in ran.out
+    assert "--salvage" not in ran.out or folder != "failed-curl"
 
 
 @pytest.mark.parametrize("others", OTHERS)

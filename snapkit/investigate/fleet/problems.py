@@ -208,6 +208,8 @@ def _problems_of_backup(
         advice = "Keep it until a newer backup is good. To salvage its records: `snapkit verify FILE --salvage OUT`"
         if backup.is_only_wrong_for_target:
             advice = errors[0].advice
+        elif [error.check for error in errors] == ["archive.not-a-snapshot"]:  # It has no records to salvage.
+            advice = errors[0].advice or "Check the job that takes the backups"
         yield Problem("damaged", cluster.name, f"{backup.file} is damaged: {backup.error}", advice, backup.file)
     elif keys is not None and (missing := missing_keys(backup, keys)):
         message = f"The variables of {backup.file} can't be decrypted. Missing root keys: {listed(missing, 2)}"
