@@ -134,7 +134,9 @@ def test_save_without_a_leader_needs_stale(served: ServedCluster, tmp_path: Path
     line = failed(run("save", tmp_path / "a.snap"))
     assert "No cluster leader" in line
     assert "stale" in line
-    output_of("save", "--stale", tmp_path / "a.snap")
+    ran = run("save", "--stale", tmp_path / "a.snap")
+    assert ran.status == 0
+    assert f"warning: The server at {served.address} has no leader." in ran.err
     assert contents(tmp_path) == {"a.snap": MONDAY.read_bytes()}
 
 
