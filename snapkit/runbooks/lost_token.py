@@ -31,6 +31,7 @@ from snapkit.runbooks.lock_out.work_files import (
     EVIDENCE_FILE,
     TOKEN_FILE,
     evidence_files,
+    read_record,
     refuse_other_cluster,
     token_file_lock,
 )
@@ -244,7 +245,9 @@ class LostToken(WayBackStep):
     def _find_leaked(self, leaked: object, stack: ExitStack, live: Snapshot) -> tuple[Token, Snapshot]:
         """Return the leaked token, and the newest state that has it."""
         with suppress(NotInSnapshotError):
-            return _find_token(live, leaked), live
+            token = _find_token(live, leaked)
+            if not self._has_replaced_leaked(token):
+                return token, live
         for file in reversed(evidence_files(self.work)):
             with suppress(SnapshotError):
                 snapshot = stack.enter_context(open_snapshot(file))
@@ -256,6 +259,13 @@ class LostToken(WayBackStep):
         # The value is not repeated: it may be a secret.
         advice = f'Set it to an accessor ID or a name, never a secret. If in doubt, set it to "{ANY_MANAGEMENT}".'
         self.fail("Neither the cluster nor the newest backups have the token in `leaked`.", advice)
+
+    def _has_replaced_leaked(self, token: Token) -> bool:
+        """Whether the way back has created a token in place of the one with its name that this runbook revoked."""
+        if self._leak != token.name or all(entry.deleted_token != token.name for entry in self._timeline.entries()):
+            return False
+        record = read_record(self.work, self.cluster_id)
+        return record is not None and token.accessor in record.new_tokens
 
     @step("Create your own token", after="Regain access")
     def create_token(self, name: str = "on-call") -> Verdict:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack
 from functools import cached_property
 from hashlib import sha256
@@ -19,7 +19,7 @@ import pandas as pd
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import key_text, listed
-from snapkit._internal.schema.codec import as_list, maps, pick
+from snapkit._internal.schema.codec import as_list, entries, maps, pick
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.acl import split_name
 from snapkit.analysis.access.rules import DENY
@@ -30,7 +30,7 @@ from snapkit.analysis.records.packed import Key, Records, differing, index_of, i
 from snapkit.errors import SnapshotError
 from snapkit.investigate.triage.acl_grants import describe_grant
 from snapkit.investigate.triage.job_differences import MAX_PARTS, changed_job_reason, new_job_reason
-from snapkit.investigate.triage.permissions import acl_of, gained
+from snapkit.investigate.triage.permissions import acl_of, gained, workload_of
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
 from snapkit.snapshot.ids import job_of_run
 
@@ -219,7 +219,16 @@ class _Comparison:
         for name in sorted(was - now):
             if denied := _denied(bytes(policies.get((name,), b"")) or None):
                 parts.append(f"lost the policy {name}, which denied {listed(sorted(denied), MAX_PARTS)}")
+            elif self._limited(name, was & now):
+                parts.append(f"lost the policy {name}, which limited a wildcard of another policy")
         return listed(parts, MAX_PARTS)
+
+    def _limited(self, name: str, others: Iterable[str]) -> bool:
+        """Whether other policies of the baseline allow more without one. The closest rule overrides a wildcard."""
+        policies = self._baseline.records("acl_policies")
+        kept = [bytes(policies[other,]) for other in sorted(others) if (other,) in policies]
+        lost = bytes(policies.get((name,), b"")) or None
+        return bool(gained(acl_of(*kept, lost), acl_of(*kept)))
 
     @cached_property
     def _baseline_roles(self) -> list[dict[str, Any]]:
@@ -242,8 +251,16 @@ class _Comparison:
         return "; ".join(parts)
 
     def _deleted(self, table: str, key: Key, before: bytes | None) -> str:
-        """Return the `deny` rules that a deletion lifts. No other deletion gives access."""
-        if table != "acl_policies" or not (denied := _denied(before)):
+        """Return the limits that the deletion of a policy lifts. No other deletion gives access."""
+        if table != "acl_policies":
+            return ""
+        denied = _denied(before)
+        if workload := workload_of(before):
+            if denied:
+                return f"deleted, so it no longer denies {listed(sorted(denied), MAX_PARTS)} to {workload}"
+            if self._limited(key_text(key), self._of_same_jobs(key, before)):
+                return f"deleted, so it no longer limits a wildcard in another policy of {workload}"
+        if not denied:
             return ""
         names = {str(rule.get("BindName")) for rule in _objects(self._current, "acl_binding_rules")}
         for role in _objects(self._current, "acl_roles"):
@@ -253,6 +270,12 @@ class _Comparison:
         if key_text(key) not in names:
             return ""
         return f"deleted, so it no longer denies {listed(sorted(denied), MAX_PARTS)}"
+
+    def _of_same_jobs(self, key: Key, policy: bytes | None) -> Iterator[str]:
+        """Yield the names of the baseline's other policies for the jobs of a policy."""
+        for other_key, other in self._baseline.records("acl_policies").items():
+            if other_key != key and share_a_job(json_of("acl_policies", policy), json_of("acl_policies", bytes(other))):
+                yield key_text(other_key)
 
     # -- namespaces and jobs
 
@@ -301,6 +324,14 @@ def _objects(snapshot: Snapshot, table: str) -> Iterator[dict[str, Any]]:
 def policy_names(role: Mapping[str, Any]) -> set[str]:
     """Return the names of a role's policies."""
     return {str(link.get("Name")) for link in maps(role, "Policies")}
+
+
+def share_a_job(policy: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
+    """Whether two policies are associated with the same job. One without a job ID applies to its whole namespace."""
+    first, second = (dict(entries(each, "JobACL")) for each in (policy, other))
+    if not first.get("Namespace") or first.get("Namespace") != second.get("Namespace"):
+        return False
+    return not first.get("JobID") or not second.get("JobID") or first["JobID"] == second["JobID"]
 
 
 def _denied(policy: bytes | None) -> set[str]:

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from snapkit._internal.display.text import counted
 from snapkit.analysis.access.acl import ANONYMOUS, Acl
 from snapkit.analysis.access.scopes import explain_acl
+from snapkit.investigate.triage.net_differences import share_a_job
 from snapkit.investigate.triage.permissions import gained
 from snapkit.runbooks.lock_out.reduction import is_of_job, rules_of, workload_of
-from snapkit.runbooks.lock_out.removed import POLICIES, find_object
+from snapkit.runbooks.lock_out.removed import POLICIES, objects_of
 from snapkit.runbooks.lock_out.ways_in import WayIn
 from snapkit.runbooks.verdict import Table
 from snapkit.snapshot import Snapshot
@@ -27,24 +28,30 @@ class SurvivingGrant(NamedTuple):
 
 def surviving_grants(policies: Sequence[Mapping[str, Any]], baseline: Snapshot | None) -> Iterator[SurvivingGrant]:
     """Yield the policies that keep access to variables that the baseline lacks. Without a baseline, yield all."""
-    for policy in policies:
-        if not is_of_job(policy) or policy["Name"] == ANONYMOUS:
-            continue
-        clean = find_object(baseline, POLICIES, (policy["Name"],))
-        is_for_same_job = clean is not None and workload_of(clean.fields) == workload_of(policy)
-        earlier = _variables_of(clean.fields) if clean is not None and is_for_same_job else Acl()
-        variables = _variables_of(policy)
-        if gained(earlier, variables):
+    clean = {} if baseline is None else {each.key[0]: each.fields for each in objects_of(baseline, POLICIES)}
+    of_jobs = [policy for policy in policies if is_of_job(policy) and policy["Name"] != ANONYMOUS]
+    known = [policy for policy in of_jobs if not _grants_more(policy, clean.get(policy["Name"]))]
+    for policy in of_jobs:
+        variables = _variables_of([policy])
+        # A policy that is unchanged allows more if another one no longer denies a part.
+        before = _variables_of(each for each in clean.values() if share_a_job(policy, each))
+        now = _variables_of(each for each in known if share_a_job(policy, each))
+        if gained(Acl(), variables) and (policy not in known or gained(before, now)):
             job = "/".join(filter(None, workload_of(policy)))
             if not policy["JobACL"].get("JobID"):
                 job = f"each job in {job}"
             yield SurvivingGrant(policy["Name"], job, "; ".join(explain_acl(variables)))
 
 
-def _variables_of(policy: Mapping[str, Any]) -> Acl:
+def _grants_more(policy: Mapping[str, Any], clean: Mapping[str, Any] | None) -> bool:
+    """Whether a policy gives its job more variables than its version in the baseline does."""
+    earlier = [clean] if clean is not None and workload_of(clean) == workload_of(policy) else []
+    return bool(gained(_variables_of(earlier), _variables_of([policy])))
+
+
+def _variables_of(policies: Iterable[Mapping[str, Any]]) -> Acl:
     acl = Acl()
-    if rules := rules_of(policy):
-        acl.grants["variable"] = Acl([rules]).grants["variable"]
+    acl.grants["variable"] = Acl(filter(None, map(rules_of, policies))).grants["variable"]
     return acl
 
 

@@ -20,7 +20,7 @@ from snapkit.investigate.triage.acl_grants import describe_grant
 from snapkit.investigate.triage.job_differences import changed_job_reason, new_job_reason
 from snapkit.investigate.triage.net_differences import NetDifference, net_differences
 from snapkit.restore.messages import nomad_command
-from snapkit.runbooks.lock_out.reduction import is_of_job, is_way_in
+from snapkit.runbooks.lock_out.reduction import is_way_in
 from snapkit.runbooks.lock_out.removed import POLICIES, RULES, AclObject, Removed, find_object, objects_of
 from snapkit.runbooks.lock_out.situation import Situation
 from snapkit.snapshot import Snapshot
@@ -65,11 +65,14 @@ def _policies_before_reduction(situation: Situation) -> Records:
     """Return the live policies. One that is reduced, or is back, is replaced by the version that it comes from."""
     policies: dict[Key, Buffer] = dict(situation.live.records(POLICIES))
     for removed in situation.removed:
-        live = find_object(situation.live, POLICIES, removed.last.key) if removed.last.table == POLICIES else None
-        if live is None:
+        key = removed.last.key
+        if removed.last.table != POLICIES or (key == (ANONYMOUS,) and key not in policies):
             continue
-        if origin := _origin(live, removed, situation):
-            policies[live.key] = origin.record
+        live = find_object(situation.live, POLICIES, key)
+        # The way back decides about a policy that the lock-out has deleted, so that deletion is no difference.
+        origin = removed.in_baseline if live is None else _origin(live, removed, situation)
+        if origin is not None:
+            policies[key] = origin.record
     return policies
 
 
@@ -172,10 +175,17 @@ def how_to_undo(difference: NetDifference, situation: Situation, baseline_file: 
         return f"`{nomad_command(_DELETE_COMMANDS[table], _live_rule_id(key, situation))}`"
     elif difference.is_new or (table, key) == (POLICIES, (ANONYMOUS,)):
         return f"`{nomad_command(_DELETE_COMMANDS[table], key[0])}`"
-    elif table == POLICIES and (clean := _full_policy_of_job(key, situation)):
-        # `recover` would give all its grants to the old allocations at once.
+    recover = f"`{shlex.join(['snapkit', 'recover', baseline_file, difference.path, '--overwrite'])}`"
+    clean = find_object(situation.baseline, POLICIES, key) if table == POLICIES else None
+    if clean is None or not is_way_in(clean.fields):
+        return recover
+    # `recover` would give all its grants to the old allocations at once.
+    if _is_reduced(key, situation):
         return f"Add `{clean.id}` to `accepted`. The next step then brings back the baseline's version."
-    return f"`{shlex.join(['snapkit', 'recover', baseline_file, difference.path, '--overwrite'])}`"
+    return (
+        "The baseline's version grants more than variables. If its job has old allocations, first stop the job, and "
+        f"wait for their end. Then run: {recover}"
+    )
 
 
 def _live_rule_id(key: Key, situation: Situation) -> str:
@@ -184,11 +194,6 @@ def _live_rule_id(key: Key, situation: Situation) -> str:
     return str(next(iter(live), key)[0])
 
 
-def _full_policy_of_job(key: Key, situation: Situation) -> AclObject | None:
-    """Return the baseline's version of a reduced policy, if it too grants a job more than variables."""
+def _is_reduced(key: Key, situation: Situation) -> bool:
     live = find_object(situation.live, POLICIES, key)
-    for removed in situation.removed:
-        clean = removed.in_baseline
-        if live is not None and clean is not None and live.is_reduction_of(removed.last):
-            return clean if is_of_job(clean.fields) and is_way_in(clean.fields) else None
-    return None
+    return live is not None and any(live.is_reduction_of(removed.last) for removed in situation.removed)

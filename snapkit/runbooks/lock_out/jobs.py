@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from snapkit.analysis.health.cluster_health import ClusterHealth
+from snapkit.analysis.health.desired_allocations import live_slot
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.analysis.health.records import Job, read
@@ -14,7 +15,7 @@ from snapkit.snapshot import Snapshot
 
 
 class DownJob(NamedTuple):
-    """A job that ran at the lock-out, and is down now."""
+    """A job that ran at the lock-out, and is down now, or of which one task group is."""
 
     name: str
     reason: str
@@ -25,25 +26,29 @@ class DownJob(NamedTuple):
         return f"jobs/{self.name}@down"
 
 
-def jobs_that_ran(evidence: Sequence[Snapshot]) -> set[JobKey]:
-    """Return the service and system jobs that had a working allocation in any of these states."""
-    keys: set[JobKey] = set()
+def jobs_that_ran(evidence: Sequence[Snapshot]) -> dict[JobKey, set[str]]:
+    """Return the service and system jobs that worked in any of these states, each with the task groups that did."""
+    ran: dict[JobKey, set[str]] = {}
     for state in evidence:
         cluster = ClusterHealth(state)
-        keys.update(job.key for job in _long_running(state) if cluster.has_running_allocation(job))
-    return keys
+        for job in _long_running(state):
+            for alloc in cluster.evidence.allocs_of.get(job.key, ()):
+                if alloc.is_live and alloc.ClientStatus == "running" and live_slot(cluster.evidence, alloc).works:
+                    ran.setdefault(job.key, set()).add(alloc.TaskGroup)
+    return ran
 
 
-def down_jobs(ran: set[JobKey], live: ClusterHealth) -> list[DownJob]:
-    """Return those of some jobs that should run, but don't. A job whose tasks still wait to start is among them."""
+def down_jobs(ran: Mapping[JobKey, set[str]], live: ClusterHealth) -> list[DownJob]:
+    """Return the jobs of which a task group ran and should run, but doesn't. Tasks that wait to start don't run."""
     down = []
     for job in _long_running(live.snapshot):
-        if job.key not in ran or live.has_running_allocation(job):
-            continue
-        health = live.health_of([job])[job.key]
-        allocs = live.evidence.allocs_of.get(job.key, ())
-        if health.is_down or not any(alloc.is_live and alloc.ClientStatus == "running" for alloc in allocs):
-            down.append(DownJob("/".join(job.key), health.why))
+        wanted = {group.Name for group in job.TaskGroups or () if group.Count > 0} & ran.get(job.key, set())
+        allocs = [alloc for alloc in live.evidence.allocs_of.get(job.key, ()) if alloc.is_live]
+        running = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
+        slots = [(alloc.TaskGroup, live_slot(live.evidence, alloc)) for alloc in running]
+        serving = {group for group, slot in slots if slot.may_serve or slot.state == "starting"}
+        if wanted - serving:
+            down.append(DownJob("/".join(job.key), live.health_of([job])[job.key].why))
     return sorted(down)
 
 

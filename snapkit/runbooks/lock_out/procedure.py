@@ -38,7 +38,7 @@ ListedToken: TypeAlias = dict[str, Any]
 
 MAX_ROUNDS = 5
 REPLICATION_TIMEOUT = 30.0  # seconds until a follower must know a new token
-_REJECTED = (400, 404)  # Nomad's responses to an invalid policy
+REJECTED = (400, 404)  # Nomad's responses to an invalid object
 _UNSUPPORTED = (404, 501)  # Nomad has no keyring before 1.4, and a served snapshot lacks some writes.
 
 
@@ -118,7 +118,7 @@ class LockOutProcedure:
             try:
                 self.client.put(way.api_path, way.reduced)
             except ServerError as error:
-                if error.status not in _REJECTED:
+                if error.status not in REJECTED:
                     raise
             else:
                 self._on_write(f"Reduced the policy {way.name} to its variables and denials.")

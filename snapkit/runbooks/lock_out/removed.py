@@ -36,6 +36,10 @@ class AclObject:
         return json_of(self.table, self.record)
 
     @property
+    def place(self) -> tuple[str, Key]:
+        return self.table, self.key
+
+    @property
     def index(self) -> int:
         """The Raft index of its last change."""
         return index_of(self.record)
@@ -138,9 +142,10 @@ def removed_objects(evidence: Sequence[Snapshot], baseline: Snapshot | None, run
     for state in evidence:
         for table in (TOKENS, RULES, POLICIES):
             for each in objects_of(state, table):
-                earlier = last.get((table, each.key))
-                if earlier is None or not each.is_reduction_of(earlier):
-                    last[table, each.key] = each
+                earlier = last.get(each.place)
+                originals = [earlier, find_object(baseline, table, each.key)] if earlier else []
+                if not any(original and each.is_reduction_of(original) for original in originals):
+                    last[each.place] = each
     removed = []
     for each in last.values():
         if each.table == POLICIES and not is_way_in(each.fields):
@@ -153,15 +158,16 @@ def removed_objects(evidence: Sequence[Snapshot], baseline: Snapshot | None, run
 
 def with_heirs(removed: Sequence[Removed], returned: Container[str]) -> list[Removed]:
     """Merge each object that came back after an earlier lock-out with its copy, which the next one has deleted."""
-    merged = list(removed)
-    for original in removed:
-        if original.last.id not in returned:
+    merged = {each.last.place: each for each in removed}
+    for last, _ in sorted(removed, key=lambda each: each.last.index):
+        if last.id not in returned:
             continue
+        original = merged[last.place]  # It may be an heir itself.
         contents = [version.content for version in original.versions]
-        for heir in merged:
-            is_later = heir.last.index > (original.last.state.meta.index or 0)
+        for heir in merged.values():
+            is_later = heir.last.index > (last.state.meta.index or 0)
             if is_later and heir.in_baseline is None and heir.last.content in contents:
-                merged.remove(original)
-                merged[merged.index(heir)] = Removed(heir.last, original.in_baseline)
+                merged[heir.last.place] = Removed(heir.last, original.in_baseline)
+                del merged[last.place]
                 break
-    return merged
+    return list(merged.values())

@@ -63,10 +63,31 @@ class LockOutSteps(Runbook):
     _leaked_index = 0  # the Raft index of its creation
     _rotation_tasks: Sequence[str] = ()
 
-    def __init__(self, *, baseline: str | os.PathLike[str] = "", **parameters: Any) -> None:
-        """`baseline`: a backup from before the leak, with which the steps compare the cluster."""
+    def __init__(
+        self,
+        *,
+        address: str = "",
+        backup: str | os.PathLike[str] = "",
+        confirm: str | float | None = "",
+        work: str | os.PathLike[str] = "",
+        practice: bool | None = None,
+        tls: Mapping[str, str] | None = None,
+        keystore: str | os.PathLike[str] = "",
+        timeout: float = 120,
+        baseline: str | os.PathLike[str] = "",
+    ) -> None:
+        """Take the parameters of `Runbook`, and `baseline`: a backup from before the leak."""
         self._baseline_source = as_text(baseline)
-        super().__init__(**parameters)
+        super().__init__(
+            address=address,
+            backup=backup,
+            confirm=confirm,
+            work=work,
+            practice=practice,
+            tls=tls,
+            keystore=keystore,
+            timeout=timeout,
+        )
 
     @cached_property
     def work(self) -> Path:
@@ -191,7 +212,8 @@ class LockOutSteps(Runbook):
                 lines = [*earlier, again, "If the leak is older than that lock-out, type same leak:"]
         elif finished:
             undone = "The cluster has tokens from before that lock-out again, as after a restore."
-            lines = [*earlier, undone, question, *warnings, f"{go_on} To skip, press Enter:"]
+            otherwise = "To only check" if is_recent else "To skip"
+            lines = [*earlier, undone, question, *warnings, f"{go_on} {otherwise}, press Enter:"]
         else:
             advice = ["Start again only if the leak is newer, or that lock-out was given up or is not your team's."]
             lines = [*earlier, *(advice if earlier else ()), question, *warnings, f"{go_on} To skip, press Enter:"]

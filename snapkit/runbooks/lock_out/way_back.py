@@ -14,7 +14,7 @@ from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.lock_out_tokens import run_of
 from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.records.packed import index_of, json_of
-from snapkit.investigate.triage.net_differences import BINDING_FIELDS, NetDifference, policy_names
+from snapkit.investigate.triage.net_differences import BINDING_FIELDS, NetDifference, policy_names, share_a_job
 from snapkit.runbooks.lock_out.differences import unsettled_differences
 from snapkit.runbooks.lock_out.leftovers import OldAllocations
 from snapkit.runbooks.lock_out.reduction import is_of_job, is_way_in, policy_body, reduced, workload_of
@@ -85,6 +85,12 @@ class WayBack:
         known_first = sorted(self._situation.removed, key=self._claim)
         items = [self._item(removed, replacements) for removed in known_first]
         return sorted(items, key=_order)
+
+    @property
+    def follows_another_lock_out(self) -> bool:
+        """Whether the first evidence has the token of a lock-out whose own evidence is elsewhere."""
+        runs = {run_of(token.name) for token in objects_of(self._situation.evidence[0], TOKENS)}
+        return bool(runs - {"", self._record.run})
 
     def _claim(self, removed: Removed) -> tuple[bool, bool]:
         return removed.last.id not in self._record.returned, removed.in_baseline is None
@@ -165,6 +171,9 @@ class WayBack:
             return "This token has leaked. First close the way by which it did."
         if (last.table, last.key) == (POLICIES, (ANONYMOUS,)):
             return "This policy serves an intruder too."
+        clean = removed.in_baseline
+        if clean is not None and clean.key not in self._situation.evidence[0].records(clean.table):
+            return "It was deleted before the first lock-out, and has returned since, as with a restore."
         if lost := self._lost_grants(last):
             return f"It would lack {listed(lost, MAX_NAMES)}, and any denial in that."
         return ""
@@ -215,6 +224,10 @@ class WayBack:
         if each.table == POLICIES:
             if difference.table == "jobs":
                 return _serves(each.fields, *difference.key)
+            if difference.table == POLICIES and difference.key != each.key:  # It may have denied a part of the grants.
+                states = (self._situation.baseline, self._situation.live)
+                others = filter(None, (find_object(state, POLICIES, difference.key) for state in states))
+                return any(share_a_job(each.fields, other.fields) for other in others)
             return difference.table == "nodes" and is_of_job(each.fields)  # A node has the identities of its tasks.
         if difference.table == "acl_auth_methods":
             return difference.key == (each.fields.get("AuthMethod"),)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
@@ -26,6 +26,10 @@ from snapkit.runbooks.verdict import Table, Verdict
 _RUN_THE_STEP = (
     f'Bring back logins, CI and backups with the step "{WAY_BACK}". If this notebook lacks it, run '
     "`run.bring_back(baseline, accepted)` in a new cell."
+)
+_OTHER_LOCK_OUT = (
+    "The evidence has the token of an earlier lock-out. If that one has removed access that is not back, recover it "
+    "with `snapkit recover` from the evidence in its work directory: this step does not list it."
 )
 
 
@@ -55,20 +59,19 @@ class WayBackStep(CheckStep):
         if backup is None:
             todo = f"{SET_BASELINE} Then run all cells again."
             return self.ok("Nothing was brought back, because there is no baseline.", warn=True, todo=todo)
-        with self._way_back(backup, accepted) as (items, _):
-            self._saw(way_back_details.observations(items))
-            offered = [item for item in items if item.body is not None]
+        with self._way_back(backup, accepted) as (plan, _):
+            self._saw(way_back_details.observations(plan.items))
+            offered = [item for item in plan.items if item.body is not None]
             if not offered or not self._confirm_way_back(offered):
-                return self._way_back_verdict(items, "Nothing was brought back in this run.")
+                return self._way_back_verdict(plan, "Nothing was brought back in this run.", {})
             confirmed = {(item.version.id, item.stage) for item in offered}
         # The cluster may have changed while the prompt waited.
-        with token_file_lock(self.work), self._way_back(backup, accepted) as (items, writer):
-            due = [item for item in items if item.body is not None and (item.version.id, item.stage) in confirmed]
-            for item in due:
-                writer.write(item)
-            outcome = _outcome(due)
-        with self._way_back(backup, accepted) as (items, _):
-            return self._way_back_verdict(items, outcome)
+        with token_file_lock(self.work), self._way_back(backup, accepted) as (plan, writer):
+            due = [item for item in plan.items if item.body is not None and (item.version.id, item.stage) in confirmed]
+            rejected = writer.write_all(due)
+            outcome = _outcome([item for item in due if item.version.id not in rejected])
+        with self._way_back(backup, accepted) as (plan, _):
+            return self._way_back_verdict(plan, outcome, rejected)
 
     def _add_to_goal(self) -> None:
         """Let the summary expect this step. It can't before, because older copies of the notebook lack the step."""
@@ -77,9 +80,7 @@ class WayBackStep(CheckStep):
         self._goal = replace(self._goal, steps=steps)
 
     @contextmanager
-    def _way_back(
-        self, backup: ListedBackup, accepted: str | Sequence[str]
-    ) -> Iterator[tuple[list[Item], WayBackWriter]]:
+    def _way_back(self, backup: ListedBackup, accepted: str | Sequence[str]) -> Iterator[tuple[WayBack, WayBackWriter]]:
         """Plan the way back from the current state, and complete a write that an earlier run has left unrecorded."""
         with self._situation(backup, accepted) as situation:
             record = situation.record
@@ -87,10 +88,10 @@ class WayBackStep(CheckStep):
                 message = f"The work directory `{self.work}` has no evidence of the lock-out."
                 self.fail(message, "Put its files `lock-out.json` and `evidence*.snap` back, and run all cells again.")
             old = leftovers.old_allocations(self.client, record.index, {})
-            items = WayBack(situation, record, old, self.now).items
+            plan = WayBack(situation, record, old, self.now)
             writer = WayBackWriter(self.client, self.work, record, self._wrote)
-            writer.finish_interrupted(items)
-            yield items, writer
+            writer.finish_interrupted(plan.items)
+            yield plan, writer
 
     def _confirm_way_back(self, offered: Sequence[Item]) -> bool:
         rows = way_back_details.write_rows(offered)
@@ -110,22 +111,25 @@ class WayBackStep(CheckStep):
             return False
         return True
 
-    def _way_back_verdict(self, items: Sequence[Item], text: str) -> Verdict:
+    def _way_back_verdict(self, plan: WayBack, text: str, rejected: Mapping[str, str]) -> Verdict:
+        items = plan.items
         self._returned = way_back_details.summary_rows(items)
         open_tasks = []
-        if ready := in_stage(items, Stage.READY):
+        for name, reason in rejected.items():
+            open_tasks.append(f"Correct `{name}`, and write it with the nomad command. Nomad rejects it: {reason}")
+        if ready := [item for item in in_stage(items, Stage.READY) if item.version.id not in rejected]:
             open_tasks.append(f'Run the step "{WAY_BACK}" again, and confirm it, for {labels(ready)}.')
         if waiting := in_stage(items, Stage.WAITING):
             open_tasks.append(f"When the check has passed, run all cells again to bring back {labels(waiting)}.")
         tokens_file = self.work / NEW_TOKENS_FILE
-        hand_out = []
+        follow_ups = [_OTHER_LOCK_OUT] if plan.follows_another_lock_out else []
         if tokens_file.exists():
             task = f"Give the new tokens in `{tokens_file}` to their owners, and delete the file."
             if not self._may_store_secrets:
                 task += " Put none of them into a variable or a job yet."
-            hand_out.append(task)
+            follow_ups.append(task)
         details = way_back_details.remaining_details(items)
-        return self.ok(text, *details, warn=open_tasks, todo=[*hand_out, *open_tasks])
+        return self.ok(text, *details, warn=open_tasks, todo=[*follow_ups, *open_tasks])
 
     def finish(self) -> Verdict:
         """Say what was checked and what is still to do, and show the timeline of all attempts.
@@ -151,4 +155,4 @@ def _outcome(written: Sequence[Item]) -> str:
     sentences = [f"Brought back {counts(whole)}."] if whole else []
     if partial := in_stage(written, Stage.WAITING):
         sentences.append(f"Brought back only the variables of {labels(partial)}.")
-    return " ".join(sentences) or "Nothing was brought back, because the cluster changed while the prompt waited."
+    return " ".join(sentences) or "Nothing was brought back in this run."

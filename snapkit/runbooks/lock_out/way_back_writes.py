@@ -14,12 +14,14 @@ from typing import Any
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.files import atomic, read_errors
 from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ServerError
+from snapkit.runbooks.lock_out.procedure import REJECTED
 from snapkit.runbooks.lock_out.removed import POLICIES, TOKENS
 from snapkit.runbooks.lock_out.way_back import Item, Stage
 from snapkit.runbooks.lock_out.ways_in import policy_path
 from snapkit.runbooks.lock_out.work_files import NEW_TOKENS_FILE, LockOutRecord, write_record
 
-_HEADER = b"SecretID\tAccessorID\tName\n"
+_HEADER = b"SecretID\tAccessorID\tName\tGrants\tOld AccessorID\n"
 
 
 class WayBackWriter:
@@ -36,11 +38,23 @@ class WayBackWriter:
         for item in items:
             if item.live is not None and item.removed.last.id == self._record.returning:
                 if item.live.table == TOKENS:
-                    self._save_secret(item.live.fields)
+                    self._save_secret(item.live.fields, item)
                 self._mark_as_returned(item)
 
-    def write(self, item: Item) -> None:
-        """Write the body of an item."""
+    def write_all(self, items: Iterable[Item]) -> dict[str, str]:
+        """Write the bodies of some items. Return Nomad's reason for each that it has rejected, by its ID."""
+        rejected = {}
+        for item in items:
+            try:
+                self._write(item)
+            except ServerError as error:
+                if error.status not in REJECTED:  # A newer release can reject what an older one has stored.
+                    raise
+                self._update(replace(self._record, returning=""))
+                rejected[item.version.id] = plain_line(error.body)
+        return rejected
+
+    def _write(self, item: Item) -> None:
         assert item.body is not None
         version = item.version
         if item.stage is not Stage.READY:
@@ -51,7 +65,7 @@ class WayBackWriter:
         if version.table == POLICIES:
             self._client.put(policy_path(item.body["Name"]), item.body)
         elif version.table == TOKENS:
-            self._save_secret(self._client.put("/v1/acl/token", item.body).value)
+            self._save_secret(self._client.put("/v1/acl/token", item.body).value, item)
         else:
             self._client.put("/v1/acl/binding-rule", item.body)
         self._mark_as_returned(item)
@@ -64,13 +78,14 @@ class WayBackWriter:
         write_record(self._work, record)
         self._record = record
 
-    def _save_secret(self, token: Mapping[str, Any]) -> None:
+    def _save_secret(self, token: Mapping[str, Any], item: Item) -> None:
         self._record = replace(self._record, new_tokens=(*self._record.new_tokens, token["AccessorID"]))
         path = self._work / NEW_TOKENS_FILE
         with read_errors(path):
             content = path.read_bytes() if path.exists() else _HEADER
         if token["AccessorID"].encode() in content:
             return
-        line = "\t".join((token["SecretID"], token["AccessorID"], plain_line(token.get("Name") or "")))
+        cells = (token["SecretID"], token["AccessorID"], token.get("Name") or "", item.version.grant)
+        line = "\t".join(map(plain_line, (*cells, item.removed.last.key[0])))
         with atomic(path, overwrite=True) as file:
             file.write(content.rstrip(b"\r\n") + f"\n{line}\n".encode())

@@ -91,7 +91,7 @@ def new_tokens(work):
     """Return the name and the secret of each token that the way back has saved."""
     file = Path(work, "new-tokens.tsv")
     rows = [line.split("\t") for line in file.read_text().splitlines()[1:]] if file.exists() else []
-    return [(name, secret) for secret, _, name in rows]
+    return [(name, secret) for secret, _, name, *_ in rows]
 
 
 def saved_secret(work):

@@ -68,3 +68,16 @@ def test_only_a_job_that_ran_at_the_lock_out_and_is_down_keeps_the_check_open():
     assert health_part(1, down, ()).tasks
     assert not health_part(1, down, [job.id for job in down]).tasks
     assert down_jobs(jobs_that_ran([last]), ClusterHealth(last)) == []
+
+
+def test_a_job_is_down_if_one_of_its_groups_is():
+    def with_running(*groups):
+        job = {"Namespace": "shop", "ID": "web", "Type": "service"}
+        job["TaskGroups"] = [{"Name": name, "Count": 1} for name in ("app", "scaler")]
+        alloc = {"Namespace": "shop", "JobID": "web", "NodeID": "n", "DesiredStatus": "run", "ClientStatus": "running"}
+        allocs = [alloc | {"ID": group, "TaskGroup": group} for group in groups]
+        return state(jobs=[job], allocs=allocs, nodes=[{"ID": "n", "Status": "ready"}])
+
+    ran = jobs_that_ran([with_running("app", "scaler")])
+    assert down_jobs(ran, ClusterHealth(with_running("app", "scaler"))) == []
+    assert [job.name for job in down_jobs(ran, ClusterHealth(with_running("app")))] == ["shop/web"]

@@ -7,6 +7,7 @@ from snapkit.runbooks.lock_out.reduction import is_way_in
 from tests.runbooks.lock_out.responder import (
     answer_with,
     before_lock_out,
+    insist,
     new_secret,
     new_tokens,
     obey,
@@ -34,8 +35,8 @@ POLICIES = {
 
 
 @pytest.mark.nomad
-@pytest.mark.usefixtures("operator", "each_release")
-def test_the_lock_out_and_the_way_back(tmp_path, monkeypatch):
+@pytest.mark.usefixtures("operator")
+def test_the_lock_out_and_the_way_back(tmp_path, monkeypatch, each_release):
     answer_with(monkeypatch, obey)
     with servers(tmp_path, 1, acl={"token_max_expiration_ttl": "9000h"}) as (server,):
         secret = bootstrap(server.address)
@@ -48,7 +49,9 @@ def test_the_lock_out_and_the_way_back(tmp_path, monkeypatch):
         admin.put("/v1/acl/role", {"Name": "readers", "Policies": [{"Name": "mixed"}]})
         new_secret(admin, "yearly", "only-reads", Roles=[{"Name": "readers"}], ExpirationTTL="8760h")
         new_secret(admin, "login", "only-reads", ExpirationTTL="8h")
+        revoked = admin.put("/v1/acl/token", {"Name": "revoked", "Type": "management"}).value
         baseline = admin.save("baseline.snap").path
+        admin.delete(f"/v1/acl/token/{revoked['AccessorID']}")
 
         run = before_lock_out(server.address, secret, "work")
         run.lock_out()
@@ -64,3 +67,10 @@ def test_the_lock_out_and_the_way_back(tmp_path, monkeypatch):
         yearly = run.client.with_token(secrets["yearly"]).self_token()
         assert yearly["ExpirationTime"]
         assert (yearly["Policies"], yearly["Roles"][0]["Name"]) == (["only-reads"], "readers")
+
+        if each_release == "1.11.3":  # A restore brings back a token that was revoked, and the next way back does not.
+            run.client.restore(baseline)
+            answer_with(monkeypatch, insist)
+            run = before_lock_out(server.address, secret, "work")
+            run.lock_out(), run.check_lock_out(baseline), run.bring_back(baseline)
+            assert dict(new_tokens("work")).keys() == {"Bootstrap Token", "yearly"}

@@ -167,14 +167,17 @@ def test_the_prompt_names_the_surviving_grants_that_the_baseline_lacks(cluster, 
     admin = Client(cluster.address, token=cluster.token)
     for name in ("honest", "moved", "widened"):
         put_policy(admin, name, READS_VARIABLES.replace("*", "a") + READS_NODES, job="web")
+    put_policy(admin, "unguarded", READS_VARIABLES, job="db")
+    put_policy(admin, "guard", READS_VARIABLES.replace("*", "root").replace("read", "deny"), job="db")
     baseline = admin.save("baseline.snap").path
+    admin.delete("/v1/acl/policy/guard")
     put_policy(admin, "moved", READS_VARIABLES.replace("*", "a"), job="other")
     put_policy(admin, "widened", READS_VARIABLES + READS_NODES, job="web")
     put_policy(admin, "planted", READS_VARIABLES, job="web")
     prompts = []
     answer_with(monkeypatch, lambda prompt: prompts.append(prompt) or "")
     run_cells("lost-token", address=cluster.address, leaked="management", baseline=baseline)
-    assert "through 3 policies: moved, planted, widened." in prompts[0]
+    assert "through 4 policies: moved, planted, unguarded, widened." in " ".join(prompts[0].split())
 
 
 def test_a_repeated_run_offers_the_check_and_one_after_a_restore_the_lock_out(cluster, run, monkeypatch):

@@ -207,13 +207,77 @@ def test_a_token_that_only_looks_like_one_of_the_way_back_is_listed(incident):
     assert [row[0] for row in rows_of(run.verdicts["Check the lock-out"], "Tokens created since")] == ["planted"]
 
 
-def test_a_second_lock_out_brings_back_what_the_first_one_did(incident, monkeypatch):
+@pytest.mark.parametrize(
+    "guard", ['namespace "payments" { policy = "deny" }', 'namespace "payments" { policy = "read" }']
+)
+def test_a_deleted_limit_holds_back_the_other_policies_of_its_job_and_its_role(incident, guard):
+    admin = incident.client
+    for name, job in (("of-job", "gone"), ("of-role", "")):
+        put_policy(admin, name, 'namespace "*" { policy = "write" }', job=job)
+        put_policy(admin, f"guard-{name}", guard, job=job)
+    role = admin.put("/v1/acl/role", {"Name": "r", "Policies": [{"Name": "of-role"}, {"Name": "guard-of-role"}]}).value
+    new_secret(admin, "with-role", "ops-read", Roles=[{"Name": "r"}])
+    incident.save_baseline()
+    admin.delete("/v1/acl/policy/guard-of-job")
+    admin.put(f"/v1/acl/role/{role['ID']}", role | {"Policies": [{"Name": "of-role"}]})
+    incident.lock_out()
+    incident.run_all()
+    paths = [name.partition("@")[0] for name in incident.ids("Not accounted for")]
+    assert paths == ["acl_roles/r", "acl_policies/guard-of-job"]
+    assert incident.ids("Waiting") == ["token with-role", "policy of-job"]
+
+
+def test_no_printed_command_gives_a_full_policy_to_old_allocations_at_once(incident):
+    put_policy(incident.client, "exporter", FULL, job="node-exporter")
+    incident.save_baseline()
+    put_policy(incident.client, "exporter", READS_VARIABLES.replace("default", "*"), job="node-exporter")
+    incident.lock_out()
+    ((_, how),) = rows_of(way_back(incident.cluster.address, "work", BASELINE).verdicts["Check the lock-out"], "How to")
+    assert how.index("stop the job") < how.index("snapkit recover")
+
+
+def test_a_rejected_object_does_not_block_the_others(incident, monkeypatch):
+    for name in "az":
+        put_policy(incident.client, name, FULL, job="gone")
+    incident.save_baseline()
+    incident.lock_out()
+    put = Client.put
+
+    def put_invalid_rules(client, path, body):
+        return put(client, path, {**body, "Rules": "not { valid"} if path.endswith("/a") else body)
+
+    monkeypatch.setattr(Client, "put", put_invalid_rules)
+    incident.run_all()
+    assert rules_of(incident.client, "z") == FULL
+    verdict = incident.run.verdicts["Bring back access"]
+    assert (verdict.status, "acl_policies/a@" in verdict.todo[-1]) == ("warning", True)
+
+
+def test_the_leaked_name_does_not_mean_the_token_that_was_brought_back(incident):
+    def run_all(*accepted):
+        run = before_lock_out(incident.cluster.address, incident.cluster.token, "work", "stolen")
+        assert run.lock_out().status == "ok"
+        run.check_lock_out(BASELINE, accepted)
+        return run, run.bring_back(BASELINE, accepted)
+
+    new_secret(incident.client, "stolen")
+    incident.save_baseline()
+    _, verdict = run_all()
+    (stolen,) = (row[0] for row in rows_of(verdict, "These stay away") if "stolen" in row[0])
+    run_all(stolen)
+    run, _ = run_all(stolen)
+    assert "stolen" in token_names(run.client)
+    assert run.check().status == "ok"
+
+
+def test_later_lock_outs_bring_back_what_the_first_one_did(incident, monkeypatch):
     incident.save_baseline()
     incident.lock_out()
     incident.run_all()
     first = dict(new_tokens("work"))
     answer_with(monkeypatch, insist)
-    incident.run_all()
+    for _ in range(2):
+        incident.run_all()
     second = new_tokens("work")
     assert [name for name, _ in second] == list(first)
     assert not {secret for _, secret in second} & set(first.values())
