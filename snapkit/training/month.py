@@ -50,12 +50,20 @@ def _backup(night: int) -> bytes:
             edits.put("evals", evaluation | {"ID": str(uuid.UUID(int=number))})
         changes = dict.fromkeys(("jobs", "job_versions"), _move_submit_time)
         state = list(edited(snapshot, changes, edits))
-        index = (snapshot.meta.index or 0) + (9 if night in ROLLED_BACK else 0)
+        index = (snapshot.meta.index or 0) + _idle_entries(night)
         milliseconds = int((FIRST + timedelta(days=night - 1)).timestamp() * 1000)
         meta = {**snapshot.archive.meta, "ID": f"2-{index}-{milliseconds}", "Index": index}
     file = io.BytesIO()
     write_to(file, meta, state, sum(map(len, state)))
     return file.getvalue()
+
+
+def _idle_entries(night: int) -> int:
+    """Return by how much a night's Raft index exceeds its sample's. With a leader, it rises even if nothing changes."""
+    if night in ROLLED_BACK:
+        return 9 - (ROLLED_BACK[-1] - night)
+    firsts = (*STATES, ROLLED_BACK[-1] + 1)
+    return night - max(first for first in firsts if first <= night)
 
 
 def _path_of(sample: str) -> Path:
