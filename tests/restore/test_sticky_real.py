@@ -133,6 +133,8 @@ def test_a_restore_that_version_0_9_0_has_planned_is_finished_with_its_tar_file(
     monkeypatch.setenv("SAVE_DIR", str(tmp_path))
     paste(save_disk_command(site.current("db")["ID"]), check=True)
     site.client.delete("/v1/job/db")
+    # The client sends its reports in batches. One that arrives after the restore would end the backup's allocation.
+    until(lambda: {stub["ClientStatus"] for stub in site.client.get("/v1/job/db/allocations").value} == {"complete"})
 
     unpack, _ = json.loads(site.apply("--accept", "preflight.data-lost", "--json").out)["NextSteps"]
     paste(unpack["Command"], check=True)

@@ -16,7 +16,7 @@ from typing import Any, Literal, TypeAlias
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.manual import manual_page
-from snapkit._internal.parameters import as_text
+from snapkit._internal.parameters import as_flag, as_text
 from snapkit.archive.age_encryption import IdentityMissingError
 from snapkit.errors import SnapshotError
 from snapkit.restore.planning.lock_outs import INCIDENTS, RECORD_FILE
@@ -83,7 +83,7 @@ class LockOutSteps(Runbook):
             backup=backup,
             confirm=confirm,
             work=work,
-            practice=practice,
+            practice=None if practice is None else as_flag("practice", practice),
             tls=tls,
             keystore=keystore,
             timeout=timeout,
