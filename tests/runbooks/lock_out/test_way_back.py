@@ -1,5 +1,6 @@
 """What comes back after a lock-out, and when. A served snapshot stands for the cluster."""
 
+import csv
 import json
 import stat
 from datetime import UTC, datetime, timedelta
@@ -282,6 +283,58 @@ def test_later_lock_outs_bring_back_what_the_first_one_did(incident, monkeypatch
     assert [name for name, _ in second] == list(first)
     assert not {secret for _, secret in second} & set(first.values())
     assert len(incident.selectors()) == 1
+
+
+def test_a_second_lock_out_remembers_a_policy_of_which_only_the_variables_are_back(incident, monkeypatch):
+    put_policy(incident.client, "exporter", FULL, job="node-exporter")
+    incident.save_baseline()
+    put_policy(incident.client, "exporter", FULL.replace("default", "*"), job="node-exporter")
+    incident.lock_out()
+    incident.run_all()
+    _, as_before = incident.ids("These stay away", "acl_policies/exporter")
+    incident.run_all(as_before)
+    assert 'namespace "default"' in rules_of(incident.client, "exporter")
+
+    answer_with(monkeypatch, insist)
+    incident.run_all(as_before)
+    assert READS_NODES not in rules_of(incident.client, "exporter")
+    answer_with(monkeypatch, obey)
+    incident.end_allocations()
+    incident.run_all(as_before)
+    assert rules_of(incident.client, "exporter") == FULL
+
+
+def test_the_file_of_new_tokens_tells_tokens_of_one_name_apart(incident):
+    old = {}
+    for policy in ("ops-read", "shop-deploy"):
+        token = incident.client.put("/v1/acl/token", {"Name": "ci", "Type": "client", "Policies": [policy]}).value
+        old[policy] = token["AccessorID"]
+    incident.save_baseline()
+    incident.lock_out()
+    incident.run_all()
+    with Path("work/new-tokens.tsv").open() as file:
+        rows = [row for row in csv.DictReader(file, delimiter="\t") if row["Name"] == "ci"]
+    assert len(rows) == 2
+    for row in rows:
+        token = incident.client.with_token(row["SecretID"]).self_token()
+        (policy,) = token["Policies"]
+        assert row["AccessorID"] == token["AccessorID"]
+        assert row["Grants"] == f"policy {policy}"
+        assert row["Old AccessorID"] == old[policy]
+
+
+@pytest.mark.parametrize("follows_another", [True, False])
+def test_the_way_back_points_to_the_evidence_of_an_earlier_lock_out(incident, monkeypatch, follows_another):
+    incident.save_baseline()
+    if follows_another:
+        new_secret(incident.client, "lock-out 0a1b2c3d (done)")
+    answer_with(monkeypatch, insist)
+    incident.lock_out()
+    answer_with(monkeypatch, obey)
+    incident.run_all()
+    tasks = " ".join(incident.run.verdicts["Bring back access"].todo)
+    assert ("the token of an earlier lock-out" in tasks) == follows_another
+    assert "lock-out 0a1b2c3d (done)" not in token_names(incident.client)
 
 
 def test_a_change_during_the_prompt_holds_an_object_back(incident, monkeypatch):
