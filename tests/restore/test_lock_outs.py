@@ -7,6 +7,7 @@ import json
 import pytest
 
 import snapkit
+from snapkit.jupyter.wizard import RestoreWizard
 from snapkit.restore.planning.lock_outs import HAS_UNDONE, WOULD_UNDO, is_locked_out_again, later_lock_out
 from snapkit.restore.restore import ConfirmationError
 from tests.cli import run
@@ -96,6 +97,30 @@ def test_the_runbook_leaves_the_lock_out_as_an_open_task(client, tmp_path):
     assert "UNDOES A LOCK-OUT" in book._change()
     assert book.restore().status == "warning"
     assert "Lock out again" in repr(book.finish())
+
+
+@pytest.mark.slow
+def test_the_runbook_that_undoes_a_restore_warns_in_its_plan_and_its_outcome(client):
+    planned = snapkit.plan_restore(client, FRIDAY)
+    snapkit.apply_restore(client, planned, FRIDAY, journal="j.jsonl", confirm=CONFIRM, timeout=0)
+    lock_out(client)
+    book = snapkit.UndoRestore(address=client.address, journal="j.jsonl", confirm=CONFIRM, work="work", timeout=0)
+    book.connect()
+    assert "UNDOES A LOCK-OUT" in repr(book.plan())
+    assert "UNDOES A LOCK-OUT" in book._change
+    assert book.roll_back().status == "warning"
+    assert "Lock out again" in repr(book.finish())
+
+
+@pytest.mark.slow
+def test_the_wizard_warns_beside_its_confirmation_and_in_its_outcome(client, tmp_path):
+    lock_out(client)
+    wizard = RestoreWizard(client, FRIDAY, tmp_path / "j.jsonl", timeout=0)
+    wizard.plan_button.click()
+    assert "UNDOES A LOCK-OUT" in wizard.message.value
+    wizard.confirm.value = wizard.plan.confirmation
+    wizard.restore_button.click()
+    assert "Lock out again" in wizard.message.value + wizard.outcome_view.value
 
 
 def test_a_recovery_warns_only_about_access_and_old_secrets(client):

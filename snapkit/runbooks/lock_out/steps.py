@@ -51,7 +51,7 @@ MAX_NAMES = 5
 PROMPT_WIDTH = 100  # JupyterLab wraps a verdict, but not a prompt.
 SET_BASELINE = "Set `baseline` to one backup from before the leak."
 
-_Answer: TypeAlias = Literal["lock out", "same leak", "skip", "unattended"]
+_Answer: TypeAlias = Literal["lock out", "only check", "same leak", "skip", "unattended"]
 
 
 class LockOutSteps(Runbook):
@@ -221,12 +221,12 @@ class LockOutSteps(Runbook):
         if self.practice:
             self._confirmations += [*tables, "A real run waits at this prompt before it writes:", Code(prompt)]
             self._begin_writing()
-            return "same leak" if finished else "lock out"
+            return "only check" if finished else "lock out"
         entered = _ask_below(tables, prompt)
         if entered is None:
             return "unattended"
         if not entered:
-            return "same leak" if is_recent else "skip"
+            return "only check" if is_recent else "skip"
         if finished and entered.lower() == "same leak":
             return "same leak"
         if entered.lower().split() != phrase.split():
@@ -252,8 +252,9 @@ class LockOutSteps(Runbook):
         return tables, list(consequences.prompt_warnings(ways, grants))
 
     def _skipped(self, earlier: Sequence[str], answer: _Answer) -> Verdict:
-        if answer == "same leak":
-            outcome = " ".join([*earlier, "You said that the leak is older."])
+        if answer in ("only check", "same leak"):
+            choice = "You said that the leak is older." if answer == "same leak" else "This run only checks it."
+            outcome = " ".join([*earlier, choice])
             return self.ok(f"Nothing was deleted. {outcome}", outcome=outcome, todo=self._token_task())
         todo = f'Run the step "{LOCK_OUT}" in JupyterLab, and answer its prompt.'
         hint = ""

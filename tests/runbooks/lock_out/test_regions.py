@@ -1,12 +1,16 @@
-"""In two regions, the runbook refuses, and the manual's order ends all old tokens."""
+"""In two regions, the runbook refuses, and the manual's order ends all old tokens and root keys."""
 
 import json
+import time
 
 import pytest
 
 from snapkit import Client
+from snapkit._internal.time_units import DAY
+from snapkit.runbooks.lock_out.root_keys import live_keys
 from snapkit.runbooks.tokens import has_management_rights
 from tests.runbooks.lock_out.responder import answer_with, before_lock_out, insist, new_secret, token_names
+from tests.runbooks.running import plain_commands, shell
 from tests.support.agents import until
 from tests.support.regions import two_regions
 
@@ -51,3 +55,12 @@ def test_the_runbook_refuses_and_the_manual_locks_out(tmp_path, monkeypatch):
         delete_tokens(west, "west-2", only_local=True)
         for client in (east, west):
             assert not [secret for secret in old if has_management_rights(client.with_token(secret))]
+
+        commands = "\n".join(plain_commands("lost-token")["Lock out"][-2:])
+        for client, region, name in ((east, primary, "east-3"), (west, secondary, "west-3")):
+            client.put("/v1/operator/keyring/rotate", {}, publish_time=time.time_ns() + DAY)
+            old_keys = {key["KeyID"] for key in live_keys(client)}
+            shell(commands, tmp_path, region.nomad, ADDRESS=region.address, NOMAD_TOKEN=new_secret(client, name))
+            in_use = {key["KeyID"] for key in live_keys(client) if key["State"] in ("active", "prepublished")}
+            assert in_use
+            assert not in_use & old_keys

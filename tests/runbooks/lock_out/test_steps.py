@@ -116,7 +116,9 @@ def test_an_earlier_lock_out_does_not_cover_a_newer_token(cluster, run):
 def test_an_old_lock_out_counts_only_if_a_person_says_that_the_leak_is_the_same(run, monkeypatch):
     def counts(answer):
         answer_with(monkeypatch, lambda _: answer)
-        has_passed = run.lock_out().status == "ok"
+        verdict = run.lock_out()
+        assert ("You said" in verdict.text) == (answer == "same leak")
+        has_passed = verdict.status == "ok"
         assert ("rejects all old tokens" in run.check_lock_out(THURSDAY).text) == has_passed
         return has_passed
 
