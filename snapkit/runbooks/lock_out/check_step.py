@@ -21,7 +21,7 @@ from snapkit.runbooks.lock_out.procedure import live_tokens
 from snapkit.runbooks.lock_out.situation import Situation
 from snapkit.runbooks.lock_out.steps import CHECK_LOCK_OUT, LOCK_OUT, MAX_NAMES, SET_BASELINE, LockOutSteps
 from snapkit.runbooks.lock_out.work_files import LockOutRecord, evidence_files
-from snapkit.runbooks.runbook import step
+from snapkit.runbooks.runbook import TLS_VARIABLES, step
 from snapkit.runbooks.tokens import Token
 from snapkit.runbooks.verdict import Code, Detail, Table, Verdict
 from snapkit.snapshot import open_snapshot
@@ -29,6 +29,7 @@ from snapkit.snapshot import open_snapshot
 SAVE_BACKUP = "Save a new backup, because a restore of an older one brings deleted tokens back."
 FOLLOWER_LAG = 3.0  # seconds for which a follower may still accept a deleted token
 REENCRYPTION_WAIT = 3.0  # seconds, which are enough for 300 variables
+_INHERITED_VARIABLES = (*TLS_VARIABLES.values(), "NOMAD_CAPATH")  # The command is shown, so none may hold a secret.
 _REOPEN_API = "Open the API to others again."
 _NO_NEW_SECRETS = "Do NOT store new secrets yet."
 _NEW_SECRETS = "You may store new secrets now."
@@ -150,7 +151,10 @@ class CheckStep(LockOutSteps):
         return f"The cluster rejects all old tokens ({len(tokens):,} tried).", f"Without a token, one can list {lists}."
 
     def _shell_setup(self) -> Code:
-        variables = {"NOMAD_ADDR": self.client.address, **self._tls}
+        """Return the command that gives a new shell this run's address, certificates and token."""
+        environment = {} if self.practice else os.environ
+        inherited = {name: environment[name] for name in _INHERITED_VARIABLES if environment.get(name)}
+        variables = {"NOMAD_ADDR": self.client.address, **inherited, **self._tls}
         words = [f"{name}={shlex.quote(value)}" for name, value in variables.items()]
         if self._token_file.exists():
             words.append(f'NOMAD_TOKEN="$(cat {shlex.quote(str(self._token_file))})"')

@@ -128,6 +128,16 @@ def test_an_old_lock_out_counts_only_if_a_person_says_that_the_leak_is_the_same(
     assert [counts(None), counts(""), counts("same leak")] == [False, False, True]
 
 
+def test_the_shell_for_the_commands_gets_the_tls_settings_but_no_password(run, monkeypatch):
+    run.lock_out()
+    monkeypatch.setenv("NOMAD_TLS_SERVER_NAME", "server.global.nomad")
+    monkeypatch.setenv("NOMAD_CAPATH", "/etc/nomad certificates")
+    monkeypatch.setenv("NOMAD_HTTP_AUTH", "ops:password")
+    check = repr(run.check_lock_out(THURSDAY))
+    assert "NOMAD_TLS_SERVER_NAME=server.global.nomad NOMAD_CAPATH='/etc/nomad certificates' NOMAD_TOKEN=" in check
+    assert "ops:password" not in check
+
+
 def test_the_check_passes_only_when_nothing_is_left(run, monkeypatch):
     def unsettled(*arguments):
         return [name for name, *_ in rows_of(run.check_lock_out(*arguments), "Not accounted for")]
