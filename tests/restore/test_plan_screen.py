@@ -339,3 +339,11 @@ def test_the_script_does_not_replace_the_commands_that_an_earlier_version_wrote_
     earlier = write_beside(journal, ["unpack"])
     assert StickyScript.of_restore(released(DB), journal).write() != earlier
     assert earlier.read_text() == f"{HEADER}\nunpack\n"
+
+
+def test_a_plan_is_shown_without_the_login_and_the_query_of_its_url(busy):
+    url = "https://ops:Zq8@backups.example/night.snap?signature=Zq8"
+    plan = replace(busy, archive={**busy.archive, "source": url}, jobs=())
+    for shown in (repr(plan), plan.to_text(details=True), plan.to_html(), plan_screen(plan, backup=[url]).title):
+        assert "night.snap" in shown
+        assert "Zq8" not in shown

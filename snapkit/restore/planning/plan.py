@@ -22,7 +22,7 @@ from snapkit._internal.formats import PLAN
 from snapkit._internal.hash_chain import canonical, digest
 from snapkit._internal.parameters import check_arguments, normalize_arguments
 from snapkit._internal.progress import phase
-from snapkit.archive import RereadableSource, Source
+from snapkit.archive import RereadableSource, Source, describe
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import Finding, Report, fragment
@@ -131,7 +131,7 @@ class Plan:
 
     def __repr__(self) -> str:
         return plain_line(
-            f"<Plan {self.id[:12]}: {self.archive['source']} into {self.live['address']}: {self.summary}>"
+            f"<Plan {self.id[:12]}: {describe(self.archive['source'])} into {self.live['address']}: {self.summary}>"
         )
 
     @normalize_arguments
@@ -169,7 +169,7 @@ class Plan:
         taken = "at an unknown time"
         if backup["created"]:
             taken = _utc(backup["created"])
-        yield "archive", f"{backup['source']}, taken {taken}, index {backup['index']}, id {backup['id']}"
+        yield "archive", f"{describe(backup['source'])}, taken {taken}, index {backup['index']}, id {backup['id']}"
         yield "SHA-256", str(backup["sha256"])
         location = f"{live['address']}, region {live['region'] or 'unknown'}"
         yield "cluster", f"{location}, index {live['index']} at {_utc(live['taken'])}"

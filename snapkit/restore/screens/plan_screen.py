@@ -10,6 +10,7 @@ from pathlib import Path
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.remedies import remedy
+from snapkit.archive import describe
 from snapkit.errors import as_sentence
 from snapkit.findings import COPY
 from snapkit.restore.planning.impact import Effect
@@ -54,8 +55,9 @@ def plan_screen(
         every_job: Give each job its own row.
     """
     location = location_of(plan)
-    name = backup[0] if backup else Path(plan.archive["source"]).name  # a plan stores the absolute path
-    backup = backup or [plan.archive["source"]]
+    source = describe(plan.archive["source"])
+    name = describe(backup[0]) if backup else Path(source).name  # a plan stores the absolute path
+    backup = backup or [source]
     expected = expected_checks(plan)
     table = job_table(plan.jobs, every_job=every_job)
     objects = object_lines(plan.effects, plan.jobs, expected)
