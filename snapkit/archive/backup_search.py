@@ -20,7 +20,7 @@ wrote, for those who use a backup as the state of a cluster.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -38,6 +38,7 @@ from snapkit.archive.data_directory import find_data_directory
 from snapkit.archive.locations import BackupAccess, Location, is_named, list_files
 from snapkit.archive.model import BLOCK, created_milliseconds, created_time
 from snapkit.archive.other_files import foreign_encryption
+from snapkit.archive.path_shapes import series_of, shape_of
 from snapkit.archive.raft_snapshots import newest_copy
 from snapkit.archive.sniffing import HEAD, Header, bytes_needed, sniff
 from snapkit.errors import SnapshotError, SourceError, as_sentence
@@ -49,12 +50,6 @@ _SNAPSHOT_SUFFIX = re.compile(r"\.snap(shot)?(\.(gz|xz|zst|bz2|age))*$", re.IGNO
 _UNFINISHED = (
     *(".tmp", ".temp", ".part", ".partial", ".filepart"),
     *(".crdownload", ".download", ".opdownload", "_.gstmp", ".aria2"),
-)
-#: What differs between the paths of two runs of a script: numbers, except as in `host1`, and names of days and months.
-_DATE_OR_NUMBER = re.compile(
-    r"\d{4,}|(?<![a-z\d])\d+|(?<=\dt)\d+"
-    r"|(?<![a-z])(mon|tues?|wed(nes)?|thu(rs)?|fri|sat(ur)?|sun)(day)?(?![a-z])"
-    r"|(?<![a-z])(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(?![a-z])"
 )
 
 
@@ -170,18 +165,16 @@ def find_backups(
     undecided = [file for file in files if file.found_by != "name" and not is_known(file)]
     headers = read_headers(undecided)
     backups = {file.path for file in files if file.path not in headers or _is_backup(file, headers[file.path])}
-    usual = set(map(_shape, backups))
+    usual = set(map(shape_of, backups))
     for file in undecided:
-        is_likely = not usual or _shape(file.path) in usual
+        is_likely = not usual or shape_of(file.path) in usual
         if headers[file.path].is_partly_searched and is_likely:
             headers[file.path] = search_bundle(
                 file, replace(headers[file.path], is_partly_searched=False), to_the_end=True
             )
     backups |= {file.path for file in undecided if _is_backup(file, headers[file.path])}
-    shapes = {_shape(path) for path in backups if path not in headers or headers[path].kind == "nomad"}
-    backups |= {
-        file.path for file in undecided if _shape(file.path) in shapes and _may_be_failed(file, headers[file.path])
-    }
+    good = [path for path in backups if path not in headers or headers[path].kind == "nomad"]
+    backups.update(_failed_saves(undecided, headers, good))
     if not backups:
         backups = {path for path, header in headers.items() if header.kind == "opaque"}
     return Found(
@@ -255,15 +248,19 @@ def _is_backup(file: Location, header: Header) -> bool:
     return header.kind in ("text", "dump") and _SNAPSHOT_SUFFIX.search(name) is not None
 
 
-def _shape(path: str) -> str:
-    return _DATE_OR_NUMBER.sub("#", path.lower())
-
-
-def _may_be_failed(file: Location, header: Header) -> bool:
-    """Whether a file can be what a failed save left. A bundle may then have only the snapshot of Consul."""
-    if file.path.lower().endswith(_UNFINISHED):
-        return False
-    return header.kind in ("text", "dump", "other") or header.is_archive
+def _failed_saves(files: Sequence[Location], headers: Mapping[str, Header], good: Collection[str]) -> Iterator[str]:
+    """Yield the paths of the files that a failed run of the script behind the good ones may have left."""
+    shapes = set(map(shape_of, good))
+    series = set(map(series_of, good))
+    for file in files:
+        header = headers[file.path]
+        if file.path.lower().endswith(_UNFINISHED):
+            continue
+        if header.is_archive:  # On a client, the same script makes archives that never have a snapshot.
+            if series_of(file.path) in series:
+                yield file.path
+        elif header.kind in ("text", "dump", "other") and shape_of(file.path) in shapes:
+            yield file.path
 
 
 def read_headers(files: Sequence[Location]) -> dict[str, Header]:

@@ -84,7 +84,7 @@ def foreign_encryption(head: bytes) -> str:
 
 def not_a_snapshot(head: bytes) -> ArchiveError:
     """Return the error for a file that is not a snapshot."""
-    return _rejection(head, *_describe(head))
+    return _rejection(head, *describe_content(head))
 
 
 def _rejection(head: bytes, description: str, advice: str) -> ArchiveError:
@@ -122,7 +122,7 @@ def _describe_boltdb(path: Path | None) -> tuple[str, str]:
     return "a BoltDB file, such as a server's raft.db or a client's state.db", SOURCE_ADVICE
 
 
-def _describe(head: bytes) -> tuple[str, str]:
+def describe_content(head: bytes) -> tuple[str, str]:
     """Return a description of a file, and the advice."""
     if not head.strip():
         return "the file is empty", ADVICE

@@ -28,6 +28,7 @@ from typing import IO, Any, TypeAlias
 from isal import isal_zlib
 
 from snapkit.archive import age_encryption
+from snapkit.archive.bundle_members import begins_with_namesake, failed_save_error
 from snapkit.archive.model import (
     BLOCK,
     CHUNK,
@@ -146,9 +147,10 @@ def is_plain(head: bytes) -> bool:
     if len(tar) < BLOCK:  # the header begins with the member's name, which may be truncated or missing
         return any(tar.startswith(name.encode()) or name.encode().startswith(tar) for name in names)
     try:
-        return next((name for name, *_ in TarReader(iter([tar]), DEFAULT_LIMITS).members()), "") in names
+        first = next((name for name, *_ in TarReader(iter([tar]), DEFAULT_LIMITS).members()), "")
     except SnapshotError:  # the header is damaged
         return tar[_TAR_MAGIC] == b"ustar"
+    return first in names and not begins_with_namesake(tar)
 
 
 def _inflated(head: bytes) -> bytes:
@@ -379,14 +381,19 @@ def _tar(content: Spool, budget: _Budget) -> _Unwrapped:
     """Unpack a tar archive that is not in Nomad's format."""
     data = content.bytes
     chunks: Iterator[bytes | memoryview]
+    has_namesake = False
     if data[_TAR_MAGIC] == b"ustar":
         name, chunks = "a tar archive that is not gzipped", content.chunks()
     elif data[:2] == GZIP_MAGIC and _inflated(data[:BLOCK])[_TAR_MAGIC] == b"ustar":
         name, chunks = "a repacked tar archive", _gunzip(data, budget)
+        has_namesake = begins_with_namesake(_inflated(data[:BLOCK]))
     else:
         return None
     members = TarReader(chunks, budget.limits, is_bundle=True).members()
-    return _unpack(content, name, ((path, body) for path, _, body in members), budget)
+    contents = ((path, body) for path, _, body in members)
+    layer = _unpack(content, name, contents, budget, repacks=not has_namesake)
+    budget.is_large_bundle |= has_namesake and layer is not None  # so that pruning keeps it
+    return layer
 
 
 #: What zipfile raises for a damaged file. RuntimeError: it needs a password. ValueError: a name is not UTF-8.
@@ -432,16 +439,22 @@ def open_member(file: zipfile.ZipFile, member: zipfile.ZipInfo) -> Any:
 
 
 def _unpack(
-    archive: Spool, name: str, members: Iterable[tuple[str, Iterable[bytes | memoryview]]], budget: _Budget
+    archive: Spool,
+    name: str,
+    members: Iterable[tuple[str, Iterable[bytes | memoryview]]],
+    budget: _Budget,
+    *,
+    repacks: bool = True,
 ) -> _Unwrapped:
     """Return the backup that an archive contains: the newest one, or one from the unpacked files of a snapshot.
 
     An archive that mixes a snapshot's files with others is not unpacked, because a server rejects it and the purpose of
-    the others is unknown. Only macOS metadata files are ignored.
+    the others is unknown. Only macOS metadata files are ignored. Without `repacks`, no snapshot is built from files.
     """
     files: dict[str, Spool] = {}  # those of an unpacked snapshot
     backups: list[Spool] = []
     nested: list[Spool] = []  # archives and base64, which the next round unwraps
+    failed_save: ArchiveError | None = None
     has_others = has_gzip = False
     with ExitStack() as stack:
         for count, (path, content) in enumerate(members, 1):
@@ -449,7 +462,11 @@ def _unpack(
             base = path.rpartition("/")[2]
             file = stack.enter_context(archive.derive(content))
             head = file.open().read(BLOCK)  # A large member that is not a snapshot is never mapped into memory.
-            if not head or base.startswith("._") or base == ".DS_Store":  # directories are empty
+            if base.startswith("._") or base == ".DS_Store":
+                continue
+            if failed_save is None and not _is_wrapper(head):  # base64 is text too
+                failed_save = failed_save_error(base, head)
+            if not head:  # directories are empty
                 continue
             if base in (META, STATE, SUMS) and base not in files:
                 files[base] = file
@@ -467,10 +484,13 @@ def _unpack(
                 has_others = True
                 file.close()
         if STATE in files:
-            if has_others or backups or nested:
+            if has_others or backups or nested or not repacks:
                 return None
             return name, archive.derive(_as_archive(files))
         kinds = {file: _kind_of(file, budget.identity) for file in (*backups, *nested)}
+        has_only_dumps = not backups and all(_is_gzipped_dump(file, kinds[file]) for file in nested)
+        if failed_save and has_only_dumps:
+            raise failed_save
         if "nomad" in kinds.values():
             snapshots = [file for file in backups if _may_be_a_snapshot(file, kinds[file])]
             packed = [file for file in nested if kinds[file] == "nomad"]
@@ -501,6 +521,10 @@ def _may_be_a_snapshot(member: Spool, kind: str) -> bool:
         return kind in ("nomad", "opaque")
     is_empty = head.endswith(bytes(8)) and not _inflated(head)  # its CRC and size are 0
     return not is_empty
+
+
+def _is_gzipped_dump(member: Spool, kind: str) -> bool:
+    return kind in ("text", "other") and member.open().read(len(GZIP_MAGIC)) == GZIP_MAGIC
 
 
 def _kind_of(member: Spool, identity: age_encryption.Identity | None) -> str:

@@ -14,6 +14,7 @@ from typing import Any
 from typer.core import TyperArgument, TyperGroup
 
 from snapkit._internal.schema.types import BY_TABLE, table_name
+from snapkit._internal.urls import split_url
 from snapkit.errors import SnapshotError
 
 
@@ -170,7 +171,8 @@ def usage_error(error: Any) -> SnapshotError:
     if extra := re.fullmatch(r"Got unexpected extra argument\S* \((.*)\)", error.message, re.DOTALL):
         quote = "" if is_file(extra[1].split()[0]) else " Quote arguments that contain spaces."
         advice = f"Usage: `{usage}`.{quote} {help_}the options."
-        return SnapshotError(f"Unexpected argument {extra[1]!r:.200}.", advice=advice)
+        words = [split_url(word).shown if "://" in word else word for word in extra[1].split(" ")]
+        return SnapshotError(f"Unexpected argument {' '.join(words)!r:.200}.", advice=advice)
     if name := getattr(error, "option_name", ""):
         advice = _advice_on_option(error, name, usage) or f"{help_}all options."
         return SnapshotError(error.message.replace("'", ""), advice=advice)

@@ -5,6 +5,7 @@ import pytest
 from snapkit._internal.progress import title_of
 from snapkit.archive.storage import describe, storage_errors
 from snapkit.errors import SourceError
+from tests.cli import run
 
 PASSWORDS = [
     *(f"Zq8{middle}w0rd" for middle in ("?", "#", "/", "[", "@", "?a=", "@a?", "/a?", "??", "@a/b?")),
@@ -39,3 +40,8 @@ def test_an_error_keeps_its_reason_but_not_the_decoded_password() -> None:
     with pytest.raises(SourceError) as raised, storage_errors("opened", "ftp://ops:Zq8%2Fw0rd@127.0.0.1:1/a.snap"):
         raise OSError("Login with Zq8/w0rd failed")
     assert "Login with … failed" in str(raised.value)
+
+
+def test_an_unexpected_argument_is_quoted_without_its_login() -> None:
+    ran = run("save", "a.snap", "http://ops:Zq8@127.0.0.1:1")
+    assert (ran.status, "Unexpected argument 'http://127.0.0.1:1'" in ran.err) == (2, True)

@@ -1,6 +1,8 @@
 """Bundles and failed saves, as backup scripts leave them."""
 
+import base64
 import gzip
+import hashlib
 import io
 import random
 import tarfile
@@ -15,7 +17,8 @@ from snapkit.archive import bundle_search
 from snapkit.archive.backup_search import find_backups
 from snapkit.archive.checksums import checksum_errors
 from snapkit.archive.locations import BackupAccess
-from snapkit.errors import LimitError, SourceError
+from snapkit.archive.path_shapes import series_of
+from snapkit.errors import ArchiveError, LimitError, SourceError
 from tests.archive.test_backup_search import CONSUL, PACKINGS, day
 from tests.cli import run
 from tests.investigate.fleet.series import START, written
@@ -27,6 +30,8 @@ OTHERS = {
     "Consul": {"consul.snap": forge.archive(b"\x81\xa9LastIndex\x05" + NOISE)},
     "dumps": {"db.sql.gz": gzip.compress(NOISE), "failed.sql.gz": gzip.compress(b"")},
     "jobs": {f"jobs/{number}.json": b"{}" for number in range(200)},
+    "checksums": {"SHA256SUMS": f"{hashlib.sha256().hexdigest()}  state\n".encode()},
+    "metadata": {"meta.json": b'{"host": "oak-1", "version": "1.11.3"}'},
 }
 
 
@@ -120,8 +125,81 @@ def test_a_failed_save_counts_and_its_neighbours_do_not(content, tmp_path):
 
 
 @pytest.mark.parametrize(
+    ("first", "second", "is_same"),
+    [
+        ("nomad-2026-11-02_02h00m01.tgz", "nomad-2026-11-03_02h05m02.tgz", True),
+        ("nomad-31-October-2026.tgz", "nomad-01-November-2026.tgz", True),
+        ("nomad-Nov-02-2026.tgz", "nomad-Nov-03-2026.tgz", True),
+        ("nomad-02-11-2026.tgz", "nomad-03-11-2026.tgz", True),
+        ("nomad.tgz.1", "nomad.tgz", True),
+        ("nomad-20261102-b07e44aa.tgz", "nomad-20261103-9c1f0e7b.tgz", True),
+        ("2026/0b2689c2-8bd5-fade-503a-7c9d47f99d02.tgz", "2026/f2e37b96-abcd-123f-b144-3a670c37b705.tgz", True),
+        ("stack-1.tgz", "stack-2.tgz", True),
+        ("daily.0/stack.tgz", "daily.1/stack.tgz", True),
+        ("node-1/latest.tgz", "node-4/latest.tgz", False),
+        ("node-1-2026-11-02.tgz", "node-4-2026-11-02.tgz", False),
+        ("20261102/node_1.tgz", "20261102/node_4.tgz", False),
+        ("nomad-20261102.tgz", "consul-20261102.tgz", False),
+    ],
+)
+def test_two_runs_of_a_script_on_one_host_are_one_series(first, second, is_same):
+    assert (series_of(f"/backups/{first}") == series_of(f"/backups/{second}")) == is_same
+
+
+def test_the_archives_of_a_client_are_no_failed_saves(tmp_path):
+    settings = {"nomad.hcl": b"client {}"}
+    written(tmp_path / "node-1", "backup-20261101.tgz", bundle(settings | {"nomad.snap": day(1)}))
+    written(tmp_path / "node-4", "backup-20261101.tgz", bundle(settings))
+    assert run("fleet", "check", tmp_path).status == 0
+    written(tmp_path / "node-1", "backup-20261102.tgz", bundle(settings))
+    assert run("verify", tmp_path).status == 1
+
+
+@pytest.mark.parametrize("path", ["2026-11-0{}/nomad.tgz", "2026/11/0{}/nomad.snap"])
+def test_a_failed_night_in_its_own_directory_belongs_to_the_cluster(path, tmp_path):
+    folder = tmp_path / "prod"
+    for number in range(1, 6):
+        file = folder / path.format(number)
+        written(file.parent, file.name, b"Permission denied" if number == 2 else day(number))
+    check = ["fleet", "check", folder, "--store", tmp_path / "store", "--only-new", "--keep", "last=2", "--prune"]
+    check += ["--now", (START + timedelta(days=5, hours=1)).isoformat()]
+    assert [run(*check).status for _ in range(2)] == [1, 0]
+    assert (folder / path.format(2)).exists()
+
+
+@pytest.mark.parametrize(("directory", "is_apart"), [("{}", True), ("cluster-{}", True), ("2026-11-0{}", False)])
+def test_beside_one_backup_only_a_date_joins_a_failed_save_to_its_cluster(directory, is_apart, tmp_path):
+    written(tmp_path / directory.format(1), "nomad.snap", b"")
+    written(tmp_path / directory.format(2), "nomad.snap", day(2))
+    assert ("There is no good backup" in run("fleet", "check", tmp_path).out) == is_apart
+
+
+@pytest.mark.parametrize("form", ["plain", "gzip", "zip"])
+@pytest.mark.parametrize(("content", "cause"), [(b"", "empty"), (b"<html>502 Bad Gateway</html>", "HTML")])
+def test_the_error_names_the_failed_save_in_a_bundle(content, cause, form):
+    members = {"consul.snap": CONSUL, "db.sql.gz": gzip.compress(NOISE), "nomad.snap": content}
+    with pytest.raises(ArchiveError, match=f"member 'nomad.snap' is not a Nomad snapshot .*{cause}"):
+        snapkit.open(bundle(members, form))
+    for retry in (day(1), base64.b64encode(PACKINGS["xz"](day(1)))):
+        with snapkit.open(bundle({"nomad.snap": content, "retry.snap": retry}, form)) as snapshot:
+            assert snapshot.meta.index == 101
+
+
+def test_a_snapshot_with_unusual_metadata_is_no_bundle():
+    with tarfile.open(fileobj=io.BytesIO(day(1))) as tar:
+        members = {member.name: tar.extractfile(member).read() for member in tar}
+    report = snapkit.verify(bundle(members | {"meta.json": b'{"date": "today"}'}))
+    checks = {finding.check for finding in report.finding_list}
+    assert not report.ok
+    assert not checks & {"archive.wrapped", "archive.bundle", "archive.limit"}
+
+
+@pytest.mark.parametrize(
     ("others", "suffix", "pattern"),
-    [("Consul", "tgz", ""), ("Consul", "snap", ""), ("dumps", "tgz", "*"), ("jobs", "tgz", "*")],
+    [
+        *(("Consul", "tgz", ""), ("Consul", "snap", "")),
+        *((others, "tgz", "*") for others in ("dumps", "jobs", "checksums", "metadata")),
+    ],
 )
 def test_pruning_keeps_bundles_and_what_they_would_displace(others, suffix, pattern, tmp_path):
     folder = tmp_path / "prod"

@@ -21,7 +21,9 @@ Verdict: TypeAlias = Literal["ok", "damaged", "unread"]
 VERDICTS: tuple[Verdict, ...] = ("ok", "damaged", "unread")
 _REJUDGED = ("archive.wrapped", "archive.not-a-snapshot", "state.duplicate")
 _BEFORE_BUNDLES = tuple(f"0.{minor}." for minor in range(10))  # the releases that called some good bundles damaged
-_OF_BUNDLES = frozenset(["archive.wrapped", "archive.limit", "archive.truncated", "archive.gzip"])
+_OF_BUNDLES = frozenset(
+    ["archive.wrapped", "archive.limit", "archive.truncated", "archive.gzip", "archive.member-unexpected"]
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from itertools import pairwise
 
 from snapkit._internal.display.text import listed
 from snapkit.archive.copy_marks import without_copies
+from snapkit.archive.path_shapes import has_date, series_of
 from snapkit.errors import SnapshotError
 from snapkit.investigate.fleet.backup import Backup, by_time
 from snapkit.investigate.fleet.cluster_backups import Cluster
@@ -103,15 +104,40 @@ def usually_sharing(backups: Collection[Backup]) -> set[str]:
 
 
 def cluster_names(backups: Collection[Backup], names: Mapping[str, str], now: datetime | None = None) -> dict[str, str]:
-    """Return the name of the cluster of each backup, by path. A damaged file belongs to the owner of its directory."""
+    """Return the name of the cluster of each backup, by path.
+
+    A damaged file belongs to the owner of its directory, or else to the cluster that has a directory for each date.
+    """
     originals = without_copies(backups)
     owners = _homes_and_owners(backups)[1] | _homes_and_owners(originals)[1]
     by_id = names_by_id(backups, names) | names_by_id(originals, names)
+    ownerless = [backup for backup in backups if not backup.cluster_id and backup.folder not in owners]
+    by_series = _owners_by_series(ownerless, originals)
     by_path = {}
     for backup in backups:
-        cluster_id = backup.cluster_id or owners.get(backup.folder)
+        cluster_id = backup.cluster_id or owners.get(backup.folder) or by_series.get(backup.path)
         by_path[backup.path] = by_id[cluster_id] if cluster_id else _directory_name([backup.folder])
     return by_path | _names_of_clones(backups, clones_of(originals, now), by_path, names)
+
+
+def _owners_by_series(files: Collection[Backup], backups: Iterable[Backup]) -> dict[str, str]:
+    """Return a ClusterID for each file whose path differs only in its date from those of a cluster's backups, by path.
+
+    Directories without a date, such as `1/` and `2/`, may belong to two clusters. They count only if the cluster has
+    backups in several of them.
+    """
+    if not files:
+        return {}
+    places = {(series_of(backup.path), backup.cluster_id, backup.folder) for backup in backups if backup.cluster_id}
+    directory_counts: dict[tuple[str, ...], Counter[str]] = defaultdict(Counter)
+    for series, cluster_id, _ in sorted(places):
+        directory_counts[series][cluster_id] += 1
+    owners = {}
+    for file in files:
+        for cluster_id, count in directory_counts[series_of(file.path)].most_common(1):
+            if count > 1 or has_date(file.folder):
+                owners[file.path] = cluster_id
+    return owners
 
 
 def clones_of(backups: Collection[Backup], now: datetime | None = None) -> Clones:
