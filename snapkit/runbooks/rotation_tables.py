@@ -49,7 +49,7 @@ def tables(rows: Sequence[RotationRow], baseline: str) -> Iterator[Table]:
         newest_first = sorted(group, key=attrgetter("when"), reverse=True)
         if rotation_step == "review":
             columns = ("Name", "Description", "Change", "Time (UTC)")
-            yield Table(f"{title} to review{baseline}", columns, list(_review_cells(newest_first)))
+            yield Table(f"{title} to review{baseline}", columns, list(_review_cells(newest_first, baseline)))
         elif kind == "token":
             cells = [(row.name, row.what, row.when) for row in newest_first]
             yield Table(title, ("Name", "Description", "Created (UTC)"), cells)
@@ -59,14 +59,15 @@ def tables(rows: Sequence[RotationRow], baseline: str) -> Iterator[Table]:
             )
 
 
-def _review_cells(newest_first: Sequence[RotationRow]) -> Iterator[tuple[str, ...]]:
+def _review_cells(newest_first: Sequence[RotationRow], baseline: str) -> Iterator[tuple[str, ...]]:
     """Yield a row for each object. Tokens with the same name and grants, such as repeated logins, share one."""
+    creation = "new" if baseline else "was created"  # A page would show `created` alone in green.
     alike: dict[tuple[str, ...], list[RotationRow]] = {}
     for row in newest_first:
         alike.setdefault((row.label if row.kind == "token" else row.name, row.what, row.why), []).append(row)
     for newest, *others in alike.values():
         name = f"{newest.label} ({len(others) + 1:,} tokens)" if others else newest.name
-        change = "new" if newest.why == Verb.CREATED.value else newest.why  # A page shows `created` in green.
+        change = creation if newest.why == Verb.CREATED.value else newest.why
         yield name, newest.what, change, newest.when
 
 
@@ -74,7 +75,7 @@ def before_lock_out(review: Sequence[RotationRow], others: Sequence[RotationRow]
     """Yield the changed objects. All else is folded, because nothing is rotated before the lock-out."""
     yield from tables([row for row in review if row.when], baseline)
     unchanged = [(row.kind, row.name, row.what) for row in review if not row.when]
-    yield Table("Ways in without a change", ("Kind", "Name", "Description"), unchanged, collapsed=True)
+    yield Table("Other ways in, with no change seen", ("Kind", "Name", "Description"), unchanged, collapsed=True)
     for _, group in groupby(others, key=attrgetter("step", "kind", "how")):
         alike = list(group)
         for table in tables(alike, baseline):

@@ -17,12 +17,10 @@ from itertools import combinations, product
 from typing import TypeAlias
 
 from snapkit._internal.frozen_states import Save, outdated_paths
+from snapkit.archive.path_shapes import CALENDAR_NAME
 
 #: Days, months, and the parts of a UUID that happen to have no digit.
-_NUMBERING = re.compile(
-    r"[a-f]{4,}|(mon|tues?|wed(nes)?|thu(rs)?|fri|sat(ur)?|sun)(day)?|jan(uary)?|feb(ruary)?|mar(ch)?|apr(il)?|may|june?|july?"
-    r"|aug(ust)?|sep(tember)?|oct(ober)?|nov(ember)?|dec(ember)?"
-)
+_NUMBERING = re.compile(rf"[a-f]{{4,}}|{CALENDAR_NAME}")
 _PERIOD = re.compile(r"\d{1,3}[-_ ]?([hdwmy]|(hour|day|week|month|year)s?)")  # directories such as `1h` and `30-days`
 _TOKEN = re.compile(r"\d+[-_ ](?:hour|day|week|month|year)s\b|[^\W_]+")
 

@@ -84,7 +84,10 @@ def differences_part(rows: Sequence[ListedDifference], accepted: Collection[str]
     columns = ("Difference", "Reason", "By", "When (UTC)")
     accepted_table = Table("Accepted", columns, list(map(_difference_cells, settled)), collapsed=True)
     if not unsettled:
-        return Part(f"None is left. You have accepted {len(settled):,}.", (), [accepted_table])
+        state = "No difference from the baseline was found."
+        if settled:
+            state = f"You have accepted each difference from the baseline ({len(settled):,})."
+        return Part(state, (), [accepted_table])
     undo_title = "How to undo a difference. With a clean baseline, recover's warning about the lock-out does not apply"
     undo_rows = [(f"`{row.difference.id}`", row.how_to_undo) for row in unsettled]
     details: list[Detail] = [
@@ -122,7 +125,7 @@ def allocations_part(old: Sequence[OldAllocations], release: tuple[int, ...], *,
         tasks.append(f"{verb} {counted(len(jobs), 'job')} with old allocations: {listed(jobs, MAX_NAMES)}.")
     for each in old:
         if each.is_blocked:
-            tasks.append(f"Mend or stop the job {each.name}, which would not start again: {each.obstacle}.")
+            tasks.append(f"Repair or stop the job {each.name}, which would not start again: {each.obstacle}.")
     if jobs := [each.name for each in old if not each.can_reschedule and not each.is_blocked]:
         tasks.append(f"Wait for the end of the old allocations of {listed(jobs, MAX_NAMES)}.")
     rows = [(each.name, each.type, len(each.running) + len(each.ending), each.next_step) for each in old]
@@ -142,7 +145,7 @@ def allocations_part(old: Sequence[OldAllocations], release: tuple[int, ...], *,
 def health_part(ran: int, down: Sequence[DownJob], accepted: Collection[str]) -> Part:
     """Check that the jobs that ran at the lock-out still do."""
     if not down:
-        return Part(f"No job is down, of {ran:,} that ran at the lock-out.")
+        return Part(f"No job that ran at the lock-out is down ({ran:,} checked).")
     state = f"Down since the lock-out: {listed([job.name for job in down], MAX_NAMES)}."
     unaccepted = [job for job in down if job.id not in accepted]
     if not unaccepted:

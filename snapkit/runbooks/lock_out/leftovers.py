@@ -48,7 +48,7 @@ class OldAllocations(NamedTuple):
         if self.can_reschedule:
             return "reschedule"
         if self.is_blocked:
-            return f"Do NOT reschedule. The job would not start again: {self.obstacle}. Mend that, or stop the job."
+            return f"Do NOT reschedule. The job would not start again: {self.obstacle}. Fix that, or stop the job."
         return "let it finish" if self.running else "wait for its node to report the end"
 
     def commands(self, release: tuple[int, ...]) -> list[str]:

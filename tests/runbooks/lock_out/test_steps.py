@@ -138,6 +138,17 @@ def test_the_shell_for_the_commands_gets_the_tls_settings_but_no_password(run, m
     assert "ops:password" not in check
 
 
+@pytest.mark.parametrize("has_baseline", [True, False])
+def test_a_token_is_called_new_only_in_comparison_with_a_baseline(cluster, has_baseline):
+    new_secret(Client(cluster.address, token=cluster.token), "planted")
+    run = snapkit.LostToken(address=cluster.address, work="work", baseline=THURSDAY if has_baseline else "")
+    run.regain_access()
+    rows = rows_of(run.list_secrets("management"), "Tokens to review")
+    called_new = [name.split()[0] for name, _, change, _ in rows if change == "new"]
+    assert any(name.startswith("planted") for name, *_ in rows)
+    assert called_new == (["planted"] if has_baseline else [])
+
+
 def test_the_check_passes_only_when_nothing_is_left(run, monkeypatch):
     def unsettled(*arguments):
         return [name for name, *_ in rows_of(run.check_lock_out(*arguments), "Not accounted for")]
