@@ -155,7 +155,8 @@ def how_to_install(*packages: str, extra: str = "") -> str:
     command = f"`pip install {' '.join(packages)}`"
     if extra := extra or EXTRAS.get(packages[0], ""):
         return f"Reinstall snapkit with the extra [{extra}], or run {command}"
-    return f"Install it: {command}"
+    uv_options = " ".join(f"--with {package}" for package in packages)
+    return f"Run {command}. If you installed snapkit with `uv tool install`, repeat that command with `{uv_options}`"
 
 
 @contextmanager
