@@ -6,7 +6,6 @@ cluster. If some overlap, there are several clusters, and the paths of the files
 
 from __future__ import annotations
 
-import os
 import re
 from bisect import bisect_right
 from collections import Counter, defaultdict
@@ -17,6 +16,7 @@ from itertools import combinations, product
 from typing import TypeAlias
 
 from snapkit._internal.frozen_states import Save, outdated_paths
+from snapkit._internal.prefixes import common_prefix
 from snapkit.archive.path_shapes import CALENDAR_NAME
 
 #: Days, months, and the parts of a UUID that happen to have no digit.
@@ -169,7 +169,7 @@ def _precedes(earlier: Generation, later: Generation) -> bool:
 
 def _by_word(group: Sequence[Generation]) -> list[list[Generation]]:
     """Split generations by the first word in which their paths differ, as `prod/` and `standby/`. Empty: none does."""
-    common = len(os.path.commonprefix([generation.words for generation in group]))  # noqa: RUF071 - words
+    common = len(common_prefix([generation.words for generation in group]))
     parts = _grouped((generation.words[common : common + 1], generation) for generation in group)
     return parts if len(parts) > 1 else []
 
@@ -177,7 +177,7 @@ def _by_word(group: Sequence[Generation]) -> list[list[Generation]]:
 def _by_numbered_name(group: Sequence[Generation]) -> list[list[Generation]]:
     """Split generations by names such as `dc-1/` or `dc1-DATE.snap`. Empty unless each part is exactly one cluster."""
     paths = [moment.path for generation in group for moment in generation.moments]
-    start = os.path.commonprefix(paths).rfind("/") + 1  # noqa: RUF071 - it is cut at a slash
+    start = common_prefix(paths).rfind("/") + 1
     labelled = []
     for generation in group:
         labels = {_first_name(moment.path[start:]) for moment in generation.moments}

@@ -9,10 +9,10 @@ import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from os.path import commonprefix
 from typing import Any
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.prefixes import common_prefix
 from snapkit._internal.schema.codec import (
     Mask,
     decompress_payload,
@@ -203,7 +203,7 @@ def describe_change(change: FieldChange, mask: Mask) -> str:
 
 def _around_first_difference(was: str, now: str) -> Iterator[str]:
     """Truncate two strings to a range that includes their first difference."""
-    common = len(commonprefix([was, now]))  # noqa: RUF071
+    common = len(common_prefix([was, now]))
     start = common - MAX_LENGTH // 4 if common > MAX_LENGTH * 3 // 4 and max(len(was), len(now)) > MAX_LENGTH else 0
     for text in (was, now):
         yield shorten_to_range(text, start, start + MAX_LENGTH)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from os.path import commonprefix
 from typing import NamedTuple
 
 from snapkit._internal.display.text import counted
+from snapkit._internal.prefixes import common_prefix
 from snapkit._internal.shortening import shorten_to_range
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.investigate.charts.node_groups import MAX_NODES, group_nodes
@@ -49,7 +49,7 @@ def distinguishing_parts(names: Sequence[str], limit: int) -> list[str]:
         hosts = list(names)
     if len(hosts) < 2 or max(map(len, hosts)) <= limit:
         return hosts
-    shared, _, _ = commonprefix(hosts).rpartition("-")  # noqa: RUF071 (these are no paths)
+    shared, _, _ = common_prefix(hosts).rpartition("-")
     if not shared:
         return hosts
     return [shorten_to_range(host, start=len(shared) + 1) for host in hosts]

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from os.path import commonprefix
 
+from snapkit._internal.prefixes import common_prefix
 from snapkit.analysis.actions import resembles
 
 #: A number, a flag or a level: values that users experiment with.
@@ -56,7 +56,7 @@ def is_typo(known: str, name: str) -> bool:
     """Whether a name differs from a known one by one character, by two swapped ones, or by letters that look alike."""
     for letters, lookalike in (("rn", "m"), ("vv", "w"), ("1", "l"), ("0", "o")):
         known, name = known.replace(letters, lookalike), name.replace(letters, lookalike)
-    start = len(commonprefix([known, name]))  # noqa: RUF071
+    start = len(common_prefix([known, name]))
     known, name = known[start:], name[start:]
     is_swap = known[:2] == name[1::-1] and known[2:] == name[2:]
     return is_swap or known[1:] in (name, name[1:]) or known == name[1:]
