@@ -28,6 +28,18 @@ def listed(names: Sequence[str], most: int) -> str:
     return text
 
 
+def joined(names: Sequence[str], conjunction: str = "and") -> str:
+    """Return all names as a list in a sentence: `web, db and cache`."""
+    if len(names) < 2:
+        return "".join(names)
+    return f"{', '.join(names[:-1])} {conjunction} {names[-1]}"
+
+
+def capitalized(text: str) -> str:
+    """Return a text with a capital first letter. Unlike `str.capitalize()`, this keeps the case of the others."""
+    return text[:1].upper() + text[1:]
+
+
 def numbered(noun: str, numbers: Sequence[int], most: int = 6) -> str:
     """Return `finding 3`, `findings 3, 5 and 8`, or the first numbers and how many more there are."""
     *others, last = map(str, numbers)
