@@ -28,8 +28,9 @@ MOVED = {
     # modules
     "snapkit.analysis.health.claims": "snapkit.analysis.health.csi_claims",
     "snapkit.analysis.health.equipment": "snapkit.analysis.health.node_requirements",
+    "snapkit.analysis.health.evidence": "snapkit.analysis.health.cluster_state",
     "snapkit.analysis.health.implicit": "snapkit.analysis.health.implicit_constraints",
-    "snapkit.analysis.health.record_index": "snapkit.analysis.health.evidence",
+    "snapkit.analysis.health.record_index": "snapkit.analysis.health.cluster_state",
     "snapkit.analysis.health.rollout": "snapkit.analysis.health.deployments",
     "snapkit.analysis.health.schedule": "snapkit.analysis.health.periodic_jobs",
     "snapkit.analysis.health.slots": "snapkit.analysis.health.desired_allocations",
@@ -114,6 +115,7 @@ MOVED = {
     "snapkit.restore.run_context": "snapkit.restore.state.run_context",
     "snapkit.restore.saved_data": "snapkit.restore.sticky.saved_data",
     "snapkit.restore.screen_lines": "snapkit.restore.screens.lines",
+    "snapkit.restore.state.replacement": "snapkit.restore.state.session",
     "snapkit.restore.wording": "snapkit.restore.messages",
     "snapkit.server.days": "snapkit.emulator.served_states",
     "snapkit.snapshot.comparisons": "snapkit.snapshot.condition_operators",

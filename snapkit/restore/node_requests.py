@@ -5,8 +5,9 @@ from __future__ import annotations
 import copy
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
+from snapkit._compat.modules import with_moved_names
 from snapkit._internal.progress import phase
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ServerError
@@ -17,7 +18,7 @@ MAX_CONCURRENT = 32  # clients that are asked at the same time. A server accepts
 T = TypeVar("T")
 
 
-def impatient(client: Client) -> Client:
+def with_short_timeout(client: Client) -> Client:
     """Return a copy that waits only briefly for a response, as a request to a Nomad client should."""
     copied = copy.copy(client)
     copied.timeout = client.timeout or CLIENT_TIMEOUT
@@ -47,3 +48,7 @@ def is_forgotten(error: ServerError) -> bool:
 def is_missing(error: ServerError) -> bool:
     """Whether the allocation lacks the file."""
     return "no such file or directory" in error.body
+
+
+if not TYPE_CHECKING:  # mypy would accept any name
+    __getattr__ = with_moved_names(__name__)

@@ -1,7 +1,7 @@
 """The steps of a restore and of a rollback, in their order.
 
 `carry_out()` calls them all, for the command, `apply_restore()`, the wizard and a rollback. A runbook calls them one
-cell at a time. Each step takes the `Replacement`, which has the cluster, the journal, the options and both states.
+cell at a time. Each step takes the `RestoreSession`, which has the cluster, the journal, the options and both states.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ from snapkit.restore.clients.restarted_agents import ended_by_restarts, wait_for
 from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
 from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.journal import Status
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.outcome.next_steps import next_steps
 from snapkit.restore.outcome.restart_offer import (
@@ -46,9 +47,9 @@ from snapkit.restore.screens.outcome_screen import outcome_screen
 from snapkit.restore.screens.plan_screen import has_unknown_clients
 from snapkit.restore.screens.step_list import StepList
 from snapkit.restore.state import client_status, planned_restore, raised_index, rollback
-from snapkit.restore.state.after_restore import BLOCKED, Checked, blocked_findings, has_leader
+from snapkit.restore.state.after_restore import BLOCKED, CheckResult, blocked_findings, has_leader
 from snapkit.restore.state.removed_allocations import RemovedAllocations
-from snapkit.restore.state.replacement import NextStep, Replacement
+from snapkit.restore.state.session import NextStep, RestoreSession
 from snapkit.restore.state.state_check import compare_named_servers, compare_state, journal_details
 from snapkit.restore.state.undone_lock_out import undone_lock_out
 from snapkit.restore.sticky.save_check import require_no_move
@@ -57,89 +58,89 @@ from snapkit.restore.sticky.tracking import check_disks, prepare_hand_over, reti
 from snapkit.snapshot import Snapshot
 
 
-def carry_out(replacement: Replacement, confirm: str | None = None) -> Outcome:
+def carry_out(session: RestoreSession, confirm: str | None = None) -> Outcome:
     """Confirm the plan, save, upload, check the state, wake the clients, repair the jobs, and check the goal.
 
     An interrupted restore continues where its journal ends. A finished one is only looked at, unless an option asks
     for more. `confirm` confirms a rollback.
     """
-    run = replacement.run
-    dialog = replacement.dialog
+    run = session.run
+    dialog = session.dialog
     named = run.options.named_jobs
-    require_known_jobs(replacement.sent, named)
+    require_known_jobs(session.sent, named)
     if run.plan.has_new_servers:
         dialog.offers_restart = False
 
-    if replace_state(replacement, confirm) == "nothing":
+    if replace_state(session, confirm) == "nothing":
         return run.outcome()
-    is_unfinished = run.journal.entries[-1].step != "end"
+    is_unfinished = run.journal.entries[-1].step != JournalStep.END
     raises_index = run.options.raise_index
-    awaits_data = is_first_outcome(replacement) and not raises_index
+    awaits_data = is_first_outcome(session) and not raises_index
     # A person gets what the plan's printed command does: the system jobs return with the restart of each agent.
     is_repair_implied = dialog.was_prompted and awaits_data and has_unknown_clients(run.plan)
     restart = run.options.restart_lost or is_repair_implied
-    with after_upload(replacement):
+    with after_upload(session):
         if restart:
-            wait_for_restarts(replacement)
-        checked = check_state(replacement)
+            wait_for_restarts(session)
+        checked = check_state(session)
         dialog.passed("checked", "it is correct" if checked.report.state_ok else "it has ERRORS")
-        needs_probe = is_unfinished or has_jobs_to_offer(replacement, checked)
+        needs_probe = is_unfinished or has_jobs_to_offer(session, checked)
         # New servers are probed only on request: without a raised index, scripts restart the clients next.
         if restart or raises_index or (needs_probe and not run.plan.has_new_servers):
-            checked = wake_clients(replacement, checked)
+            checked = wake_clients(session, checked)
         if restart:
-            checked = repair_jobs(replacement, checked, named, awaits_data=awaits_data)
-            checked = repair_slow_jobs(replacement, checked, awaits_data=awaits_data)
+            checked = repair_jobs(session, checked, named, awaits_data=awaits_data)
+            checked = repair_slow_jobs(session, checked, awaits_data=awaits_data)
         elif dialog.offers_restart:
-            checked = offer_repair(replacement, checked)
-        checked = check_goal(replacement, checked)
-        return finish(replacement, checked)
+            checked = offer_repair(session, checked)
+        checked = check_goal(session, checked)
+        return finish(session, checked)
 
 
-def is_first_outcome(replacement: Replacement) -> bool:
+def is_first_outcome(session: RestoreSession) -> bool:
     """Whether new servers have the backup, and the operator has not yet been told to put the sticky data back."""
-    return replacement.has_new_servers and not replacement.done_since_upload("end")
+    return session.has_new_servers and not session.done_since_upload(JournalStep.END)
 
 
 @contextmanager
-def after_upload(replacement: Replacement) -> Iterator[None]:
+def after_upload(session: RestoreSession) -> Iterator[None]:
     """Have each error of the block say that the state was replaced, and name the journal."""
     try:
         yield
     except ConfirmationError:  # The operator has declined a write, so nothing has failed.
         raise
     except SnapshotError as error:
-        journal = replacement.run.journal.path
+        journal = session.run.journal.path
         # The error keeps its class and its attributes, which callers may test.
         error.message = f"The state of the cluster was replaced, but a later step failed. {as_sentence(error.message)}"
         error.advice = f"{as_sentence(error.advice)} The journal is {journal}. {remedy('go_on')}".strip()
         raise
 
 
-def replace_state(replacement: Replacement, confirm: str | None = None) -> NextStep:
+def replace_state(session: RestoreSession, confirm: str | None = None) -> NextStep:
     """Confirm that the plan still holds, save the current state, and upload, unless the journal shows that as done."""
-    if replacement.is_rollback:
-        step = rollback.next_step(replacement) if replacement.run.wants_rollback else "check"
+    if session.is_rollback:
+        step = rollback.next_step(session) if session.run.wants_rollback else "check"
     else:
-        step = planned_restore.next_step(replacement)
+        step = planned_restore.next_step(session)
     if step != "upload":
         return step
-    if replacement.is_rollback:
-        saved = rollback.confirm_and_save(replacement, confirm)
+    if session.is_rollback:
+        saved = rollback.confirm_and_save(session, confirm)
     else:
-        saved = planned_restore.confirm_plan_and_save(replacement)
-    replacement.dialog.passed("saved", replacement.saved.path if replacement.saved.details else "")
-    replacement.send(saved, last_check=partial(require_no_move, replacement))
-    replacement.dialog.passed("uploaded", "if interrupted, continue with --resume")
+        saved = planned_restore.confirm_plan_and_save(session)
+    session.dialog.passed("saved", session.saved.path if session.saved.details else "")
+    session.send(saved, last_check=partial(require_no_move, session))
+    session.dialog.passed("uploaded", "if interrupted, continue with --resume")
     return "check"
 
 
-def wait_for_restarts(replacement: Replacement) -> None:
+def wait_for_restarts(session: RestoreSession) -> None:
     """Give the agents that an earlier outcome has named the time to report or to start their allocations."""
-    run = replacement.run
+    run = session.run
     ending: set[str] = set()
     starting: set[str] = set()
-    for end in replacement.done_since_upload("end"):
+    for end in session.done_since_upload(JournalStep.END):
         ending.update(end.details.get("ended_by_restarts", ()))
         starting.update(end.details.get("started_by_restarts", ()))
     with suppress(ClusterError):  # The check reports a cluster that does not respond.
@@ -149,32 +150,32 @@ def wait_for_restarts(replacement: Replacement) -> None:
             wait_for_starts(run.find_client(), starting, run.timeout)
 
 
-def check_state(replacement: Replacement) -> Checked:
+def check_state(session: RestoreSession) -> CheckResult:
     """Tidy up after a killed process, and compare the cluster with the snapshot that was sent."""
-    run = replacement.run
+    run = session.run
     with suppress(ClusterError):  # The comparison reports a cluster that does not respond.
         client = run.find_client()
         restore_eligibility(client, run.journal)
         client_probe.settle_probe(client, run.journal)
         raised_index.settle_raise(client, run.journal)
-    return compare_state(replacement)
+    return compare_state(session)
 
 
 def wake_clients(
-    replacement: Replacement,
-    checked: Checked,
+    session: RestoreSession,
+    checked: CheckResult,
     confirm_raise: Callable[[Sequence[Probed]], bool] | None = None,
     connect_timeout: float = 0,
-) -> Checked:
+) -> CheckResult:
     """Probe each client, so that it acts on the restored state. If one ignores new servers, raise the Raft index.
 
     Args:
-        replacement: The restore.
+        session: The restore.
         checked: The result of `check_state()`.
         confirm_raise: Decides on the raise, given the clients that need it. Default: the option `raise_index`.
         connect_timeout: Seconds to wait for clients that do not respond. `check_state()` has waited for new ones.
     """
-    run = replacement.run
+    run = session.run
     if not _has_expected_state(checked):
         return checked
     findings: list[Finding] = []
@@ -182,86 +183,86 @@ def wake_clients(
         probes = client_probe.probe_clients(run.find_client(), run.journal, run.timeout, connect_timeout)
         ignoring = client_status.ignoring(probes)
         if ignoring and (confirm_raise(ignoring) if confirm_raise else run.options.raise_index):
-            findings = _raise_index(replacement)
+            findings = _raise_index(session)
             if not findings:
-                checked = compare_state(replacement)
+                checked = compare_state(session)
                 probes = client_probe.probe_clients(run.find_client(), run.journal, run.timeout, run.timeout)
     except ClusterError as error:
         return checked.with_findings(
             [CHECKS[client_status.NOT_PROBED].finding("the clients", f"The probe failed. {error}")]
         )
-    findings += client_status.client_findings(replacement, probes)
+    findings += client_status.client_findings(session, probes)
     return replace(checked, probes=probes).with_findings(findings, instead_of=client_status.CLIENT_CHECKS)
 
 
-def _raise_index(replacement: Replacement) -> list[Finding]:
+def _raise_index(session: RestoreSession) -> list[Finding]:
     """Restore the backup once more with a higher index. Return a finding if that is refused or fails."""
-    run = replacement.run
+    run = session.run
     reason = raised_index.refusal(run.plan, run.journal)
-    if replacement.is_rollback:
+    if session.is_rollback:
         reason = "The index is never raised after a rollback."
     if reason:
         return [CHECKS[client_status.NOT_RAISED].finding("Raft", reason)]
     try:
-        raised_index.raise_index(replacement)
+        raised_index.raise_index(session)
     except SnapshotError as error:
         return [CHECKS[client_status.NOT_RAISED].finding("Raft", error.message, error.advice)]
     has_leader(run.find_client(), time.monotonic() + run.timeout)
     return []
 
 
-def offer_repair(replacement: Replacement, checked: Checked) -> Checked:
+def offer_repair(session: RestoreSession, checked: CheckResult) -> CheckResult:
     """Wait for the newer tasks of the jobs that are safe to restart, and restart those that the operator accepts.
 
     Jobs that outlast the usual wait get a later question, so that they don't keep the others down.
     """
-    dialog = replacement.dialog
-    if not _has_expected_state(checked) or not may_offer(replacement, checked):
+    dialog = session.dialog
+    if not _has_expected_state(checked) or not may_offer(session, checked):
         dialog.passed("stopped", "")
         return checked
-    workloads = _last_check(replacement, checked)
-    dead = safe_to_restart(replacement, workloads)
+    workloads = _last_check(session, checked)
+    dead = safe_to_restart(session, workloads)
     if not dead:
         dialog.passed("stopped", "")
         return checked
-    tasks = _newer_tasks(replacement, workloads)
+    tasks = _newer_tasks(session, workloads)
     newer = tasks.wait(dead)
     accepted: set[JobKey] = set()
     while True:
         if ready := {allocation.job for allocation in dead} - newer.keys():
             dialog.passed("stopped", about_exits(ready, dead, tasks))
-            accepted |= accepted_jobs(replacement, ready, workloads)
-            if not replacement.is_already_applied():  # Somebody may have restored another state meanwhile.
-                return check_state(replacement)
+            accepted |= accepted_jobs(session, ready, workloads)
+            if not session.is_already_applied():  # Somebody may have restored another state meanwhile.
+                return check_state(session)
             checked.watch.start_over()
             if accepted & ready:
-                checked = _repair_more(replacement, checked, only=frozenset(accepted))
+                checked = _repair_more(session, checked, only=frozenset(accepted))
         dead = [allocation for allocation in dead if allocation.job in newer]
         if not dialog.counts_down or not tasks.wait_longer(dead):
             return replace(checked, outlasting=frozenset(newer).union(checked.outlasting))
         newer = tasks.running(dead)
 
 
-def repair_slow_jobs(replacement: Replacement, checked: Checked, *, awaits_data: bool = False) -> Checked:
+def repair_slow_jobs(session: RestoreSession, checked: CheckResult, *, awaits_data: bool = False) -> CheckResult:
     """If a person is there, wait for the newer tasks that have outlasted a repair, and restart their jobs too."""
-    while replacement.dialog.counts_down and checked.outlasting:
+    while session.dialog.counts_down and checked.outlasting:
         assert checked.workloads is not None
         dead = [allocation for allocation in checked.workloads.to_restart() if allocation.job in checked.outlasting]
-        if not _newer_tasks(replacement, checked.workloads).wait_longer(dead):
+        if not _newer_tasks(session, checked.workloads).wait_longer(dead):
             break
-        if not replacement.is_already_applied():  # Somebody may have restored another state meanwhile.
-            return check_state(replacement)
+        if not session.is_already_applied():  # Somebody may have restored another state meanwhile.
+            return check_state(session)
         checked.watch.start_over()
-        checked = _repair_more(replacement, checked, awaits_data=awaits_data)
+        checked = _repair_more(session, checked, awaits_data=awaits_data)
     return checked
 
 
 def _repair_more(
-    replacement: Replacement, checked: Checked, *, awaits_data: bool = False, only: Collection[JobKey] | None = None
-) -> Checked:
+    session: RestoreSession, checked: CheckResult, *, awaits_data: bool = False, only: Collection[JobKey] | None = None
+) -> CheckResult:
     """Repair, and keep what an earlier repair has restarted: the outcome has warnings about these jobs."""
     earlier = checked.repair
-    checked = repair_jobs(replacement, checked, awaits_data=awaits_data, only=only)
+    checked = repair_jobs(session, checked, awaits_data=awaits_data, only=only)
     if earlier is not None and checked.repair is not None:
         checked.repair.restarted |= earlier.restarted
         checked.repair.origins |= earlier.origins
@@ -269,42 +270,40 @@ def _repair_more(
     return checked
 
 
-def _newer_tasks(replacement: Replacement, workloads: Workloads) -> NewerTasks:
-    run = replacement.run
-    removed = RemovedAllocations(replacement, workloads)
-    return NewerTasks(
-        run.find_client(), removed.stop_deadlines, run.timeout, replacement.dialog.waits, removed.record_idle
-    )
+def _newer_tasks(session: RestoreSession, workloads: Workloads) -> NewerTasks:
+    run = session.run
+    removed = RemovedAllocations(session, workloads)
+    return NewerTasks(run.find_client(), removed.stop_deadlines, run.timeout, session.dialog.waits, removed.record_idle)
 
 
 def repair_jobs(
-    replacement: Replacement,
-    checked: Checked,
+    session: RestoreSession,
+    checked: CheckResult,
     named: Collection[str] = (),
     confirm: ConfirmRepair | None = None,
     *,
     awaits_data: bool = False,
     only: Collection[JobKey] | None = None,
-) -> Checked:
+) -> CheckResult:
     """Restart the service and system jobs without processes, and the named jobs, as far as that is safe.
 
     With `awaits_data`, sticky jobs are left for a later call, even if all clients follow the scheduler. With `only`,
     all other jobs are.
     """
-    run = replacement.run
+    run = session.run
     if not _has_expected_state(checked):
         return checked
     client = run.find_client()
     restore_eligibility(client, run.journal)
     tell = run.options.tell if only is None else None  # An offer has named its jobs.
     assert checked.workloads is not None
-    newer_tasks = _newer_tasks(replacement, checked.workloads)
-    disks = prepare_hand_over(replacement, named, checked.workloads)
+    newer_tasks = _newer_tasks(session, checked.workloads)
+    disks = prepare_hand_over(session, named, checked.workloads)
     repairer = Repairer(
         client, run.journal, checked.watch, newer_tasks, confirm or (lambda *_: None), tell or (lambda _: None), disks
     )
     # Before the first outcome, nobody has been told to put data back.
-    untold = () if replacement.done_since_upload("end") else waiting_for_data(replacement, checked.workloads)
+    untold = () if session.done_since_upload(JournalStep.END) else waiting_for_data(session, checked.workloads)
     ignoring = {probe.node for probe in client_status.ignoring(checked.probes or ())}
     repair, workloads = repairer.run(
         named,
@@ -312,19 +311,19 @@ def repair_jobs(
         ignoring,
         awaits_data=awaits_data,
         only=only,
-        hands_over=replacement.dialog.was_prompted,
+        hands_over=session.dialog.was_prompted,
         no_hand_over=untold,
     )
     return replace(checked, repair=repair, workloads=workloads, outlasting=repair.outlasting)
 
 
-def check_goal(replacement: Replacement, checked: Checked) -> Checked:
+def check_goal(session: RestoreSession, checked: CheckResult) -> CheckResult:
     """Check that each job works that worked in the snapshot, and work out what is left to the operator."""
     if not _has_expected_state(checked):
         return checked
-    workloads = _last_check(replacement, checked)
-    eligibility = eligibility_step(replacement.run.find_client(), workloads, replacement.sent)
-    if eligibility and not is_first_outcome(replacement):
+    workloads = _last_check(session, checked)
+    eligibility = eligibility_step(session.run.find_client(), workloads, session.sent)
+    if eligibility and not is_first_outcome(session):
         # The advised restart may have drained them. Once they are eligible, a probe shows whether they need one.
         checked = checked.with_findings((), instead_of=[client_status.RESTART_CLIENTS])
         workloads = replace(workloads, maybe_newer=frozenset())
@@ -332,14 +331,14 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
     if client_status.need_restart(checked):
         workloads = workloads.with_unknown_versions()
     elif dead := workloads.to_restart():
-        newer = _newer_tasks(replacement, workloads).running(dead)
+        newer = _newer_tasks(session, workloads).running(dead)
         workloads = replace(workloads, maybe_newer=frozenset(newer))
     checked = replace(checked, newer=newer, workloads=workloads).with_findings((), instead_of=(*JOB_CHECKS, BLOCKED))
-    checked = check_disks(replacement, checked)
+    checked = check_disks(session, checked)
     repair = checked.repair
     findings: list[Finding] = []
     if repair is not None:
-        workloads = replace(workloads, steps=tuple(_steps_after_repair(replacement, checked, workloads, repair)))
+        workloads = replace(workloads, steps=tuple(_steps_after_repair(session, checked, workloads, repair)))
         findings += address_findings(repair.kept_addresses)
         findings += crowded_jobs(workloads, repair)
     if eligibility:  # No other step works before that.
@@ -354,17 +353,17 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
         newer=newer,
         lacks_clients=bool(eligibility) and not client_status.need_restart(checked),
     )
-    findings += consul_findings(workloads, replacement.sent, replacement.index_before)
+    findings += consul_findings(workloads, session.sent, session.index_before)
     # The jobs may have been placed since the check of the state.
     findings += blocked_findings(job for job in checked.blocked if workloads.jobs.get(job) != "running")
     return replace(checked, workloads=workloads).with_findings(findings)
 
 
-def _last_check(replacement: Replacement, checked: Checked) -> Workloads:
+def _last_check(session: RestoreSession, checked: CheckResult) -> Workloads:
     """Look at the jobs again if they may have changed, and wait for those that may still start."""
     earlier = checked.workloads
     assert earlier is not None
-    timeout = replacement.run.timeout
+    timeout = session.run.timeout
     has_woken = any(probe.result == "accepts" for probe in checked.probes or ())
     is_starting = not jobs_with(earlier, "starting").isdisjoint(earlier.down)  # as right after an agent's restart
     is_too_early = is_starting and not _has_finding(checked, client_status.RESTART_CLIENTS)
@@ -384,54 +383,54 @@ def _last_check(replacement: Replacement, checked: Checked) -> Workloads:
 
 
 def _steps_after_repair(
-    replacement: Replacement, checked: Checked, workloads: Workloads, repair: Repair
+    session: RestoreSession, checked: CheckResult, workloads: Workloads, repair: Repair
 ) -> list[OperatorStep]:
     if client_status.ignoring(checked.probes or ()):  # No other step works before that.
         return [restart_step(client_status.to_restart(checked), is_first=True)]
     # The turn of the other jobs comes with the next repair.
     repaired = replace(workloads, down=tuple(job for job in workloads.down if job not in repair.held))
-    unproven = checked.clients.keys() - replacement.following
+    unproven = checked.clients.keys() - session.synced_nodes
     return operator_steps(
-        replacement.run.find_client(),
+        session.run.find_client(),
         repaired,
         repair.left,
-        replacement.index_before,
+        session.index_before,
         unproven,
         hands_over=repair.hands_over,
         in_place=repair.in_place,
     )
 
 
-def compare_servers(replacement: Replacement) -> list[Finding]:
+def compare_servers(session: RestoreSession) -> list[Finding]:
     """Compare the servers in the option `servers` once more. `check_state()` does this too."""
-    servers = list(replacement.run.options.servers)
-    with replacement.run.journal.step("compare-servers", servers=servers) as details:
-        findings = list(compare_named_servers(replacement))
+    servers = list(session.run.options.servers)
+    with session.run.journal.step(JournalStep.COMPARE_SERVERS, servers=servers) as details:
+        findings = list(compare_named_servers(session))
         details["findings"] = [str(finding) for finding in findings]
     return findings
 
 
-def finish(replacement: Replacement, checked: Checked) -> Outcome:
+def finish(session: RestoreSession, checked: CheckResult) -> Outcome:
     """Record the findings and the result in the journal."""
-    run = replacement.run
+    run = session.run
     steps = []
     if _has_expected_state(checked):
-        checked = check_disks(replacement, checked)
-        checked = checked.with_findings(undone_lock_out(replacement), instead_of=[HAS_UNDONE])
-        steps = next_steps(replacement, checked)
-        retire_lists(replacement, checked, has_steps=bool(steps))
-    step = f"{replacement.prefix}check"
+        checked = check_disks(session, checked)
+        checked = checked.with_findings(undone_lock_out(session), instead_of=[HAS_UNDONE])
+        steps = next_steps(session, checked)
+        retire_lists(session, checked, has_steps=bool(steps))
+    step = session.steps.check
     details = journal_details(checked)
     recorded = run.journal.last(step, "done")
     if recorded is None or not details.items() <= recorded.about.items():
         run.journal.write(step, "done", **details)
-    status: Status = "rolled back" if replacement.is_rollback else "restored"
-    sentences = [(rollback if replacement.is_rollback else planned_restore).describe_result(replacement, checked)]
+    status: Status = "rolled back" if session.is_rollback else "restored"
+    sentences = [(rollback if session.is_rollback else planned_restore).describe_result(session, checked)]
     if _has_finding(checked, client_status.RESTART_CLIENTS):
         sentences.append("The servers are new, so the agents need a restart: follow the numbered steps.")
-    if not replacement.is_rollback:
+    if not session.is_rollback:
         sentences.append(raised_index.about_raise(run.journal))
-    step_list = StepList(replacement, checked, steps)
+    step_list = StepList(session, checked, steps)
     for_later: dict[str, object] = {"first_step": step_list.first, "next_step": step_list.next}
     if checked.workloads is not None:
         for_later["ended_by_restarts"] = ended_by_restarts(checked.workloads, steps)
@@ -442,20 +441,20 @@ def finish(replacement: Replacement, checked: Checked) -> Outcome:
         outcome,
         next_steps=tuple(steps),
         needs_token_after=run.find_client() is not run.clients[0],
-        _routine=tuple(_routine_findings(replacement, checked)),
+        _routine=tuple(_routine_findings(session, checked)),
     )
-    return replace(outcome, _screen=outcome_screen(replacement, checked, outcome, step_list))
+    return replace(outcome, _screen=outcome_screen(session, checked, outcome, step_list))
 
 
-def _routine_findings(replacement: Replacement, checked: Checked) -> Iterator[Finding]:
+def _routine_findings(session: RestoreSession, checked: CheckResult) -> Iterator[Finding]:
     """Yield the findings that follow from snapkit's own writes, or from the fact that the servers are new."""
     routine = set()
-    if replacement.done_since_upload(client_probe.STEP, "restart-lost", "delete-addresses"):
+    if session.done_since_upload(JournalStep.PROBE, JournalStep.RESTART_LOST, JournalStep.DELETE_ADDRESSES):
         routine.add("check.drift")
-    if replacement.has_new_servers and replacement.run.plan.live.get("empty"):
+    if session.has_new_servers and session.run.plan.live.get("empty"):
         routine.update(("check.drift", "check.unsaved-entries"))  # The clients report to them anew.
     # The first outcome has compared the counts. Since then, Nomad may have collected old deployments and the like.
-    is_later = len(replacement.done_since_upload("end")) > 1
+    is_later = len(session.done_since_upload(JournalStep.END)) > 1
     for finding in checked.report.finding_list:
         is_in_message = finding.check == client_status.RESTART_CLIENTS
         is_collected = is_later and finding.check == "check.counts"
@@ -473,10 +472,10 @@ def require_known_jobs(snapshot: Snapshot, names: Collection[str]) -> None:
         raise RestoreError(message, "", "Name each job as NAMESPACE/JOB.")
 
 
-def _has_finding(checked: Checked, check: str) -> bool:
+def _has_finding(checked: CheckResult, check: str) -> bool:
     return any(finding.check == check for finding in checked.report.finding_list)
 
 
-def _has_expected_state(checked: Checked) -> bool:
+def _has_expected_state(checked: CheckResult) -> bool:
     """Whether the cluster can be read, and nobody has restored another snapshot."""
     return checked.workloads is not None and not _has_finding(checked, "check.other-restore")

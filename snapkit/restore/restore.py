@@ -15,6 +15,7 @@ from snapkit._internal.parameters import check_arguments
 from snapkit.archive import Source
 from snapkit.client.client import Client
 from snapkit.restore.journal import journal_html
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.outcome.result import Outcome
@@ -22,7 +23,7 @@ from snapkit.restore.planning.impact import Effect
 from snapkit.restore.planning.plan import ConfirmationError, Plan, PlanChangedError, RestoreError, plan_restore
 from snapkit.restore.planning.preflight import preflight
 from snapkit.restore.procedure import carry_out
-from snapkit.restore.state.opening import begin, reopen, replacement_of
+from snapkit.restore.state.opening import begin, reopen, session_of
 from snapkit.restore.state.planned_restore import PreflightError
 from snapkit.restore.state.safety_save import SafetySaveError
 
@@ -97,8 +98,8 @@ def apply_restore(
         safety=safety,
         skip_safety_save=skip_safety_save,
         accept=accept,
-    ) as replacement:
-        return carry_out(replacement)
+    ) as session:
+        return carry_out(session)
 
 
 @check_arguments(RestoreOptions)
@@ -136,13 +137,13 @@ def resume_restore(
     """
     with reopen(client, journal, options, rollback=rollback) as run:
         run.accepts = accept
-        if rollback and run.journal.last("upload") is None:
+        if rollback and run.journal.last(JournalStep.UPLOAD) is None:
             return run.end("unchanged", "Nothing was sent, so there is nothing to undo.")
         needs_backup = not run.wants_rollback and run.journal.state != "rolled back"
-        if needs_backup and src is None and not run.begun.source and run.journal.last("end"):
+        if needs_backup and src is None and not run.begun.source and run.journal.last(JournalStep.END):
             return run.outcome()  # Without the backup, the cluster can't be checked again.
-        with replacement_of(run, src) as replacement:
-            return carry_out(replacement, confirm)
+        with session_of(run, src) as session:
+            return carry_out(session, confirm)
 
 
 @check_arguments(RestoreOptions)

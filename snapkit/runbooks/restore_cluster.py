@@ -35,7 +35,7 @@ from snapkit.restore.screens.plan_warnings import WATCHERS
 from snapkit.restore.state import raised_index
 from snapkit.restore.state.interrupted import require_no_held_jobs
 from snapkit.restore.state.opening import begin
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.cancel import advising_cancel
 from snapkit.restore.sticky.markers import with_saves
 from snapkit.restore.sticky.save_check import accept_named_loss
@@ -278,8 +278,8 @@ class RestoreCluster(RestoreSteps):
             journal=self.journal,
             confirm=self.planned.confirmation,
             accept={*self._accept, *accepted},
-        ) as replacement:
-            self._replace_state(replacement)
+        ) as session:
+            self._replace_state(session)
 
     def _change(self) -> str:
         """Describe the restore for its confirmation."""
@@ -331,10 +331,10 @@ class RestoreCluster(RestoreSteps):
         text = f"This backup has already been restored. Objects that differ from it now: {len(changes):,}."
         return self.judge_state(text, advice, effects_table(changes, "Changes from another restore"), warn=changes)
 
-    def _confirm_raise(self, replacement: Replacement, ignoring: Sequence[Probed]) -> bool:
+    def _confirm_raise(self, session: RestoreSession, ignoring: Sequence[Probed]) -> bool:
         """Return whether to raise the index. Otherwise, the step ends with the numbered list."""
-        if raised_index.refusal(replacement.run.plan, replacement.run.journal):
-            return self._raises_index and replacement.has_new_servers  # The procedure then reports the refusal.
+        if raised_index.refusal(session.run.plan, session.run.journal):
+            return self._raises_index and session.has_new_servers  # The procedure then reports the refusal.
         problem = self._about_ignoring(ignoring)
         change = f"restores the backup once more, with a higher Raft index. That {STOPS_NEWER_TASKS}."
         if self._raises_index:

@@ -30,6 +30,7 @@ from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.unreachable import CLIENT_UNREACHABLE
 from snapkit.restore.dialog import NotebookDialog
 from snapkit.restore.journal import JournalEntry, moved_with, newest_restore, read
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.messages import CHECKS, CLIENT_DOES_NOT_CONNECT, STOPS_NEWER_TASKS
 from snapkit.restore.options import TIMEOUT, RestoreOptions
 from snapkit.restore.outcome.result import Outcome
@@ -37,10 +38,10 @@ from snapkit.restore.planning.impact import Effect
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError, Plan
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.state import client_status, raised_index
-from snapkit.restore.state.after_restore import Checked, ready_nodes
+from snapkit.restore.state.after_restore import CheckResult, ready_nodes
 from snapkit.restore.state.client_status import probe_findings
-from snapkit.restore.state.opening import reopen, replacement_of
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.opening import reopen, session_of
+from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.saved_data import restart_warning, waiting_for_data
 from snapkit.runbooks.job_report import JobReport
 from snapkit.runbooks.plan_details import outcome_details
@@ -52,14 +53,14 @@ from snapkit.snapshot import Snapshot, open_snapshot
 REPLACE = "Replace the state"  # the title of the step that the steps here follow
 AFTER_REPLACE = ("Wait for the clients", "Restart jobs", "Compare the servers")
 #: A step of the journal -> its row in the timeline.
-_WRITES = {
-    "upload": "Restored the backup.",
-    "rollback-upload": "Restored the state from before the restore.",
-    "raise-index": "Restored the backup once more, with a higher Raft index.",
-    "probe": "Woke the clients with a probe job, and purged it.",
-    "probe-collectors": "Tested the clients' garbage collection with a probe job, and purged it.",
-    "restart-lost": "Restarted jobs that had no processes.",
-    "delete-addresses": "Deleted service addresses without a process.",
+_WRITES: dict[str, str] = {
+    JournalStep.UPLOAD: "Restored the backup.",
+    JournalStep.ROLLBACK_UPLOAD: "Restored the state from before the restore.",
+    JournalStep.RAISE_INDEX: "Restored the backup once more, with a higher Raft index.",
+    JournalStep.PROBE: "Woke the clients with a probe job, and purged it.",
+    JournalStep.PROBE_COLLECTORS: "Tested the clients' garbage collection with a probe job, and purged it.",
+    JournalStep.RESTART_LOST: "Restarted jobs that had no processes.",
+    JournalStep.DELETE_ADDRESSES: "Deleted service addresses without a process.",
 }
 FOLLOW_THE_LIST = "Follow the steps below, in their order."
 ServerRow = tuple[str, int, bool]  # the name, the Raft index, and whether the server is healthy
@@ -110,7 +111,7 @@ class RestoreSteps(Runbook):
     outcome: Outcome  #: The result of the latest check
     _successor: Token | None = None  # works after the replacement, if the operator's token does not
     _table_indexes: Mapping[str, int] = {}  # as last seen while the cluster had the expected state
-    _checked: Checked  # what the steps after the upload have found so far
+    _checked: CheckResult  # what the steps after the upload have found so far
     _allows_changes = False
     _may_put_back = False  # whether this run has uploaded, and has not yet listed the disks to put back
     _awaits_data = False  # whether this run has uploaded the backup to new servers, and has not yet listed the steps
@@ -201,21 +202,21 @@ class RestoreSteps(Runbook):
 
     def check_again(self, **more: Any) -> Outcome:
         """Continue an interrupted upload, and compare the cluster with the expected state again."""
-        with self._reopened(self.options(0) | more) as replacement:
-            self._replace_state(replacement)
+        with self._reopened(self.options(0) | more) as session:
+            self._replace_state(session)
         return self.outcome
 
-    def _replace_state(self, replacement: Replacement, confirm: str | None = None) -> None:
-        known = len(replacement.run.journal.entries)
-        if procedure.replace_state(replacement, confirm) == "nothing":
-            self.outcome = replacement.run.outcome()
+    def _replace_state(self, session: RestoreSession, confirm: str | None = None) -> None:
+        known = len(session.run.journal.entries)
+        if procedure.replace_state(session, confirm) == "nothing":
+            self.outcome = session.run.outcome()
             return
-        self._may_put_back |= not replacement.done_since_upload("end")
-        self._awaits_data |= procedure.is_first_outcome(replacement)
-        with procedure.after_upload(replacement):
-            self._checked = procedure.check_state(replacement)
-            self.outcome = procedure.finish(replacement, self._checked)
-        self._note_writes(replacement.run.journal.entries[known:])
+        self._may_put_back |= not session.done_since_upload(JournalStep.END)
+        self._awaits_data |= procedure.is_first_outcome(session)
+        with procedure.after_upload(session):
+            self._checked = procedure.check_state(session)
+            self.outcome = procedure.finish(session, self._checked)
+        self._note_writes(session.run.journal.entries[known:])
 
     def _note_writes(self, entries: Iterable[JournalEntry]) -> None:
         for entry in entries:
@@ -223,28 +224,28 @@ class RestoreSteps(Runbook):
                 self._wrote(_WRITES[entry.step], at=datetime.fromisoformat(entry.time))
 
     @contextmanager
-    def _reopened(self, options: dict[str, Any], *, rollback: bool = False) -> Iterator[Replacement]:
+    def _reopened(self, options: dict[str, Any], *, rollback: bool = False) -> Iterator[RestoreSession]:
         assert self.journal is not None
         with (
             reopen(self.client, self.journal, cast("RestoreOptions", options), rollback=rollback) as run,
-            replacement_of(run, self._wanted_source(), self._wanted) as replacement,
+            session_of(run, self._wanted_source(), self._wanted) as session,
         ):
-            yield replacement
+            yield session
 
     @contextmanager
-    def _continuing(self, **options: Any) -> Iterator[Replacement]:
+    def _continuing(self, **options: Any) -> Iterator[RestoreSession]:
         """Open the restore for a step after the upload. Fail if the cluster does not have the expected state now."""
         if self._may_be_restored_again():
             self.check_again()
         self._require_state()
-        with self._reopened(self.options(self.timeout) | options) as replacement:
-            journal = replacement.run.journal
+        with self._reopened(self.options(self.timeout) | options) as session:
+            journal = session.run.journal
             known = len(journal.entries)
             try:
-                with procedure.after_upload(replacement):
-                    yield replacement
+                with procedure.after_upload(session):
+                    yield session
             finally:
-                if journal.entries[-1].step != "end":
+                if journal.entries[-1].step != JournalStep.END:
                     journal.repeat_end()
                 self.outcome = replace(self.outcome, head=journal.head)
                 self._note_writes(journal.entries[known:])
@@ -329,18 +330,18 @@ class RestoreSteps(Runbook):
         """Wait for the clients of the restored state, and check with a probe job that each one accepts allocations."""
         if self.practice:
             return self.not_tried("A served snapshot has no clients that could connect.")
-        with self._continuing(allow_changes=self._allows_changes) as replacement:
-            was_raised = raised_index.about_raise(replacement.run.journal)
-            procedure.wait_for_restarts(replacement)
-            confirm = partial(self._confirm_raise, replacement)
-            self._checked = procedure.wake_clients(replacement, self._checked, confirm, self.timeout)
+        with self._continuing(allow_changes=self._allows_changes) as session:
+            was_raised = raised_index.about_raise(session.run.journal)
+            procedure.wait_for_restarts(session)
+            confirm = partial(self._confirm_raise, session)
+            self._checked = procedure.wake_clients(session, self._checked, confirm, self.timeout)
             if self._checked.repair is not None:  # Its steps are out of date.
-                self._checked = procedure.check_goal(replacement, replace(self._checked, repair=None))
-            if replacement.has_new_servers and client_status.ignoring(self._checked.probes or ()):
-                self._repair_before_restart(replacement)
-            self.outcome = procedure.finish(replacement, self._checked)
-            has_disabled_clients = bool(client_status.silent_on_servers(replacement, self._checked))
-            note = raised_index.about_raise(replacement.run.journal)
+                self._checked = procedure.check_goal(session, replace(self._checked, repair=None))
+            if session.has_new_servers and client_status.ignoring(self._checked.probes or ()):
+                self._repair_before_restart(session)
+            self.outcome = procedure.finish(session, self._checked)
+            has_disabled_clients = bool(client_status.silent_on_servers(session, self._checked))
+            note = raised_index.about_raise(session.run.journal)
         if note != was_raised:
             self._table_indexes = {}  # the second restore has reset them
             self._awaits_data = False  # Whoever raises the index wants the jobs back in one run.
@@ -350,15 +351,15 @@ class RestoreSteps(Runbook):
             self._pause("The clients on the servers do not respond.", FOLLOW_THE_LIST, *outcome_details(self.outcome))
         return self._clients_verdict(note)
 
-    def _repair_before_restart(self, replacement: Replacement) -> None:
+    def _repair_before_restart(self, session: RestoreSession) -> None:
         """Repair the jobs that may run twice, so that each node gets its system jobs back with its restart."""
         # The confirmation of the restore has included this, if it was given in this run.
-        confirm = None if self._awaits_data else partial(self._confirm_repair, replacement)
-        repaired = procedure.repair_jobs(replacement, self._checked, confirm=confirm)
-        self._checked = procedure.check_goal(replacement, repaired)
+        confirm = None if self._awaits_data else partial(self._confirm_repair, session)
+        repaired = procedure.repair_jobs(session, self._checked, confirm=confirm)
+        self._checked = procedure.check_goal(session, repaired)
         self._awaits_data = False
 
-    def _confirm_raise(self, replacement: Replacement, ignoring: Sequence[Probed]) -> bool:
+    def _confirm_raise(self, session: RestoreSession, ignoring: Sequence[Probed]) -> bool:
         """Return whether to raise the Raft index for clients that ignore the scheduler."""
         return False
 
@@ -435,18 +436,18 @@ class RestoreSteps(Runbook):
         """
         named = as_list(restart)
         self._require_known_jobs(named)
-        with self._continuing() as replacement:
-            procedure.wait_for_restarts(replacement)
+        with self._continuing() as session:
+            procedure.wait_for_restarts(session)
             if not self.practice and client_status.need_restart(self._checked):
                 # What may be restarted depends on the clients, whose agents may have been restarted since.
-                self._checked = procedure.wake_clients(replacement, self._checked, lambda _: False)
+                self._checked = procedure.wake_clients(session, self._checked, lambda _: False)
             awaits_data = self._awaits_data and not self.practice
             repaired = procedure.repair_jobs(
-                replacement, self._checked, named, partial(self._confirm_repair, replacement), awaits_data=awaits_data
+                session, self._checked, named, partial(self._confirm_repair, session), awaits_data=awaits_data
             )
             self._awaits_data = False
-            self._checked = procedure.check_goal(replacement, repaired)
-            self.outcome = procedure.finish(replacement, self._checked)
+            self._checked = procedure.check_goal(session, repaired)
+            self.outcome = procedure.finish(session, self._checked)
         assert self._checked.workloads is not None
         assert self._checked.repair is not None
         report = JobReport(self._checked.workloads, self._checked.repair)
@@ -468,7 +469,7 @@ class RestoreSteps(Runbook):
         )
 
     def _confirm_repair(
-        self, replacement: Replacement, allocations: Sequence[Allocation], addresses: Sequence[object]
+        self, session: RestoreSession, allocations: Sequence[Allocation], addresses: Sequence[object]
     ) -> None:
         deletion = f"deletes {counted(len(addresses), 'service registration')} without a process"
         if allocations:
@@ -477,12 +478,12 @@ class RestoreSteps(Runbook):
             effects = "It deletes the logs of their old allocations, and may make their nodes ineligible for a moment."
             to_keep = "To keep a job stopped, stop it in Nomad first."
             assert self._checked.workloads is not None
-            waiting = waiting_for_data(replacement, self._checked.workloads)
+            waiting = waiting_for_data(session, self._checked.workloads)
             warning = restart_warning(waiting.intersection(allocation.job for allocation in allocations))
             self._require_confirmation_again(f"{change} {effects} {to_keep} {warning}".strip())
         else:
             self._require_confirmation_again(f"This {deletion}.")
-        if replacement.dialog.was_prompted and not replacement.is_already_applied():
+        if session.dialog.was_prompted and not session.is_already_applied():
             message = "Since the prompt, the state was replaced or has become unreadable, so this change was not made."
             raise ConfirmationError(message, "", f'Run the cells again from the step "{REPLACE}".')
 
@@ -511,8 +512,8 @@ class RestoreSteps(Runbook):
 
     def _compare_states(self, servers: Sequence[str]) -> list[Finding]:
         """Download the state of each of these servers once. They have all caught up, so there is no need to poll."""
-        with self._continuing(servers=servers, timeout=0) as replacement:
-            return procedure.compare_servers(replacement)
+        with self._continuing(servers=servers, timeout=0) as session:
+            return procedure.compare_servers(session)
 
     def _wait_for_followers(self) -> tuple[int, list[ServerRow]]:
         """Return the leader's Raft index, and the name, index and health of each server once it has caught up."""

@@ -156,8 +156,8 @@ class UndoRestore(RestoreSteps):
             options["dialog"].unsaved_disks = self._unsaved
         with advising_cancel(self.journal):
             self.require_confirmation(self._change, self.cluster_id, self._plan.live["cluster_id"] or confirmation)
-            with self._reopened(options, rollback=True) as replacement:
-                self._replace_state(replacement, confirmation)
+            with self._reopened(options, rollback=True) as session:
+                self._replace_state(session, confirmation)
         if self.outcome.status == "unchanged":
             self.fail(self.outcome.message)
         return self.judge_state(self.outcome.message)

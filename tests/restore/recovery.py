@@ -12,8 +12,8 @@ from snapkit.restore.clients.unreachable import running_elsewhere
 from snapkit.restore.options import Options
 from snapkit.restore.outcome.next_steps import next_steps
 from snapkit.restore.state import client_status
-from snapkit.restore.state.after_restore import Checked
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.session import RestoreSession
 from tests.conftest import path_of
 from tests.restore.mock_cluster import MockCluster
 from tests.restore.test_node_effects import alloc, job
@@ -73,7 +73,7 @@ class Recovery:
         run.resume_command = "snapkit restore --resume j"
         run.safety = str(path_of("v2.0.5/friday"))  # Only its checksum is read.
         run.accepts = run.accepted = ()
-        self.replacement = self.stack.enter_context(Replacement(run, None, backup, is_rollback=self.is_rollback))
+        self.session = self.stack.enter_context(RestoreSession(run, None, backup, is_rollback=self.is_rollback))
         if self.newer:
             path = self.journal.path.with_name("before.snap")
             newer_jobs = [each["Job"] for each in self.newer]
@@ -82,10 +82,12 @@ class Recovery:
 
     def check(self, probes=None, *, named=(), silent=(), orphans=(), awaits_data=False):
         """Return the numbered list. With `probes`, the result for each node, there is a repair first."""
-        replacement = self.replacement
+        session = self.session
         watch = JobWatch(self.cluster, self.goals, elsewhere=running_elsewhere(orphans))
         clients = {name: name for name in self.cluster.node_stubs}
-        checked = Checked(Report("", ()), None, watch.read(), watch, clients=clients, silent=silent, orphans=orphans)
+        checked = CheckResult(
+            Report("", ()), None, watch.read(), watch, clients=clients, silent=silent, orphans=orphans
+        )
         if probes is not None:
             results = [
                 Probed(name, name, result, responds=name not in self.cluster.silent)
@@ -96,13 +98,13 @@ class Recovery:
             others = [probe.node for probe in results if probe.result == "not probed"]
             self.journal.write("probe", "done", obeying=accepting, ignoring=ignoring, not_probed=others)
             checked = replace(checked, probes=results)
-        checked = checked.with_findings(client_status.advice_to_restart(replacement))
-        if replacement.dialog.offers_restart:
-            checked = procedure.offer_repair(replacement, checked)
+        checked = checked.with_findings(client_status.advice_to_restart(session))
+        if session.dialog.offers_restart:
+            checked = procedure.offer_repair(session, checked)
         elif probes is not None:
-            checked = procedure.repair_jobs(replacement, checked, named, awaits_data=awaits_data)
-        self.checked = procedure.check_goal(replacement, checked)
-        return next_steps(replacement, self.checked)
+            checked = procedure.repair_jobs(session, checked, named, awaits_data=awaits_data)
+        self.checked = procedure.check_goal(session, checked)
+        return next_steps(session, self.checked)
 
     @property
     def restarted(self):

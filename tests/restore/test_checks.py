@@ -222,16 +222,16 @@ def _unsettled(opened):
 
 @example("check", "restart-clients client-ignores client-not-probed client-asleep client-unreachable index-not-raised")
 def _clients_afterwards(opened):
-    replacement = mock.MagicMock(sent=opened({"nodes": [node("a"), node("b")]}), following=set())
-    replacement.run.journal.last.return_value = None
-    replacement.run.plan.has_new_servers = False
-    replacement.saved.latest.return_value = {"b": ["removed"]}
-    yield from client_status.advice_to_restart(replacement)
+    session = mock.MagicMock(sent=opened({"nodes": [node("a"), node("b")]}), synced_nodes=set())
+    session.run.journal.last.return_value = None
+    session.run.plan.has_new_servers = False
+    session.saved.latest.return_value = {"b": ["removed"]}
+    yield from client_status.advice_to_restart(session)
     yield from client_status.client_findings(
-        replacement, [Probed("a", "a", "ignores"), Probed("b", "b", "not probed", "full")]
+        session, [Probed("a", "a", "ignores"), Probed("b", "b", "not probed", "full")]
     )
     yield from unreachable.orphan_findings([unreachable.Orphan(WEB, False, "c", "c")])
-    yield from procedure._raise_index(replacement)
+    yield from procedure._raise_index(session)
 
 
 @example("check", "job-lost job-failed job-down job-unknown job-idle job-leftovers node-blocked")
@@ -268,10 +268,8 @@ def _undone_lock_out(_):
 
 @example("check", "job-data")
 def _restarted_without_data(opened):
-    replacement = mock.MagicMock(sent=opened({"jobs": [DB]}), states={})
-    return data_warnings(
-        replacement, Repair(replaced=[Allocation("old", ("default", "db"), "service", "lost", group="g")])
-    )
+    session = mock.MagicMock(sent=opened({"jobs": [DB]}), states={})
+    return data_warnings(session, Repair(replaced=[Allocation("old", ("default", "db"), "service", "lost", group="g")]))
 
 
 @example("check", "data-lost lost-write unsaved-entries")
@@ -286,12 +284,12 @@ def _losses(opened):
 def _other_servers(_):
     def check_cluster(*_, on_live, **__):
         on_live(None)
-        return after_restore.Checked(Report("backup", ()), None, None, None)
+        return after_restore.CheckResult(Report("backup", ()), None, None, None)
 
-    replacement = mock.MagicMock(is_rollback=False, states={"sent": None})
-    replacement.run.journal.last.return_value = None
-    replacement.run.clients[0].address = "http://cluster"
-    replacement.run.options = Options(servers=["http://differs", "http://silent"])
+    session = mock.MagicMock(is_rollback=False, states={"sent": None})
+    session.run.journal.last.return_value = None
+    session.run.clients[0].address = "http://cluster"
+    session.run.options = Options(servers=["http://differs", "http://silent"])
     with mock.patch.multiple(
         state_check,
         check_cluster=check_cluster,
@@ -299,8 +297,8 @@ def _other_servers(_):
         region_servers=lambda _: ("", [RegionServer("follower", "", "alive", "")]),
         detect_state=mock.Mock(side_effect=[("before", ""), ("unreadable", "No route.")]),
     ):
-        yield from state_check.compare_named_servers(replacement)
-        yield from state_check.compare_state(replacement).report.finding_list
+        yield from state_check.compare_named_servers(session)
+        yield from state_check.compare_state(session).report.finding_list
 
 
 @cache

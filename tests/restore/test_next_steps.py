@@ -6,7 +6,7 @@ import snapkit
 from snapkit.restore import procedure
 from snapkit.restore.clients.unreachable import find_orphans, orphan_findings
 from snapkit.restore.planning.node_effects import RemovedDisk
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.session import RestoreSession
 from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
 from tests.restore.test_node_effects import WRITTEN, alloc, job
 from tests.support import samples
@@ -61,13 +61,13 @@ def test_sticky_jobs_wait_for_their_data_even_if_all_clients_follow_at_once(reco
     recovery.lose("db", sticky=True, port=5432)
     recovery.lose("single")
     recovery.upload()
-    recovery.replacement.dialog.was_prompted = True
-    assert procedure.is_first_outcome(recovery.replacement)
+    recovery.session.dialog.was_prompted = True
+    assert procedure.is_first_outcome(recovery.session)
     steps = recovery.check(FOLLOWS, awaits_data=True)
     assert (recovery.restarted, beginnings(steps)) == ({"single"}, ["Put the saved", "Restart the lost"])
 
     recovery.journal.end("restored", "")
-    assert not procedure.is_first_outcome(recovery.replacement)
+    assert not procedure.is_first_outcome(recovery.session)
     steps = recovery.check(FOLLOWS)
     assert (recovery.restarted, beginnings(steps)) == ({"db"}, [*RESTART, "Check the result."])
     assert "drain_on_shutdown" in steps[0].text
@@ -77,7 +77,7 @@ def test_sticky_jobs_wait_for_their_data_even_if_all_clients_follow_at_once(reco
 def test_a_sticky_job_with_a_static_port_is_not_replaced_before_an_outcome_has_named_its_data(recovery):
     recovery.lose("db", sticky=True, port=5432)
     recovery.upload()
-    recovery.replacement.dialog.was_prompted = True
+    recovery.session.dialog.was_prompted = True
     steps = recovery.check(FOLLOWS)
     assert (recovery.restarted, beginnings(steps)) == (set(), ["Put the saved", "Restart the lost"])
 
@@ -85,7 +85,7 @@ def test_a_sticky_job_with_a_static_port_is_not_replaced_before_an_outcome_has_n
 def test_the_disabled_client_of_a_server_is_restarted_and_gets_its_data_back(recovery):
     recovery.lose("db", ["n1"], sticky=True)
     recovery.upload()
-    recovery.replacement.run.plan.live.update(region="global", servers=["n1.global 1.11.3 alive"])
+    recovery.session.run.plan.live.update(region="global", servers=["n1.global 1.11.3 alive"])
     recovery.cluster.silent = {"n1"}
     steps = recovery.check(("accepts", "not probed"), awaits_data=True)
     assert beginnings(steps) == ["If you have", "On n1, the", *RESTART, "Put the saved", "Repair the remaining"]
@@ -96,7 +96,7 @@ def test_on_the_old_servers_no_data_has_to_be_put_back(recovery):
     recovery.has_new_servers = False
     recovery.lose("db", sticky=True)
     recovery.upload()
-    assert not procedure.is_first_outcome(recovery.replacement)
+    assert not procedure.is_first_outcome(recovery.session)
     assert beginnings(recovery.check()) == ["Restart the lost"]
     assert recovery.check(FOLLOWS) == []
 
@@ -107,7 +107,7 @@ def test_a_disk_that_an_earlier_plan_saved_is_unpacked_before_the_repair_and_nev
     recovery.lose("db", sticky=True)
     (dead,) = recovery.cluster.allocs
     recovery.upload()
-    monkeypatch.setattr(Replacement, "states", {"before": recovery.replacement.sent})
+    monkeypatch.setattr(RestoreSession, "states", {"before": recovery.session.sent})
     monkeypatch.setattr(
         "snapkit.restore.sticky.saved_data.removed_disks",
         lambda *_: [RemovedDisk(("default", "db"), "new", dead, "n0", True)],
@@ -177,18 +177,18 @@ def test_the_consul_checks_of_restarted_jobs_are_named(recovery):
     assert (finding.severity, finding.message.rpartition(": ")[2]) == ("warning", "api, mail.")
 
 
-def orphans_of(cluster, status, following=()):
+def orphans_of(cluster, status, synced_nodes=()):
     """Return the orphans if `single` and a system job have got new allocations on n1 since the backup."""
     nodes = [{"ID": "n0", "Name": "n0", "Status": "ready"}, {"ID": "n1", "Name": "n1", "Status": status}]
     allocs = [alloc("a", job("single"), node="n1"), alloc("b", job("logs", kind="system"), node="n1")]
     allocs.append(alloc("c", job("ended"), node="n1", runs=False))
     before = samples.archive({"nodes": [node | WRITTEN for node in nodes], "allocs": allocs})
     with snapkit.open(before) as replaced, snapkit.open(samples.archive({})) as restored:
-        return find_orphans(cluster, replaced, restored, following)
+        return find_orphans(cluster, replaced, restored, synced_nodes)
 
 
 @pytest.mark.parametrize(
-    ("status", "silent", "following", "count"),
+    ("status", "silent", "synced_nodes", "count"),
     [
         ("disconnected", {"n1"}, (), 2),
         ("disconnected", {"n0", "n1"}, (), 2),
@@ -200,10 +200,10 @@ def orphans_of(cluster, status, following=()):
     ids=["disconnected", "also the others", "just died", "no client responds", "back", "woken since"],
 )
 def test_removed_allocations_are_orphans_while_their_client_cannot_be_reached(
-    recovery, status, silent, following, count
+    recovery, status, silent, synced_nodes, count
 ):
     recovery.cluster.silent = silent
-    assert len(orphans_of(recovery.cluster, status, following)) == count
+    assert len(orphans_of(recovery.cluster, status, synced_nodes)) == count
 
 
 def test_a_job_that_may_run_on_an_unreachable_client_is_restarted_only_by_name(recovery):

@@ -21,12 +21,12 @@ def shown(recovery, steps, findings=()):
     """Return the lines of the screen, with single spaces, and the text of its file."""
     checked = recovery.checked.with_findings(findings)
     report = checked.report
-    routine = tuple(procedure._routine_findings(recovery.replacement, checked))
+    routine = tuple(procedure._routine_findings(recovery.session, checked))
     results = {"ok": report.ok, "state_ok": report.state_ok, "next_steps": tuple(steps), "_routine": routine}
     outcome = Outcome("restored", "", report, None, "j", "HEAD", "", checked.workloads, **results)
-    step_list = StepList(recovery.replacement, checked, steps)
+    step_list = StepList(recovery.session, checked, steps)
     recovery.journal.end("restored", "", first_step=step_list.first, next_step=step_list.next)
-    screen = outcome_screen(recovery.replacement, checked, outcome, step_list)
+    screen = outcome_screen(recovery.session, checked, outcome, step_list)
     return [" ".join(line.split()) for line in screen.lines(file="FILE")], "\n".join(screen.commands)
 
 
@@ -80,9 +80,9 @@ def test_a_repair_continues_the_numbers_and_a_check_repeats_them(recovery):
     recovery.lose("db", sticky=True, port=5432)
     recovery.lose("queue", sticky=True, port=5672)
     recovery.upload()
-    recovery.replacement.dialog.was_prompted = True
+    recovery.session.dialog.was_prompted = True
     lines, _ = shown(recovery, recovery.check(IGNORES))
-    script = recovery.replacement.sticky_script
+    script = recovery.session.sticky_script
     assert lines.index(script.command("save")) < lines.index(script.command("put-back")) < lines.index(REPAIR)
     assert numbers(shown(recovery, recovery.check(FOLLOWS))[0]) == ["6.", "7."]
     assert numbers(shown(recovery, recovery.check())[0]) == ["6."]

@@ -82,13 +82,13 @@ def test_ctrl_c_declines_the_later_questions_too(monkeypatch):
 
 @pytest.mark.parametrize(("is_person", "raise_index"), [(True, False), (False, False), (True, True)])
 def test_on_new_servers_a_prompt_implies_the_repair_that_spares_sticky_jobs(is_person, raise_index):
-    replacement = mock.MagicMock(has_new_servers=True, dialog=TerminalDialog(may_offer=False))
-    replacement.run.options = Options(raise_index=raise_index)
-    replacement.done_since_upload.return_value = []
-    replacement.dialog.was_prompted = is_person
+    session = mock.MagicMock(has_new_servers=True, dialog=TerminalDialog(may_offer=False))
+    session.run.options = Options(raise_index=raise_index)
+    session.done_since_upload.return_value = []
+    session.dialog.was_prompted = is_person
     steps = ("replace_state", "check_state", "wake_clients", "repair_jobs", "check_goal", "finish")
     mocks = {step: mock.MagicMock() for step in steps}
     with mock.patch.multiple(procedure, has_unknown_clients=lambda _: True, **mocks):
-        procedure.carry_out(replacement)
+        procedure.carry_out(session)
     repairs = [call.kwargs["awaits_data"] for call in mocks["repair_jobs"].call_args_list]
     assert repairs == ([True] if is_person and not raise_index else [])

@@ -3,7 +3,7 @@
 import pytest
 
 import snapkit
-from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.relocation import Relocator
 from snapkit.restore.screens.plan_relocations import relocation_lines
@@ -34,7 +34,7 @@ def forecast(jobs, connected):
             allocs.append({"ID": str(len(allocs)), "Job": each} | place | status)
     saved = samples.archive({"jobs": jobs, "allocs": allocs, "nodes": [node("g"), node("h")]})
     with snapkit.open(saved) as backup, snapkit.open(samples.archive({"nodes": connected})) as live:
-        by_job = Relocator(Evidence(backup), Evidence(live).nodes.values()).by_job()
+        by_job = Relocator(ClusterState(backup), ClusterState(live).nodes.values()).by_job()
     effect = JobEffect(
         "default", "app", "service", "unknown", "running", relocations=by_job.get(("default", "app"), ())
     )

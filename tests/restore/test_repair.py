@@ -19,7 +19,7 @@ from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.clients.stubs import claimed
 from snapkit.restore.journal import Journal
 from snapkit.restore.procedure import check_goal
-from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.after_restore import CheckResult
 from tests.restore.mock_cluster import MockCluster, large_cluster, simulate_clock
 
 
@@ -58,11 +58,11 @@ def repaired(cluster, journal, named=(), *, hands_over=True):
 
 
 def in_place(cluster):
-    """Stand in for the `Replacement` of a restore."""
+    """Stand in for the `RestoreSession` of a restore."""
     run = SimpleNamespace(timeout=60, plan=SimpleNamespace(live={}), find_client=lambda: cluster)
     no_disks = {"disk_record": None, "sticky_script": SimpleNamespace(lists=list), "is_rollback": False}
     return SimpleNamespace(
-        **no_disks, run=run, index_before=len(cluster.allocs), following=set(), sent=None, has_new_servers=False
+        **no_disks, run=run, index_before=len(cluster.allocs), synced_nodes=set(), sent=None, has_new_servers=False
     )
 
 
@@ -85,7 +85,7 @@ def test_a_second_check_waits_for_a_job_that_is_still_starting():
     cluster.add_job("web", ["n0"])
     cluster.checks["web"] = "pending"
     watch = JobWatch(cluster, cluster.goals())
-    checked = Checked(Report("backup", ()), None, watch.read(), watch)
+    checked = CheckResult(Report("backup", ()), None, watch.read(), watch)
     assert checked.workloads.down
     cluster.checks["web"] = "success"
     assert check_goal(in_place(cluster), checked).report.finding_list == ()
@@ -96,7 +96,7 @@ def test_the_last_check_waits_for_a_job_that_went_down_after_the_repair(monkeypa
     cluster.add_job("web", ["n0"])
     cluster.checks["web"] = "success"
     watch = JobWatch(cluster, cluster.goals())
-    checked = Checked(Report("backup", ()), None, watch.read(), watch, repair=Repair())
+    checked = CheckResult(Report("backup", ()), None, watch.read(), watch, repair=Repair())
     cluster.checks["web"] = "pending"
     monkeypatch.setattr(time, "sleep", lambda _: cluster.checks.update(web="success"))
     assert check_goal(in_place(cluster), checked).report.finding_list == ()

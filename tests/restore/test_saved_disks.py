@@ -39,7 +39,7 @@ def saved(recovery):
     recovery.release("db", sticky=True)
     recovery.release("cache", sticky=True)
     recovery.upload()
-    recovery.replacement.record_disks(DiskRecord((DISK,)))
+    recovery.session.record_disks(DiskRecord((DISK,)))
     return recovery
 
 
@@ -49,17 +49,17 @@ def severities(recovery):
 
 
 def test_only_a_saved_replica_is_held_back_and_only_until_its_data_is_in_place(saved):
-    script = saved.replacement.sticky_script
+    script = saved.session.sticky_script
     steps = saved.check(FOLLOWS)
     assert (saved.restarted, severities(saved)) == ({"cache"}, {"db": "error", "cache": "warning"})
     assert [step.kind for step in steps] == ["put data back", "repair"]
-    retire_lists(saved.replacement, saved.checked, has_steps=True)
+    retire_lists(saved.session, saved.checked, has_steps=True)
     assert script.listed() == [DISK]
 
     put_back(saved.cluster)
     assert (saved.check(FOLLOWS), saved.restarted, severities(saved)) == ([], {"db"}, {})
-    retire_lists(saved.replacement, saved.checked, has_steps=False)
-    assert script.listed() == saved.replacement.disk_record.pending == []
+    retire_lists(saved.session, saved.checked, has_steps=False)
+    assert script.listed() == saved.session.disk_record.pending == []
 
 
 @pytest.mark.parametrize("lost", ["alloc/data", "t/local"])
@@ -91,7 +91,7 @@ def test_a_finding_that_advises_an_agent_restart_puts_the_data_first(saved, chec
     saved.checked = saved.checked.with_findings([CHECKS[check].finding("node n1", "")])
 
     def advice():
-        saved.checked = check_disks(saved.replacement, saved.checked)
+        saved.checked = check_disks(saved.session, saved.checked)
         return saved.findings(check)["node n1"].advice
 
     assert advice().startswith(DATA_FIRST)
@@ -103,7 +103,7 @@ def test_a_finding_that_advises_an_agent_restart_puts_the_data_first(saved, chec
 def test_a_batch_job_gets_its_restart_command_only_when_its_data_is_in_place(recovery):
     recovery.release("db", sticky=True, kind="batch")
     recovery.upload()
-    recovery.replacement.record_disks(DiskRecord((DISK,)))
+    recovery.session.record_disks(DiskRecord((DISK,)))
     assert [step.kind for step in recovery.check()] == ["put data back", "repair"]
     assert "default/db" not in recovery.findings("check.job-lost")["job default/db"].advice
     put_back(recovery.cluster)
@@ -123,7 +123,7 @@ def test_a_forgotten_allocation_is_not_stopped_on_a_client_that_collects_at_once
     cluster.collecting = {"n0"} if collects else set()
     put_back(cluster)
     steps = saved.check(FOLLOWS, named=named)
-    assert saved.replacement.disk_record.pending == [DISK]
+    assert saved.session.disk_record.pending == [DISK]
     assert cluster.allocs[TARGET]["DesiredStatus"] == ("run" if collects else "stop")
     assert any(step.restart_nodes == ("n0",) for step in steps) is collects
 
@@ -140,25 +140,23 @@ def test_the_outcome_names_the_batch_job_that_the_agent_restart_starts_too(saved
 
 @pytest.mark.parametrize("is_put_back", [True, False])
 def test_a_disk_that_is_put_back_ends_the_wait_for_a_node_without_a_probe(saved, is_put_back):
-    (source,) = [
-        key for (key,) in saved.replacement.states["before"].records("allocs") if "db" in key and key != TARGET
-    ]
-    saved.replacement.record_disks(DiskRecord((DISK._replace(source=source),)))
+    (source,) = [key for (key,) in saved.session.states["before"].records("allocs") if "db" in key and key != TARGET]
+    saved.session.record_disks(DiskRecord((DISK._replace(source=source),)))
     if is_put_back:
         saved.cluster.files[TARGET]["alloc/data"] = [f".snapkit_{source}_{TARGET}"]
     saved.check()
     workloads = saved.checked.workloads
     (dead,) = [each for each in workloads.allocations if each.id == TARGET]
-    deadlines = RemovedAllocations(saved.replacement, workloads).stop_deadlines(dead)
+    deadlines = RemovedAllocations(saved.session, workloads).stop_deadlines(dead)
     assert list(deadlines.values()) == ([] if is_put_back else [math.inf])
 
 
 def test_on_new_servers_a_save_after_the_upload_holds_its_replica_too(recovery):
     recovery.lose("db", sticky=True)
     recovery.upload()
-    recovery.replacement.sticky_script.assign([DISK])
+    recovery.session.sticky_script.assign([DISK])
     recovery.check(FOLLOWS)
-    assert (recovery.restarted, recovery.replacement.disk_record.disks) == (set(), (DISK,))
+    assert (recovery.restarted, recovery.session.disk_record.disks) == (set(), (DISK,))
 
 
 def test_a_sticky_job_that_is_pending_in_the_backup_is_never_told_to_stop(recovery):
@@ -187,28 +185,28 @@ def test_the_clients_show_which_disks_are_saved(recovery):
     ids=["script", "prompt", "a save has missed it", "rescheduled", "accepted"],
 )
 def test_an_unsaved_disk_stops_the_upload_unless_its_loss_was_accepted(saved, named, accepted, is_refused):
-    replacement = saved.replacement
-    replacement.dialog.unsaved_disks = frozenset(named)
-    replacement.run.accepted = accepted
+    session = saved.session
+    session.dialog.unsaved_disks = frozenset(named)
+    session.run.accepted = accepted
     jobs = with_disks(StickyDisk("g", "a", "n0", TARGET, save="saved"), StickyDisk("g", "b", "n0"))
-    errors = check_restore(replacement, jobs, replacement.states["before"])
+    errors = check_restore(session, jobs, session.states["before"])
     assert [error.check for error in errors] == [DATA_LOST] * is_refused
-    assert [disk.source for disk in replacement.sticky_script.listed()] == ([] if is_refused else ["a"])
+    assert [disk.source for disk in session.sticky_script.listed()] == ([] if is_refused else ["a"])
 
 
 def test_a_stale_list_holds_no_replica_that_has_run_since(saved):
-    replacement = saved.replacement
-    replacement.sticky_script.assign([DISK])
-    check_restore(replacement, (), replacement.states["before"])
-    assert (replacement.disk_record.disks, replacement.sticky_script.listed()) == ((), [DISK.without_target()])
+    session = saved.session
+    session.sticky_script.assign([DISK])
+    check_restore(session, (), session.states["before"])
+    assert (session.disk_record.disks, session.sticky_script.listed()) == ((), [DISK.without_target()])
 
 
 def test_a_reschedule_during_the_upload_aborts_it(saved):
-    require_no_move(saved.replacement)
+    require_no_move(saved.session)
     saved.journal.path.with_name("before.snap").write_bytes(state([alloc("newer", DB, PreviousAllocation="new")]))
     saved.journal.write("safety-save", "done", again=True, sha256="1", index=9)
     with pytest.raises(PlanChangedError, match=r"db\.g\[0]"):
-        require_no_move(saved.replacement)
+        require_no_move(saved.session)
 
 
 @pytest.mark.parametrize(

@@ -142,8 +142,8 @@ def test_on_new_servers_a_failed_probe_holds_the_singletons_back(recovery, monke
     recovery.lose("single")
     first_stop(recovery, earlier_probes)
     monkeypatch.setattr(client_probe, "probe_clients", fail)
-    checked = procedure.wake_clients(recovery.replacement, replace(recovery.checked, probes=None))
-    assert procedure.repair_jobs(recovery.replacement, checked).repair.restarted == {}
+    checked = procedure.wake_clients(recovery.session, replace(recovery.checked, probes=None))
+    assert procedure.repair_jobs(recovery.session, checked).repair.restarted == {}
     recovery.check(FOLLOWS)
     assert recovery.restarted == {"single"}
 
@@ -190,8 +190,8 @@ class Operator(Dialog):
 def offered(recovery, probes=FOLLOWS, *, answer=True, counts_down=False, keeps_state=True, **options):
     operator = Operator(answer, counts_down)
     recovery.upload()
-    recovery.replacement.dialog = operator
-    recovery.replacement.is_already_applied = lambda: keeps_state or not operator.offers
+    recovery.session.dialog = operator
+    recovery.session.is_already_applied = lambda: keeps_state or not operator.offers
     recovery.steps = recovery.check(probes, **options)
     return operator
 
@@ -253,9 +253,9 @@ def test_only_for_a_person_a_repair_goes_on_past_its_limit(recovery, counts_down
     recovery.release("db", sticky=True)
     recovery.cluster.has_acls = False
     first_stop(recovery)
-    recovery.replacement.dialog = Operator(True, counts_down)
-    recovery.replacement.is_already_applied = lambda: True
-    repair = procedure.repair_slow_jobs(recovery.replacement, recovery.checked).repair
+    recovery.session.dialog = Operator(True, counts_down)
+    recovery.session.is_already_applied = lambda: True
+    repair = procedure.repair_slow_jobs(recovery.session, recovery.checked).repair
     assert [allocation.job[1] for allocation in repair.replaced] == (["db", "slow"] if counts_down else ["db"])
     assert (recovery.cluster.stop_times[-1] > 600) is counts_down
 

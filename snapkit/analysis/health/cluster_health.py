@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.theme import tone_of
 from snapkit._internal.time_units import HOUR
+from snapkit.analysis.health.cluster_state import ClusterState, JobKey
 from snapkit.analysis.health.desired_allocations import live_slot
 from snapkit.analysis.health.drains import describe_drain
-from snapkit.analysis.health.evidence import Evidence, JobKey
 from snapkit.analysis.health.job_health import deleted_job_health, judge
 from snapkit.analysis.health.job_states import NOT_FINE, STATES, JobHealth, state_word
 from snapkit.analysis.health.periodic_jobs import is_parent, parent_health
@@ -102,7 +102,7 @@ class ClusterHealth:
 
     def __init__(self, snapshot: Snapshot) -> None:
         self.snapshot = snapshot
-        self.evidence = Evidence(snapshot)
+        self.evidence = ClusterState(snapshot)
 
     @property
     def allocs(self) -> list[Alloc]:
@@ -118,7 +118,7 @@ class ClusterHealth:
 
     def forget_records(self) -> None:
         """Release the decoded records. Cached results are retained."""
-        self.evidence = Evidence(self.snapshot)
+        self.evidence = ClusterState(self.snapshot)
 
     # -- nodes
 

@@ -7,7 +7,7 @@ Source: `CSIVolume.claimWrite` in nomad/structs/csi.go, and client/allocrunner/c
 from __future__ import annotations
 
 from snapkit._internal.time_units import SECOND
-from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.records import Alloc, CsiVolume, Job, JobGroup, decoded
 from snapkit.analysis.health.specs import VolumeRequest
@@ -15,7 +15,7 @@ from snapkit.analysis.health.specs import VolumeRequest
 HANDOVER = 15 * SECOND  # the time in which an allocation usually gets the volume of the one that it replaces
 
 
-def blocking_claim(evidence: Evidence, alloc: Alloc) -> Fault | None:
+def blocking_claim(evidence: ClusterState, alloc: Alloc) -> Fault | None:
     """Return the claim of another allocation on a volume that only one may write to. None if there is none."""
     if alloc.ClientStatus != "pending" or alloc.CreateTime > evidence.now - HANDOVER or not evidence.csi_volumes:
         return None
@@ -39,7 +39,7 @@ def _volume_id(request: VolumeRequest, alloc: Alloc) -> str:
     return f"{request.Source}[{alloc.Name.rpartition('[')[2]}"
 
 
-def _claim(evidence: Evidence, volume: str, holder_id: str) -> Fault:
+def _claim(evidence: ClusterState, volume: str, holder_id: str) -> Fault:
     holder = evidence.allocs_by_id.get(holder_id)
     name = f"allocation {holder_id[:8]}"
     if holder is None:

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from snapkit._internal.display.text import listed
 from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import DAY, MINUTE
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.desired_allocations import Slot, current_deployment, live_slot
-from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.exit_reasons import quoted
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.job_states import JobHealth
@@ -23,7 +23,9 @@ GRACE = MINUTE  # the time after a deadline in which Nomad ends the deployment
 FORGOTTEN = DAY  # the time after which a canary that waits for its promotion needs attention
 
 
-def rollout_health(evidence: Evidence, job: Job, allocs: Sequence[Alloc], slots: Sequence[Slot]) -> JobHealth | None:
+def rollout_health(
+    evidence: ClusterState, job: Job, allocs: Sequence[Alloc], slots: Sequence[Slot]
+) -> JobHealth | None:
     """Return the health of a job whose current version has an active or unsuccessful deployment.
 
     | situation | example reason |
@@ -60,7 +62,7 @@ def rollout_health(evidence: Evidence, job: Job, allocs: Sequence[Alloc], slots:
 
 
 def _failed_beside_old(
-    evidence: Evidence, job: Job, deployment: Deployment, allocs: Sequence[Alloc], old: Alloc
+    evidence: ClusterState, job: Job, deployment: Deployment, allocs: Sequence[Alloc], old: Alloc
 ) -> JobHealth | None:
     """Return the health of a job whose new version fails while an old allocation runs. None if it does not fail."""
     failure = _fault_of_new_version(evidence, job, allocs) or _failed_deployment(deployment)
@@ -90,7 +92,9 @@ def _never_healthy(deployment: Deployment, new: Sequence[Alloc], *, all_work: bo
     return JobHealth("degraded", why, faults=(_unhealthy(unhealthy[0]),), missing=len(unhealthy) / len(new))
 
 
-def _active_health(evidence: Evidence, job: Job, deployment: Deployment, progress: str, *, all_work: bool) -> JobHealth:
+def _active_health(
+    evidence: ClusterState, job: Job, deployment: Deployment, progress: str, *, all_work: bool
+) -> JobHealth:
     """Return the health of a job whose deployment is under way, and has no failed allocation."""
     fault = Fault(Kind.OTHER, progress, deployment=deployment.ID)
     if stuck := _stuck(evidence, deployment):
@@ -108,7 +112,7 @@ def _active_health(evidence: Evidence, job: Job, deployment: Deployment, progres
     return JobHealth("deploying", progress, faults=(fault,), awaits_promotion=all_work)
 
 
-def outdated_version(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
+def outdated_version(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
     """Return the health of a job that runs an earlier version, although no deployment is under way. None for others.
 
     An update in place gives an allocation the new version, too. The garbage collector deletes a failed deployment.
@@ -140,7 +144,7 @@ def _is_broken(slot: Slot) -> bool:
     return not slot.works and slot.state != "starting"
 
 
-def _fault_of_new_version(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> tuple[str, Fault] | None:
+def _fault_of_new_version(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> tuple[str, Fault] | None:
     """Return the reason and the fault of a new version. None if no failure is known."""
     version = f"version {job.Version}"
     new = [alloc for alloc in allocs if alloc.version == job.version]
@@ -206,7 +210,7 @@ def _checks(alloc: Alloc) -> list[str]:
     return checks
 
 
-def _stuck(evidence: Evidence, deployment: Deployment) -> str:
+def _stuck(evidence: ClusterState, deployment: Deployment) -> str:
     """Describe a missed progress deadline. Return "" if there is none, or the deployment waits for an operator."""
     # The DesiredTotal of a system job can be 0.
     groups = [group for group in deployment.groups if group.HealthyAllocs < max(group.DesiredTotal, 1)]

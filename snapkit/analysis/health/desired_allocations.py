@@ -11,10 +11,10 @@ from typing import NamedTuple
 
 from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import HOUR
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import is_in_datacenter, is_in_pool
 from snapkit.analysis.health.csi_claims import blocking_claim
 from snapkit.analysis.health.drains import stopped_by
-from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.placement import why_ineligible
 from snapkit.analysis.health.reasons import MAX_WORDS, clock_time, reason
@@ -75,7 +75,7 @@ class Slot(NamedTuple):
         return self.evals if self.alloc is None else (f"allocs/{self.alloc.ID}",)
 
 
-def slots(evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc]) -> list[Slot]:
+def slots(evidence: ClusterState, job: Job, group: JobGroup, allocs: Sequence[Alloc]) -> list[Slot]:
     """Return a slot for each desired allocation of a task group. `allocs` are the job's allocations."""
     group_allocs = [alloc for alloc in allocs if alloc.TaskGroup == group.Name]
     result = [live_slot(evidence, alloc) for alloc in group_allocs if alloc.is_live]
@@ -91,7 +91,7 @@ def slots(evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc]
     return [slot._replace(group=group.Name) for slot in result]
 
 
-def _missing(evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc], count: int) -> list[Slot]:
+def _missing(evidence: ClusterState, job: Job, group: JobGroup, allocs: Sequence[Alloc], count: int) -> list[Slot]:
     """Return a slot for each missing allocation of a task group, whether it failed or was never placed."""
     evals = _since_last_start(evidence, job, allocs)
     unplaced = evidence.placement.fault(job, group, evals)
@@ -100,7 +100,7 @@ def _missing(evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[All
 
 
 def _missing_on_nodes(
-    evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc], existing: Sequence[Slot]
+    evidence: ClusterState, job: Job, group: JobGroup, allocs: Sequence[Alloc], existing: Sequence[Slot]
 ) -> list[Slot]:
     """Return a slot for each node on which a system job does not run. `existing`: the slots of the other nodes.
 
@@ -135,7 +135,7 @@ def _count_queued(group: JobGroup, evals: Sequence[Eval]) -> int:
     return max(counts.get(group.Name, 0), 0)
 
 
-def _since_last_start(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> list[Eval]:
+def _since_last_start(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> list[Eval]:
     """Return the evaluations of a job since its newest allocation, the newest first. Older reasons are outdated."""
     last = max(allocs, key=lambda alloc: alloc.CreateIndex, default=None)
     decision = evidence.evals.get(last.EvalID) if last is not None else None
@@ -143,14 +143,16 @@ def _since_last_start(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> 
     return [each for each in evidence.evals_of.get(job.key, ()) if each.CreateIndex >= oldest]
 
 
-def _unplaced_slot(evidence: Evidence, job: Job, group: JobGroup, evals: Sequence[Eval], fault: Fault | None) -> Slot:
+def _unplaced_slot(
+    evidence: ClusterState, job: Job, group: JobGroup, evals: Sequence[Eval], fault: Fault | None
+) -> Slot:
     """Return the slot of an unplaced allocation. `fault` has the scheduler's reason, if it recorded one."""
     proof = tuple(f"evals/{each.ID}" for each in evals if each.Status in ("blocked", "failed"))[:1]
     fault = fault or _why_absent(evidence, job, group)._replace(group=group.Name)
     return Slot("failed" if fault.kind == Kind.COLLECTED else "waiting", fault.summary, evals=proof, faults=(fault,))
 
 
-def _why_absent(evidence: Evidence, job: Job, group: JobGroup) -> Fault:
+def _why_absent(evidence: ClusterState, job: Job, group: JobGroup) -> Fault:
     if why := _why_not_scheduled(evidence, job):
         return Fault(Kind.UNPLACED, why)
     if (job.key, group.Name) in evidence.failed_groups:  # the job summary still counts collected allocations
@@ -161,7 +163,7 @@ def _why_absent(evidence: Evidence, job: Job, group: JobGroup) -> Fault:
     return Fault(Kind.UNPLACED, "no allocation placed yet")
 
 
-def _why_not_scheduled(evidence: Evidence, job: Job) -> str:
+def _why_not_scheduled(evidence: ClusterState, job: Job) -> str:
     """Return why there is no allocation although no placement failed, or "" if the reason is unknown."""
     if evidence.is_paused:
         return "the scheduler is paused"
@@ -180,7 +182,7 @@ def _why_not_scheduled(evidence: Evidence, job: Job) -> str:
     return ""
 
 
-def current_deployment(evidence: Evidence, job: Job) -> Deployment | None:
+def current_deployment(evidence: ClusterState, job: Job) -> Deployment | None:
     """Return the latest deployment of a job if it is of the job's current version."""
     deployment = evidence.deployments.get(job.key)
     if deployment is None or (deployment.JobCreateIndex, deployment.JobVersion) != job.version:
@@ -196,7 +198,7 @@ def _slot(state: str, alloc: Alloc, kind: Kind, why: str) -> Slot:
     return Slot(state, why, alloc, faults=(located(Fault(kind, why), alloc),))
 
 
-def live_slot(evidence: Evidence, alloc: Alloc) -> Slot:
+def live_slot(evidence: ClusterState, alloc: Alloc) -> Slot:
     """Return the slot of an allocation that should be running."""
     node = evidence.nodes.get(alloc.NodeID)
     if node is None:
@@ -222,7 +224,7 @@ def live_slot(evidence: Evidence, alloc: Alloc) -> Slot:
     return Slot("starting", "it is starting", alloc) if is_starting else Slot("running", alloc=alloc)
 
 
-def _troubled_slot(evidence: Evidence, alloc: Alloc, tasks: Mapping[str, TaskRun]) -> Slot | None:
+def _troubled_slot(evidence: ClusterState, alloc: Alloc, tasks: Mapping[str, TaskRun]) -> Slot | None:
     """Return the slot of a live allocation with a task that crashes or can't start. None for other allocations."""
     problems = []
     for name, task in tasks.items():
@@ -240,7 +242,9 @@ def _troubled_slot(evidence: Evidence, alloc: Alloc, tasks: Mapping[str, TaskRun
     return Slot("degraded" if is_serving else worst.state, reason(worst.why, retry), alloc, faults=(worst.fault,))
 
 
-def _retry_slot(evidence: Evidence, alloc: Alloc, tasks: Mapping[str, TaskRun], *, is_starting: bool) -> Slot | None:
+def _retry_slot(
+    evidence: ClusterState, alloc: Alloc, tasks: Mapping[str, TaskRun], *, is_starting: bool
+) -> Slot | None:
     """Return the slot of an allocation that replaces failed ones, and has not yet done better. None for others."""
     predecessors = evidence.failed_predecessors(alloc)
     if not predecessors:
@@ -276,7 +280,7 @@ def _is_done(job: Job, alloc: Alloc) -> bool:
     return is_complete and alloc.version >= job.version
 
 
-def _completed_slot(evidence: Evidence, alloc: Alloc) -> Slot:
+def _completed_slot(evidence: ClusterState, alloc: Alloc) -> Slot:
     """Return the slot of a completed batch allocation. The scheduler does not run it again after a drain."""
     if alloc.ClientDescription == TIMED_OUT:
         fault = Fault(Kind.TIMED_OUT, "killed by Nomad: it exceeded max_run_duration", started=True)
@@ -305,7 +309,7 @@ def _broken(job: Job, allocs: Iterable[Alloc]) -> list[Alloc]:
 
 
 def _broken_slot(
-    evidence: Evidence, job: Job, alloc: Alloc, unplaced: Fault | None, *, names_node: bool = False
+    evidence: ClusterState, job: Job, alloc: Alloc, unplaced: Fault | None, *, names_node: bool = False
 ) -> Slot:
     """Return the slot of a failed, lost or preempted allocation, with the cause and the next step.
 
@@ -331,7 +335,7 @@ def _broken_slot(
     return slot._replace(faults=tuple(filter(None, (located(fault, alloc), unplaced))))
 
 
-def _failed_slot(evidence: Evidence, job: Job, alloc: Alloc, unplaced: Fault | None, where: str) -> Slot:
+def _failed_slot(evidence: ClusterState, job: Job, alloc: Alloc, unplaced: Fault | None, where: str) -> Slot:
     """Return the slot of an allocation that failed on its node."""
     fault = failure_of(alloc)
     why = f"{fault.summary}{_attempts([alloc, *evidence.failed_predecessors(alloc)])}{where}"
@@ -348,7 +352,7 @@ def _failed_slot(evidence: Evidence, job: Job, alloc: Alloc, unplaced: Fault | N
     return _retried(evidence, alloc, why, "" if alloc.reschedule_failed else NO_RESCHEDULE)._replace(faults=(fault,))
 
 
-def _retried(evidence: Evidence, alloc: Alloc, why: str, otherwise: str) -> Slot:
+def _retried(evidence: ClusterState, alloc: Alloc, why: str, otherwise: str) -> Slot:
     """Return the slot of an allocation that Nomad may reschedule. If it does not, the reason has `otherwise`."""
     follow_up = evidence.evals.get(alloc.FollowupEvalID)
     if follow_up is None or follow_up.Status != "pending":

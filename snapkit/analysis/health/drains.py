@@ -12,7 +12,7 @@ import msgspec
 
 from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.time_units import SECOND
-from snapkit.analysis.health.evidence import Evidence, JobKey
+from snapkit.analysis.health.cluster_state import ClusterState, JobKey
 from snapkit.analysis.health.reasons import clock_time
 from snapkit.analysis.health.records import NIL, Alloc, DrainMetadata, Job, Node, decoded, nanoseconds
 
@@ -28,7 +28,7 @@ class MigrateStrategy(msgspec.Struct, gc=False):
     MaxParallel: int = 1
 
 
-def stopped_by(evidence: Evidence, alloc: Alloc) -> Literal["drain", "user"] | None:
+def stopped_by(evidence: ClusterState, alloc: Alloc) -> Literal["drain", "user"] | None:
     """Return what stopped an interrupted allocation. None if the snapshot does not show it."""
     if alloc.DesiredDescription not in _MIGRATED:
         return "user"
@@ -44,7 +44,7 @@ def stopped_by(evidence: Evidence, alloc: Alloc) -> Literal["drain", "user"] | N
     return "user" if by_user else None
 
 
-def was_moved_by_drain(evidence: Evidence, alloc: Alloc) -> bool:
+def was_moved_by_drain(evidence: ClusterState, alloc: Alloc) -> bool:
     return stopped_by(evidence, alloc) == "drain"
 
 
@@ -55,7 +55,7 @@ def _was_drained_since(node: Node, time: int) -> bool:
     return drain is not None and nanoseconds(drain.UpdatedAt) + SECOND > time  # Nomad stores whole seconds
 
 
-def describe_drain(evidence: Evidence, node: Node) -> str:
+def describe_drain(evidence: ClusterState, node: Node) -> str:
     """Return when the drain of a node ends, and what it waits for."""
     strategy: DrainStrategy = decoded(node.DrainStrategy, DrainStrategy) or DrainStrategy()
     deadline = nanoseconds(strategy.ForceDeadline)
@@ -68,7 +68,7 @@ def describe_drain(evidence: Evidence, node: Node) -> str:
     return "the drain has no deadline"
 
 
-def blocking_jobs(evidence: Evidence, node: Node) -> list[JobKey]:
+def blocking_jobs(evidence: ClusterState, node: Node) -> list[JobKey]:
     """Return the services that stay on a draining node, because an earlier replacement has no node."""
     if not node.is_draining:
         return []
@@ -76,7 +76,7 @@ def blocking_jobs(evidence: Evidence, node: Node) -> list[JobKey]:
     return sorted({(alloc.Namespace, alloc.JobID) for alloc in stuck})
 
 
-def _is_stuck(evidence: Evidence, alloc: Alloc) -> bool:
+def _is_stuck(evidence: ClusterState, alloc: Alloc) -> bool:
     key = alloc.Namespace, alloc.JobID
     if not any(each.Status == "blocked" and alloc.TaskGroup in each.failed for each in evidence.evals_of.get(key, ())):
         return False

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from enum import IntEnum, auto
 from typing import NamedTuple
 
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import constraints_of, is_in_datacenter, is_in_pool
-from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.node_requirements import lacking
 from snapkit.analysis.health.records import Job, JobGroup, Node
 
@@ -35,7 +35,7 @@ class Need(NamedTuple):
 class Feasibility:
     """What one task group needs of a node. `evidence` has its volumes."""
 
-    def __init__(self, evidence: Evidence, job: Job, group: JobGroup) -> None:
+    def __init__(self, evidence: ClusterState, job: Job, group: JobGroup) -> None:
         self._evidence = evidence
         self.job = job
         self.group = group

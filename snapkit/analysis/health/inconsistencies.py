@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.schema.codec import pack
 from snapkit._internal.time_units import SECOND
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import is_in_pool
-from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.job_states import JobHealth
 from snapkit.analysis.health.reasons import name_or_count, reason, waiting_time
@@ -19,7 +19,7 @@ _NOMAD_SERVICE = pack("Provider") + pack("nomad")  # in a packed service
 SETTLED = 10 * SECOND  # the time after its last update in which an allocation may still register its services
 
 
-def unscheduled_version(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
+def unscheduled_version(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
     """Return the health of a job whose current version no scheduler has processed. None for other jobs."""
     pending = [each for each in evidence.evals_of.get(job.key, ()) if each.ID in evidence.backlog]
     if not pending or any(alloc.version >= job.version for alloc in allocs):
@@ -51,7 +51,7 @@ def duplicate_indexes(job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
     return None
 
 
-def missing_registrations(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
+def missing_registrations(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
     """Return the health of a job with a running allocation that service discovery lacks. None for other jobs."""
     if evidence.snapshot.salvage is not None:
         return None  # the registration may have been in a damaged part
@@ -76,7 +76,7 @@ def _nomad_services(group: JobGroup, alloc: Alloc) -> list[str]:
     return [service.Name for service in (*group.services, *of_tasks) if service.Provider == "nomad"]
 
 
-def lost_address(evidence: Evidence, allocs: Sequence[Alloc]) -> JobHealth | None:
+def lost_address(evidence: ClusterState, allocs: Sequence[Alloc]) -> JobHealth | None:
     """Return the health of a job with a service at an address that its node had at the placement, and has lost."""
     for alloc in allocs:
         services = evidence.foreign_registrations.get(alloc.ID)
@@ -95,7 +95,7 @@ def lost_address(evidence: Evidence, allocs: Sequence[Alloc]) -> JobHealth | Non
     return None
 
 
-def outside_pool(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> str:
+def outside_pool(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> str:
     """Name the nodes that run a job and have left its node pool. Nomad can't replace the allocations there."""
     nodes = (evidence.nodes.get(alloc.NodeID) for alloc in allocs if alloc.is_live)
     names = list(dict.fromkeys(node.Name for node in nodes if node is not None and not is_in_pool(job, node)))

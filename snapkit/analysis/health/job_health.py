@@ -13,9 +13,9 @@ from snapkit._compat.modules import with_moved_names
 from snapkit._internal.display.text import counted
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.shortening import first_clause
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.deployments import outdated_version, rollout_health
 from snapkit.analysis.health.desired_allocations import Slot, slots
-from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.inconsistencies import (
     duplicate_indexes,
@@ -34,7 +34,7 @@ __getattr__ = with_moved_names(__name__)
 MAX_FAULTS = 5  # of a job
 
 
-def judge(evidence: Evidence, job: Job) -> JobHealth:
+def judge(evidence: ClusterState, job: Job) -> JobHealth:
     """Return the health of a job, based on its allocations."""
     allocs = evidence.allocs_of.get(job.key, [])
     groups = [group for group in job.TaskGroups or () if group.Count > 0]
@@ -61,7 +61,7 @@ def deleted_job_health(running: Sequence[Alloc]) -> JobHealth:
     return JobHealth("stopped", f"the job no longer exists, but {_still_run(running)}", _proof(running))
 
 
-def _turned_off(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> JobHealth:
+def _turned_off(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> JobHealth:
     """Return the health of a job that is stopped, or scaled to 0."""
     state, why = ("stopped", "it was stopped") if job.Stop else ("scaled down", "its count is 0")
     live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
@@ -78,7 +78,7 @@ def _turned_off(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> JobHea
     return health._replace(notes=(note,))
 
 
-def _with_notes(evidence: Evidence, health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobHealth:
+def _with_notes(evidence: ClusterState, health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobHealth:
     running = [slot.alloc for slot in job_slots if slot.alloc is not None and slot.state == "running"]
     rollback = rollback_note(evidence, job, evidence.allocs_of.get(job.key, ()))
     notes = tuple(filter(None, (rollback, restart_note(evidence, running))))
@@ -90,7 +90,7 @@ def _with_notes(evidence: Evidence, health: JobHealth, job: Job, job_slots: Sequ
     return health._replace(why=why, notes=notes)
 
 
-def _masked(evidence: Evidence, health: JobHealth, job: Job) -> JobHealth:
+def _masked(evidence: ClusterState, health: JobHealth, job: Job) -> JobHealth:
     """Mask the credentials in the texts of a job's health, and add the job's ID to its faults."""
 
     def mask(text: str) -> str:

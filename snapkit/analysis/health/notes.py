@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.exit_reasons import is_check_restart, last_failure, quoted
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.reasons import clock_time
@@ -16,7 +16,7 @@ REPEATED = 2  # restarts
 _REQUESTERS = {"Template": "its template", "Vault": "a new Vault token", "Identity": "a new identity", "User": "a user"}
 
 
-def restart_note(evidence: Evidence, allocs: Sequence[Alloc]) -> Fault | None:
+def restart_note(evidence: ClusterState, allocs: Sequence[Alloc]) -> Fault | None:
     """Describe the restarts of the allocation that had most. None unless one of `allocs` had several."""
     notes = []
     for alloc in allocs:
@@ -54,7 +54,7 @@ def _last_restart(task: TaskRun) -> Fault:
     return Fault(Kind.OTHER, f"by {requester}", f"Nomad reports: {quoted(message)}", time=event.Time)
 
 
-def rollback_note(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> Fault | None:
+def rollback_note(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> Fault | None:
     """Describe the failed deployment whose `auto_revert` wrote the current version of a job, if there is one."""
     failed = job.CreateIndex, job.Version - 1
     deployment = evidence.rollbacks.get((job.key, failed))

@@ -17,7 +17,7 @@ from cronsim import CronSim, CronSimError
 from snapkit._internal.display.text import counted
 from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import MINUTE, SECOND
-from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.job_states import JobHealth
 from snapkit.analysis.health.reasons import clock_time, reason, waiting_time
@@ -52,7 +52,7 @@ def _is_parameterized(job: Job) -> bool:
     return job.ParameterizedJob != NIL and not job.Dispatched
 
 
-def parent_health(evidence: Evidence, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
+def parent_health(evidence: ClusterState, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
     """Return the health of a parent job. `children` has each child job with its health, oldest first."""
     if job.TaskGroups and not any(group.Count > 0 for group in job.TaskGroups):
         why = "its count is 0, so runs start nothing"
@@ -74,7 +74,7 @@ def parent_health(evidence: Evidence, job: Job, children: Sequence[tuple[Job, Jo
     return health._replace(faults=last.faults, missing=last.missing)
 
 
-def _periodic_health(evidence: Evidence, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
+def _periodic_health(evidence: ClusterState, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
     now = evidence.now
     runs = [health for _, health in children]
     schedule = decoded(job.Periodic, Periodic) or Periodic()
@@ -108,7 +108,9 @@ def _periodic_health(evidence: Evidence, job: Job, children: Sequence[tuple[Job,
     return JobHealth("scheduled", reason(upcoming, LAST_RUNS.get(last.state, f"the last run is {last.state}")))
 
 
-def _hung_run(evidence: Evidence, schedule: Periodic, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth | None:
+def _hung_run(
+    evidence: ClusterState, schedule: Periodic, children: Sequence[tuple[Job, JobHealth]]
+) -> JobHealth | None:
     """Return the health of a periodic job with a run that does not end. None for other jobs.
 
     Such a run has outlasted two launch times, and has taken twice as long as any run that finished.

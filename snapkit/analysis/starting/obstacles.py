@@ -25,8 +25,8 @@ from snapkit.analysis.access.task_reads import (
     may_read,
     workload_policies,
 )
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import Constraint, resolve
-from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.feasibility import Check, Feasibility, Need
 from snapkit.analysis.health.records import NIL, Job, JobGroup, Node, decoded
 from snapkit.analysis.health.resources import CORES, PORT, UNITS, capacity, is_reserved
@@ -56,7 +56,7 @@ class Obstacle(NamedTuple):
 class StartCheck:
     """Checks the jobs of a snapshot against its own nodes, or against `nodes`. Each node counts, whatever its state."""
 
-    def __init__(self, evidence: Evidence, nodes: Iterable[Node] | None = None) -> None:
+    def __init__(self, evidence: ClusterState, nodes: Iterable[Node] | None = None) -> None:
         self._evidence = evidence
         self._nodes = list(evidence.nodes.values() if nodes is None else nodes)
         self._node_ids = {node.ID for node in self._nodes}
@@ -230,7 +230,7 @@ def _demand_key(job: Job, group: JobGroup) -> bytes:
 class _Demand:
     """What one allocation of a task group needs of an empty node."""
 
-    def __init__(self, evidence: Evidence, job: Job, group: JobGroup) -> None:
+    def __init__(self, evidence: ClusterState, job: Job, group: JobGroup) -> None:
         self.feasibility = Feasibility(evidence, job, group)
         self._sizes = {name: amount for name, amount in evidence.resources.ask(group).items() if name in UNITS}
         static_ports = [port for network in group.networks for port in network.ReservedPorts or ()]

@@ -11,9 +11,9 @@ from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.text import counted
 from snapkit._internal.memory import gc_paused
 from snapkit.analysis.health.cluster_health import ClusterHealth
+from snapkit.analysis.health.cluster_state import ClusterState, JobKey
 from snapkit.analysis.health.constraints import is_in_datacenter, is_in_pool
 from snapkit.analysis.health.desired_allocations import live_slot
-from snapkit.analysis.health.evidence import Evidence, JobKey
 from snapkit.analysis.health.job_states import NOT_FINE
 from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.analysis.health.records import Job, JobGroup, Node, Periodic, decoded, read
@@ -111,7 +111,7 @@ def _starts_again(job: Job) -> bool:
     return is_parent(job) or not job.is_batch
 
 
-def _obstacles(check: StartCheck, evidence: Evidence, job: Job) -> Iterator[tuple[str, Obstacle]]:
+def _obstacles(check: StartCheck, evidence: ClusterState, job: Job) -> Iterator[tuple[str, Obstacle]]:
     find = _of_next_run if is_parent(job) else _of_running_group
     for group in job.TaskGroups or ():
         if group.Count > 0:
@@ -119,7 +119,7 @@ def _obstacles(check: StartCheck, evidence: Evidence, job: Job) -> Iterator[tupl
                 yield group.Name, obstacle
 
 
-def _of_next_run(check: StartCheck, evidence: Evidence, job: Job, group: JobGroup) -> list[Obstacle]:
+def _of_next_run(check: StartCheck, evidence: ClusterState, job: Job, group: JobGroup) -> list[Obstacle]:
     obstacles = check.obstacles(job, group, 1)  # the allocations of a run can take turns
     if not obstacles or any(is_in_pool(job, node) and is_in_datacenter(job, node) for node in evidence.nodes.values()):
         return obstacles
@@ -127,7 +127,7 @@ def _of_next_run(check: StartCheck, evidence: Evidence, job: Job, group: JobGrou
     return [each for each in obstacles if each.kind != ObstacleKind.NO_NODE]
 
 
-def _of_running_group(check: StartCheck, evidence: Evidence, job: Job, group: JobGroup) -> list[Obstacle]:
+def _of_running_group(check: StartCheck, evidence: ClusterState, job: Job, group: JobGroup) -> list[Obstacle]:
     allocs = [alloc for alloc in evidence.allocs_of.get(job.key, ()) if alloc.TaskGroup == group.Name]
     running = [alloc for alloc in allocs if alloc.is_live and alloc.ClientStatus == "running"]
     nodes = [evidence.nodes[alloc.NodeID] for alloc in running if alloc.NodeID in evidence.nodes]

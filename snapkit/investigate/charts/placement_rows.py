@@ -9,7 +9,7 @@ from typing import NamedTuple
 from snapkit._internal.display.text import counted
 from snapkit._internal.display.theme import tone_of
 from snapkit.analysis.health.cluster_health import ClusterHealth, rank
-from snapkit.analysis.health.evidence import JobKey
+from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
 from snapkit.analysis.health.records import Alloc
 

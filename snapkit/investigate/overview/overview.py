@@ -29,7 +29,7 @@ from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.access.possible_actors import PossibleActor, possible_actors, possible_anonymous
 from snapkit.analysis.access.scopes import MANAGEMENT, SECRET_READS, explain, required_right
 from snapkit.analysis.health.cluster_health import ClusterHealth, headline, ranked
-from snapkit.analysis.health.evidence import JobKey
+from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
 from snapkit.analysis.health.tasks import exit_code
 from snapkit.analysis.starting.working_jobs import jobs_at_risk, risk_headline

@@ -19,7 +19,7 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.health.cluster_health import ClusterHealth, ranked
-from snapkit.analysis.health.evidence import JobKey
+from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.job_states import JobHealth
 from snapkit.analysis.health.records import Job, read
 from snapkit.analysis.log import Log

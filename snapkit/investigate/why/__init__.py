@@ -18,7 +18,7 @@ from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.parameters import as_text, normalize_arguments
 from snapkit._internal.progress import phase
 from snapkit.analysis.actions import frame_of
-from snapkit.analysis.health.evidence import JobKey
+from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.log import LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import Key

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
+from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.constraints import constraints_of, is_in_datacenter, is_in_pool
-from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.records import Alloc, Job, JobGroup, Node, decoded, read
 from snapkit.analysis.health.resources import PORT, UNLIMITED, capacity
 from snapkit.investigate.why.nodes import EVACUATIONS

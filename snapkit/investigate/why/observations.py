@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from snapkit.analysis.health.cluster_health import ClusterHealth
+from snapkit.analysis.health.cluster_state import ClusterState, JobKey
 from snapkit.analysis.health.desired_allocations import slots
 from snapkit.analysis.health.drains import was_moved_by_drain
-from snapkit.analysis.health.evidence import Evidence, JobKey
 from snapkit.analysis.health.exit_reasons import unplanned_events
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.job_states import JobHealth
@@ -153,7 +153,7 @@ def _versions(snapshot: Snapshot, keys: Collection[JobKey]) -> dict[JobKey, list
     return versions
 
 
-def _unplaced(evidence: Evidence, job: Job) -> dict[str, int]:
+def _unplaced(evidence: ClusterState, job: Job) -> dict[str, int]:
     """Return how many allocations of each task group have no node."""
     allocs = evidence.allocs_of.get(job.key, [])
     blocked = [each for each in evidence.evals_of.get(job.key, ()) if each.Status == "blocked"]
@@ -172,14 +172,14 @@ def _unplaced(evidence: Evidence, job: Job) -> dict[str, int]:
     return unplaced
 
 
-def _was_displaced(evidence: Evidence, alloc: Alloc) -> bool:
+def _was_displaced(evidence: ClusterState, alloc: Alloc) -> bool:
     return alloc.is_lost or alloc.DesiredStatus == "evict" or was_moved_by_drain(evidence, alloc)
 
 
 # -- attempts
 
 
-def _add_alloc(evidence: Evidence, seen: Observation, job: Job, alloc: Alloc, health: JobHealth) -> None:
+def _add_alloc(evidence: ClusterState, seen: Observation, job: Job, alloc: Alloc, health: JobHealth) -> None:
     """Add what an allocation shows. `job` is the job or run that it belongs to."""
     awaits_replacement = _was_displaced(evidence, alloc) and not health.works and not alloc.NextAllocation
     if alloc.is_live or _has_finished(alloc) or awaits_replacement:

@@ -10,7 +10,7 @@ import msgspec
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import Action
-from snapkit.analysis.health.evidence import JobKey
+from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.analysis.health.records import Job, decoded

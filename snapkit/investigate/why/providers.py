@@ -10,7 +10,7 @@ from typing import NamedTuple
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.access.task_reads import services_read, tasks_of
-from snapkit.analysis.health.evidence import JobKey
+from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.records import CsiVolume, Job, JobGroup
 from snapkit.investigate.why.inputs import may_explain
 from snapkit.investigate.why.job_fields import paths_in

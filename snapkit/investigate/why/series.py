@@ -13,7 +13,7 @@ from snapkit.analysis.actions import Action, ActionTimes, Describer, mask_of, na
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.health.cluster_health import ClusterHealth
-from snapkit.analysis.health.evidence import JobKey
+from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.records import Job, Periodic, decoded, read
 from snapkit.analysis.records.packed import Key
 from snapkit.investigate.why.observations import Observation, observe_jobs

@@ -26,12 +26,11 @@ from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, S
 from snapkit.client.polling import poll
 from snapkit.restore.clients.stubs import Stub
 from snapkit.restore.journal import Journal
-from snapkit.restore.node_requests import for_each_node, impatient
+from snapkit.restore.journal_steps import JournalStep
+from snapkit.restore.node_requests import for_each_node, with_short_timeout
 
 PREFIX = "snapkit-probe-"
 NAMESPACE = "default"
-STEP = "probe"
-COLLECTOR_STEP = "probe-collectors"
 COLLECTION_TIME = 3.0  # seconds in which a client above a limit deletes the directory of a finished allocation
 WAIT = (10.0, 20.0)  # least and most seconds for the scheduler and for a client. Both usually need less than one
 #: The drivers that are known to reject an unknown setting, in the order of preference.
@@ -55,7 +54,7 @@ def wait_for_connections(client: Client, nodes: Collection[str], deadline: float
     Their status does not show this, because it is `ready` before they connect.
     """
     missing = set(nodes)
-    hasty = impatient(client)
+    hasty = with_short_timeout(client)
 
     def responds(node: str) -> bool:
         with suppress(ClusterError):
@@ -105,7 +104,7 @@ def probe_clients(client: Client, journal: Journal, timeout: float, connect_time
 
     if len(silent) == len(ready):  # such as the clients of a served snapshot
         return results({}, "it was not ready when the clients were queried")
-    with journal.step(STEP) as details:
+    with journal.step(JournalStep.PROBE) as details:
         seconds = min(max(timeout, WAIT[0]), WAIT[1])
         probes = results(*_run_probe(client, targets, seconds)) if targets else results({}, "")
         details["obeying"] = [probe.node for probe in probes if probe.result == "accepts"]
@@ -133,11 +132,11 @@ def nodes_that_keep_directories(client: Client, journal: Journal, nodes: Collect
         time.sleep(COLLECTION_TIME)
         for stub in finished:
             with suppress(ClusterError):
-                list_files(impatient(client), stub["ID"], "alloc")
+                list_files(with_short_timeout(client), stub["ID"], "alloc")
                 keeping.add(stub["NodeID"])
 
     if targets := [node for node in client.nodes() if node["ID"] in nodes and not _obstacle(node, ())]:
-        with journal.step(COLLECTOR_STEP) as details:
+        with journal.step(JournalStep.PROBE_COLLECTORS) as details:
             _run_probe(client, targets, WAIT[1], before_purge=inspect)
             details["keeping"] = sorted(keeping)
     return keeping
@@ -246,7 +245,7 @@ def _group(driver: str, nodes: Iterable[str]) -> dict[str, Any]:
 
 def settle_probe(client: Client, journal: Journal) -> None:
     """Purge the probe of a process that was killed."""
-    for step in (STEP, COLLECTOR_STEP):
+    for step in (JournalStep.PROBE, JournalStep.PROBE_COLLECTORS):
         entry = journal.last(step)
         if entry is not None and entry.event == "begun":
             _purge_probes(client)

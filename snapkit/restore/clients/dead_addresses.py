@@ -18,6 +18,7 @@ from snapkit.findings import Finding
 from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.stubs import Stub, list_allocations, should_run
 from snapkit.restore.journal import Journal
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.messages import CHECKS
 
 ADDRESS_KEPT = "check.address-kept"
@@ -63,7 +64,7 @@ def delete_addresses(client: Client, journal: Journal, registrations: Sequence[S
     if not registrations:
         return kept
     identifiers = [registration["ID"] for registration in registrations]
-    with journal.step("delete-addresses", registrations=identifiers) as details:
+    with journal.step(JournalStep.DELETE_ADDRESSES, registrations=identifiers) as details:
         for position, registration in enumerate(registrations):
             try:
                 _delete(client, registration)

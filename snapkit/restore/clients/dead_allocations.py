@@ -43,7 +43,8 @@ from snapkit.restore.clients.liveness import has_data_directory
 from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.stubs import Stub, job_of, list_allocations
 from snapkit.restore.journal import Journal
-from snapkit.restore.node_requests import impatient
+from snapkit.restore.journal_steps import JournalStep
+from snapkit.restore.node_requests import with_short_timeout
 
 REPORT_TIMEOUT = 5.0  # seconds for a client to report an allocation, if it does that
 MAX_ROUNDS = 100  # More would keep the nodes ineligible for minutes. So large a cluster has room on other nodes
@@ -115,7 +116,7 @@ def _is_sticky(job: Stub, group_name: str) -> bool:
 @phase("Restarting jobs")
 def replace_allocations(client: Client, journal: Journal, allocations: Sequence[Allocation]) -> list[Allocation]:
     """Have Nomad replace lost and failed allocations. Return them, without the sticky ones that have to wait."""
-    with journal.step("restart-lost", allocations=[allocation.id for allocation in allocations]) as details:
+    with journal.step(JournalStep.RESTART_LOST, allocations=[allocation.id for allocation in allocations]) as details:
         # Nomad already knows that a failed allocation has ended, so it needs no stop.
         dead_allocs = read_dead_allocations(
             client, [allocation for allocation in allocations if allocation.state != "failed"]
@@ -152,7 +153,7 @@ def hand_over(client: Client, journal: Journal, left: Iterable[Allocation]) -> l
     stopped = []
     for allocation in one_per_node.values():
         if accepts_allocations(client, allocation.node):
-            with journal.step("restart-lost", allocations=[allocation.id]):
+            with journal.step(JournalStep.RESTART_LOST, allocations=[allocation.id]):
                 stop(client, [allocation])
             stopped.append(allocation)
     return stopped
@@ -242,7 +243,9 @@ def collect(client: Client, dead_allocs: Sequence[DeadAllocation]) -> set[str]:
             allocation = dead.allocation
             if dead.is_disposable and allocation.sign not in ("forgotten", "silent"):
                 with suppress(ClusterError):  # A client refuses one that is running, unknown, or already collected.
-                    impatient(client).put(f"/v1/client/{_path(allocation)}/gc", {}, namespace=allocation.job[0])
+                    with_short_timeout(client).put(
+                        f"/v1/client/{_path(allocation)}/gc", {}, namespace=allocation.job[0]
+                    )
                     collected.add(allocation.id)
             progress(number, len(dead_allocs))
     return collected

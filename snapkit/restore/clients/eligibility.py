@@ -8,8 +8,7 @@ from urllib.parse import quote
 
 from snapkit.client.client import Client
 from snapkit.restore.journal import Journal
-
-STEP = "ineligible"
+from snapkit.restore.journal_steps import JournalStep
 
 
 @contextmanager
@@ -26,7 +25,7 @@ def excluding_nodes(client: Client, journal: Journal, nodes: Collection[str]) ->
         excluded.update(wanted)
 
     if nodes:
-        journal.write(STEP, "begun", nodes=sorted(nodes))
+        journal.write(JournalStep.INELIGIBLE, "begun", nodes=sorted(nodes))
     try:
         yield exclude
     finally:
@@ -35,10 +34,10 @@ def excluding_nodes(client: Client, journal: Journal, nodes: Collection[str]) ->
 
 def restore_eligibility(client: Client, journal: Journal) -> list[str]:
     """Make the nodes eligible again that the journal lists as excluded, and return their names."""
-    entry = journal.last(STEP)
+    entry = journal.last(JournalStep.INELIGIBLE)
     if entry is None or entry.event == "done":
         return []
-    rollback = journal.last("rollback-upload", "done")
+    rollback = journal.last(JournalStep.ROLLBACK_UPLOAD, "done")
     if rollback is not None and rollback.number > entry.number:  # that state has its own eligibility
         return []
     names = []
@@ -47,7 +46,7 @@ def restore_eligibility(client: Client, journal: Journal) -> list[str]:
         if is_excluded and not node.get("Drain"):  # someone may have started a drain since
             _set_eligibility(client, node["ID"], "eligible")
             names.append(node["Name"])
-    journal.write(STEP, "done", eligible_again=names)
+    journal.write(JournalStep.INELIGIBLE, "done", eligible_again=names)
     return names
 
 

@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple, TypeAlias
 
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.desired_allocations import slots
-from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.analysis.health.records import Alloc, Job, read
 from snapkit.client.upload_result import last_writes
@@ -73,7 +73,7 @@ class Goals:
     """
 
     def __init__(self, snapshot: Snapshot) -> None:
-        evidence = Evidence(snapshot)
+        evidence = ClusterState(snapshot)
         indexes = last_writes(snapshot, "jobs", "JobModifyIndex")
         self.jobs: dict[JobKey, JobGoal] = {}
         for job in read(snapshot, "jobs", Job):
@@ -97,7 +97,7 @@ class Goals:
         return JobGoal(job["JobModifyIndex"], is_system, tuple(places), ran, unproven)
 
 
-def _goal(evidence: Evidence, job: Job, index: int) -> JobGoal:
+def _goal(evidence: ClusterState, job: Job, index: int) -> JobGoal:
     allocs = evidence.allocs_of.get(job.key, [])
     groups = [group for group in job.TaskGroups or () if group.Count > 0]
     job_slots = [slot for group in groups for slot in slots(evidence, job, group, allocs)]

@@ -18,15 +18,16 @@ import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
 from urllib.parse import quote
 
+from snapkit._compat.modules import with_moved_names
 from snapkit._internal.time_units import SECOND
 from snapkit.client.allocation_files import list_files
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
 from snapkit.restore.clients.stubs import Stub, main_tasks, task_states, was_received_again
-from snapkit.restore.node_requests import for_each_node, impatient, is_forgotten, is_missing
+from snapkit.restore.node_requests import for_each_node, is_forgotten, is_missing, with_short_timeout
 from snapkit.restore.planning.preflight_inputs import release
 
 PAUSE = 1.5  # seconds before a sign of an end is read again. A restarted agent needs a moment to create its sockets
@@ -36,13 +37,13 @@ MAX_SOCKET_PATH = {"darwin": 103, "freebsd": 103}  # bytes. Other systems allow 
 STATS_DELAY = 3 * SECOND  # the time by which the statistics of a running task can lag behind those of its host
 
 #: `forgotten`: it has ended, and the client has no record of that. `silent`: the client does not respond.
-Sign: TypeAlias = Literal["alive", "ended", "forgotten", "unknown", "silent"]
+Liveness: TypeAlias = Literal["alive", "ended", "forgotten", "unknown", "silent"]
 
 
 class Observation(NamedTuple):
     """What a client shows of an allocation."""
 
-    sign: Sign
+    sign: Liveness
     checks: Mapping[str, str] | None = None  # the status of each check that does not pass. None: unreadable
     has_checks: bool = False  # whether the client has results of Nomad's checks
 
@@ -61,7 +62,7 @@ def observe(
     by_node = defaultdict(list)
     for allocation in allocations:
         by_node[allocation["NodeID"]].append(allocation)
-    client = impatient(client)
+    client = with_short_timeout(client)
 
     def ask(node: str) -> dict[str, Observation]:
         if node in ready_nodes:
@@ -78,7 +79,7 @@ def observe(
 def has_data_directory(client: Client, allocation: str) -> bool:
     """Whether `alloc/data` of an allocation may still exist. Nomad moves it into the replacement of a sticky disk."""
     try:
-        list_files(impatient(client), allocation, "alloc/data")
+        list_files(with_short_timeout(client), allocation, "alloc/data")
     except ClusterError as error:
         return not (isinstance(error, ServerError) and (is_missing(error) or is_forgotten(error)))
     return True
@@ -130,9 +131,9 @@ class _NomadClient:
     def _list(self, allocation: Stub, directory: str) -> list[str]:
         return list_files(self._client, allocation["ID"], directory)
 
-    def _socket_sign(self, allocation: Stub) -> Sign:
+    def _socket_sign(self, allocation: Stub) -> Liveness:
         states = task_states(allocation)
-        signs: dict[str, Sign] = {}
+        signs: dict[str, Liveness] = {}
         for task, state in states.items():
             if state == "dead":
                 continue
@@ -148,7 +149,7 @@ class _NomadClient:
             return "ended"
         return "unknown"
 
-    def _task_sign(self, allocation: Stub, task: str) -> Sign:
+    def _task_sign(self, allocation: Stub, task: str) -> Liveness:
         try:
             if SOCKET in self._list(allocation, f"{task}/secrets"):
                 return "alive"
@@ -177,7 +178,7 @@ class _NomadClient:
             return int(self._get("/v1/client/stats", node_id=self._node["ID"]).get("Timestamp") or 0)
         return 0
 
-    def _statistics_sign(self, allocation: Stub, host_before: int, host_now: int) -> Sign:
+    def _statistics_sign(self, allocation: Stub, host_before: int, host_now: int) -> Liveness:
         """Compare a task's last measurement with two of its host. The client measures both at the same interval."""
         try:
             stats = self._get(f"/v1/client/allocation/{quote(allocation['ID'], safe='')}/stats") or {}
@@ -197,7 +198,7 @@ class _NomadClient:
             return "ended"
         return "unknown"
 
-    def _with_checks(self, allocation: str, sign: Sign) -> Observation:
+    def _with_checks(self, allocation: str, sign: Liveness) -> Observation:
         if sign not in ("alive", "unknown"):
             return Observation(sign)
         try:
@@ -211,3 +212,7 @@ class _NomadClient:
                 name = re.sub(r'^service: (".*") check$', r"of the service \1", result.get("Check") or "")
                 not_passing[name] = result["Status"]
         return Observation("alive" if results else sign, not_passing, has_checks=bool(results))
+
+
+if not TYPE_CHECKING:  # mypy would accept any name
+    __getattr__ = with_moved_names(__name__)

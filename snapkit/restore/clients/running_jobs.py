@@ -18,7 +18,7 @@ from snapkit.client.client import Client
 from snapkit.restore.clients import stubs
 from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, Goals, JobCount, JobGoal, JobKey
 from snapkit.restore.clients.last_reports import LastReports
-from snapkit.restore.clients.liveness import Observation, Sign, observe
+from snapkit.restore.clients.liveness import Liveness, Observation, observe
 from snapkit.restore.clients.stubs import StaticPort, Stub, job_of
 
 MAX_LISTED = 5  # degraded jobs named in a summary
@@ -56,7 +56,7 @@ class Allocation:
     group: str = ""  # its task group
     index: int = 0  # its ModifyIndex
     node_name: str = ""
-    sign: Sign = "unknown"
+    sign: Liveness = "unknown"
     waiting_tasks: tuple[str, ...] = ()  # the main tasks that are not running
     failing_checks: tuple[str, ...] = ()  # those of Nomad's checks that do not pass
     ports: frozenset[tuple[str, int]] = frozenset()  # with their addresses
@@ -352,7 +352,7 @@ class JobWatch:
         state: State = "starting" if waiting or failing else "running"
         return replace(allocation, state=state, waiting_tasks=waiting, failing_checks=failing)
 
-    def _sign_from_reports(self, stub: Stub) -> Sign:
+    def _sign_from_reports(self, stub: Stub) -> Liveness:
         """Decide by the client's last report, from right before the restore or since."""
         if stubs.last_event_time(stub) <= self._reports.ended.get(stub["ID"], -1):
             return "ended"

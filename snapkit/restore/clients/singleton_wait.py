@@ -33,7 +33,7 @@ from snapkit.restore.clients.dead_allocations import is_system
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.stubs import Stub
-from snapkit.restore.node_requests import for_each_node, impatient
+from snapkit.restore.node_requests import for_each_node, with_short_timeout
 from snapkit.restore.options import Tell
 from snapkit.restore.planning.preflight_inputs import release
 
@@ -169,7 +169,7 @@ class NewerTasks:
 
     @cached_property
     def _is_served(self) -> bool:
-        return is_served_snapshot(impatient(self._client))
+        return is_served_snapshot(with_short_timeout(self._client))
 
     def _deadlines_by_job(self, dead: Iterable[Allocation]) -> dict[JobKey, dict[str, float]]:
         by_job: dict[JobKey, dict[str, float]] = {}
@@ -203,7 +203,7 @@ class NewerTasks:
 
     def _collectors(self, nodes: Collection[str]) -> dict[str, Collector]:
         trusted = set(filter(self._is_trusted, nodes))
-        client = impatient(self._client)
+        client = with_short_timeout(self._client)
 
         def ask(node: str) -> Collector:
             try:

@@ -28,13 +28,13 @@ class Orphan(NamedTuple):
     node_name: str
 
 
-def find_orphans(client: Client, replaced: Snapshot, restored: Snapshot, following: Collection[str]) -> list[Orphan]:
-    """Return the orphans. The clients in `following` have accepted a probe since the upload, and so have none."""
+def find_orphans(client: Client, replaced: Snapshot, restored: Snapshot, synced_nodes: Collection[str]) -> list[Orphan]:
+    """Return the orphans. The clients in `synced_nodes` have accepted a probe since the upload, and so have none."""
     known = restored.records("allocs")
     nodes = {node.ID: node for node in read(replaced, "nodes", Node)}
     removed = []
     for alloc in read(replaced, "allocs", Alloc):
-        if alloc.is_live and (alloc.ID,) not in known and alloc.NodeID in nodes and alloc.NodeID not in following:
+        if alloc.is_live and (alloc.ID,) not in known and alloc.NodeID in nodes and alloc.NodeID not in synced_nodes:
             removed.append(alloc)
     if not removed:
         return []

@@ -32,59 +32,59 @@ from snapkit.restore.messages import (
 )
 from snapkit.restore.outcome.other_regions import region_steps
 from snapkit.restore.state import client_status
-from snapkit.restore.state.after_restore import Checked
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.saved_data import disks_to_unpack, jobs_to_put_back, sticky_jobs, without_saved_disk
 
 MAX_LISTED = 20  # names in one sentence
 
 
-def next_steps(replacement: Replacement, checked: Checked) -> list[OperatorStep]:
+def next_steps(session: RestoreSession, checked: CheckResult) -> list[OperatorStep]:
     """Return all that is left to do, in order."""
     workloads = checked.workloads
     if workloads is None:
         return []
-    if client_status.need_restart(checked) or client_status.silent_on_servers(replacement, checked):
-        steps = list(_with_first_restart(replacement, checked, workloads))
+    if client_status.need_restart(checked) or client_status.silent_on_servers(session, checked):
+        steps = list(_with_first_restart(session, checked, workloads))
     else:
-        steps = _with_following_clients(replacement, checked, workloads)
+        steps = _with_following_clients(session, checked, workloads)
     kinds = [step.kind for step in steps]
     if "restart agents" in kinds:
         steps.insert(kinds.index("restart agents"), drain_caveat())
-    return [*steps, *region_steps(replacement, checked)]
+    return [*steps, *region_steps(session, checked)]
 
 
-def _with_following_clients(replacement: Replacement, checked: Checked, workloads: Workloads) -> list[OperatorStep]:
+def _with_following_clients(session: RestoreSession, checked: CheckResult, workloads: Workloads) -> list[OperatorStep]:
     """Return the steps once the clients act on the restored state."""
     # After an offer, the other jobs come first. Their repair has its own steps, and one round of restarts serves all.
     is_partial = checked.repair is not None and checked.repair.only is not None and bool(checked.repair.held)
     steps = [
         *_newer_tasks(checked),
-        *_unpack(replacement, workloads),
-        *_put_back(replacement, checked, jobs_to_put_back(replacement, workloads.to_restart())),
+        *_unpack(session, workloads),
+        *_put_back(session, checked, jobs_to_put_back(session, workloads.to_restart())),
         *_starts_in_place(checked, workloads),
         *(() if is_partial else workloads.steps),
-        *_silent_clients(replacement, checked),
+        *_silent_clients(session, checked),
     ]
     repair = checked.repair
     is_repaired = repair is not None and not repair.held and not (repair.hands_over and repair.left)
     if workloads.to_restart() and not is_repaired:
-        steps.append(_repair(replacement, f"Restart the lost jobs. {remedy('same_repair')}"))
+        steps.append(_repair(session, f"Restart the lost jobs. {remedy('same_repair')}"))
     elif steps:
-        steps.append(_repair(replacement, f"Check the result. {remedy('same_repair')}"))
+        steps.append(_repair(session, f"Check the result. {remedy('same_repair')}"))
     if unreachable := sorted({orphan.node_name for orphan in checked.orphans}):
         text = f"When {listed(unreachable, MAX_LISTED)} is back, stop the tasks there that Nomad no longer lists."
-        steps.append(_repair(replacement, f"{text} {remedy('same_repair_after_restart')}"))
+        steps.append(_repair(session, f"{text} {remedy('same_repair_after_restart')}"))
     return steps
 
 
-def _with_first_restart(replacement: Replacement, checked: Checked, workloads: Workloads) -> Iterator[OperatorStep]:
+def _with_first_restart(session: RestoreSession, checked: CheckResult, workloads: Workloads) -> Iterator[OperatorStep]:
     """Yield the steps while clients may still run what was started since the backup."""
     unknown = [allocation for allocation in workloads.allocations if allocation.sign == "silent"]
     dead = [*workloads.to_restart(), *unknown]
-    sticky = sticky_jobs(replacement, dead)
-    unsaved = sticky_jobs(replacement, without_saved_disk(replacement, dead))
-    if unsaved and replacement.has_new_servers:
+    sticky = sticky_jobs(session, dead)
+    unsaved = sticky_jobs(session, without_saved_disk(session, dead))
+    if unsaved and session.has_new_servers:
         yield OperatorStep(
             f"If you have not saved the sticky data of {_names(unsaved)}, do it now, because the restart deletes it: "
             f"{SAVE_THE_DATA}",
@@ -94,8 +94,8 @@ def _with_first_restart(replacement: Replacement, checked: Checked, workloads: W
     # If the clients turn out to follow the new servers, a repair would start the sticky jobs without their data.
     if has_lost_system_job and checked.repair is None and not sticky:
         text = "Repair the system jobs, so that each node gets them back with its restart. Other jobs may stay down."
-        yield _repair(replacement, f"{text} {remedy('same_repair')}")._replace(kind="repair first")
-    for job in _pending_in_backup(replacement, workloads):
+        yield _repair(session, f"{text} {remedy('same_repair')}")._replace(kind="repair first")
+    for job in _pending_in_backup(session, workloads):
         namespace, name = job
         stop = nomad_command("job stop", name, namespace=namespace, detach=True)
         text = (
@@ -103,33 +103,33 @@ def _with_first_restart(replacement: Replacement, checked: Checked, workloads: W
             f"copy. If that is harmful, stop the job now with `{stop}`, and run it again after the last step."
         )
         yield OperatorStep(text, job=job, kind="caveat")
-    if disabled := client_status.silent_on_servers(replacement, checked):
+    if disabled := client_status.silent_on_servers(session, checked):
         text = (
             f"On {listed(disabled, MAX_LISTED)}, the server runs and the client does not respond. If you have disabled "
             "it, enable it again, and restart it soon: by default, Nomad counts it as lost 5 minutes after the restore."
         )
         yield OperatorStep(text, kind="caveat")
-    put_back = list(_put_back(replacement, checked, jobs_to_put_back(replacement, dead)))
-    if not replacement.has_new_servers:
+    put_back = list(_put_back(session, checked, jobs_to_put_back(session, dead)))
+    if not session.has_new_servers:
         yield from put_back
     if names := [*client_status.to_restart(checked), *disabled]:
         yield restart_step(names, is_first=True)
-    yield from _silent_clients(replacement, checked)
-    if replacement.has_new_servers:
+    yield from _silent_clients(session, checked)
+    if session.has_new_servers:
         yield from put_back
     text = "Repair the remaining jobs, and check the result. This waits until their newer tasks have stopped."
-    yield _repair(replacement, f"{text} {remedy('same_repair_after_restart')}")
+    yield _repair(session, f"{text} {remedy('same_repair_after_restart')}")
 
 
-def _repair(replacement: Replacement, text: str) -> OperatorStep:
-    return OperatorStep(text.strip(), f"{replacement.run.resume_command} --restart-lost", kind="repair")
+def _repair(session: RestoreSession, text: str) -> OperatorStep:
+    return OperatorStep(text.strip(), f"{session.run.resume_command} --restart-lost", kind="repair")
 
 
 def _names(jobs: Iterable[JobKey]) -> str:
     return listed([key_text(job) for job in jobs], MAX_LISTED)
 
 
-def _newer_tasks(checked: Checked) -> Iterator[OperatorStep]:
+def _newer_tasks(checked: CheckResult) -> Iterator[OperatorStep]:
     """Yield the steps for the jobs that were not restarted, because their newer tasks may still run."""
     jobs = sorted(checked.newer.keys() & set(checked.outlasting))
     if unprobed := [job for job in jobs if math.isinf(checked.newer[job].seconds)]:
@@ -138,7 +138,7 @@ def _newer_tasks(checked: Checked) -> Iterator[OperatorStep]:
         yield _wait_step(checked, slow, "Wait for that.")
 
 
-def _wait_step(checked: Checked, jobs: list[JobKey], action: str) -> OperatorStep:
+def _wait_step(checked: CheckResult, jobs: list[JobKey], action: str) -> OperatorStep:
     task = combined([checked.newer[job] for job in jobs])
     text = f"Not restarted: {_names(jobs)}. {task.text} {action}"
     # A restart by name restarts the other lost jobs too, so there is no such command while one waits for its data.
@@ -149,7 +149,7 @@ def _wait_step(checked: Checked, jobs: list[JobKey], action: str) -> OperatorSte
     return OperatorStep(f"{text} Only if you see on the node that {name} has ended, {by_name}.")
 
 
-def _put_back(replacement: Replacement, checked: Checked, unchecked: Iterable[JobKey]) -> Iterator[OperatorStep]:
+def _put_back(session: RestoreSession, checked: CheckResult, unchecked: Iterable[JobKey]) -> Iterator[OperatorStep]:
     """Yield the step for the jobs whose saved disks are not in place, and for those that may have one."""
     jobs = sorted(checked.held_for_data.union(unchecked))
     if not jobs:
@@ -158,12 +158,12 @@ def _put_back(replacement: Replacement, checked: Checked, unchecked: Iterable[Jo
     if not checked.held_for_data:  # Without a list, the script would fail.
         yield OperatorStep(f"{text}: {PUT_THE_DATA_BACK}", kind="put data back")
         return
-    restart = "further agent restart" if replacement.has_new_servers else "agent restart"
+    restart = "further agent restart" if session.has_new_servers else "agent restart"
     text += f". Do this before any {restart}, which can start such a job with an empty disk."
-    yield OperatorStep(text, replacement.sticky_script.command("put-back"), kind="put data back")
+    yield OperatorStep(text, session.sticky_script.command("put-back"), kind="put data back")
 
 
-def _starts_in_place(checked: Checked, workloads: Workloads) -> Iterator[OperatorStep]:
+def _starts_in_place(checked: CheckResult, workloads: Workloads) -> Iterator[OperatorStep]:
     """Explain why a repair has left allocations with data to the restart of their agents."""
     if checked.repair is None or not checked.repair.in_place:
         return
@@ -187,15 +187,15 @@ def _replica_names(allocations: Iterable[Allocation]) -> str:
     return listed(sorted(f"{each.name} on {each.node_name}" for each in allocations), MAX_LISTED)
 
 
-def _unpack(replacement: Replacement, workloads: Workloads) -> Iterator[OperatorStep]:
+def _unpack(session: RestoreSession, workloads: Workloads) -> Iterator[OperatorStep]:
     """Yield the steps for the disks that an earlier version had the operator save with tar."""
-    for disk in disks_to_unpack(replacement, workloads.to_restart()):
+    for disk in disks_to_unpack(session, workloads.to_restart()):
         text = f"On {disk.node_name}, unpack the data of {key_text(disk.job)}, if you have saved it. {SET_DIRECTORIES}"
         command = put_disk_command(disk.saved_from, disk.heir)
         yield OperatorStep(text, command, node=disk.node_name, job=disk.job, kind="unpack")
 
 
-def _pending_in_backup(replacement: Replacement, workloads: Workloads) -> list[JobKey]:
+def _pending_in_backup(session: RestoreSession, workloads: Workloads) -> list[JobKey]:
     """Return the services that must run once, and whose allocation a restarted client may start without a repair."""
     starting = set()
     for allocation in workloads.allocations:
@@ -204,18 +204,18 @@ def _pending_in_backup(replacement: Replacement, workloads: Workloads) -> list[J
     if not starting:
         return []
     jobs = set()
-    for alloc in read(replacement.sent, "allocs", Alloc):
+    for alloc in read(session.sent, "allocs", Alloc):
         if alloc.ID in starting and alloc.ClientStatus == "pending":
             jobs.add((alloc.Namespace, alloc.JobID))
-    traits = {job: saved_traits(replacement.sent, job) for job in sorted(jobs)}
+    traits = {job: saved_traits(session.sent, job) for job in sorted(jobs)}
     # Nomad does not hand the disks of a stopped job to its next start.
     return [job for job, of_job in traits.items() if of_job.must_run_once and not of_job.is_sticky]
 
 
-def _silent_clients(replacement: Replacement, checked: Checked) -> Iterator[OperatorStep]:
+def _silent_clients(session: RestoreSession, checked: CheckResult) -> Iterator[OperatorStep]:
     """Yield the step for the clients that new servers may have locked out."""
-    disabled = client_status.silent_on_servers(replacement, checked)
+    disabled = client_status.silent_on_servers(session, checked)
     names = [name for name in client_status.silent_clients(checked) if name not in disabled]
-    if names and replacement.has_new_servers:
+    if names and session.has_new_servers:
         text = f"There is no response from {listed(names, MAX_LISTED)}. Before you restart or purge such a node, read"
         yield OperatorStep(f"{text} {CLIENT_DOES_NOT_CONNECT}")

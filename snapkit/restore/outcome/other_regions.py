@@ -7,14 +7,15 @@ from collections.abc import Iterator
 from snapkit._internal.procedures import RESTART_AGENT
 from snapkit._internal.remedies import remedy
 from snapkit.restore.clients.running_jobs import OperatorStep
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.planning.replication import REGION_DIFFERS, REGION_UNREAD
-from snapkit.restore.state.after_restore import Checked
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.session import RestoreSession
 
 
-def region_steps(replacement: Replacement, checked: Checked) -> Iterator[OperatorStep]:
+def region_steps(session: RestoreSession, checked: CheckResult) -> Iterator[OperatorStep]:
     """Yield a step for each region that differs. Only the first outcome has one for a region that can't be read."""
-    is_first = not replacement.done_since_upload("end")
+    is_first = not session.done_since_upload(JournalStep.END)
     for finding in checked.report.finding_list:
         if finding.check == REGION_DIFFERS:
             action = f"Restart the leader of {finding.place}"

@@ -14,28 +14,28 @@ from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.dialog import RestartOffer
 from snapkit.restore.state import client_status
-from snapkit.restore.state.after_restore import Checked
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.saved_data import sticky_jobs
 
 MAX_QUESTIONS = 10  # about single stopped jobs. More were hardly stopped one by one, so they share a question
 
 
-def may_offer(replacement: Replacement, checked: Checked) -> bool:
+def may_offer(session: RestoreSession, checked: CheckResult) -> bool:
     """Whether the old servers have the right state, and their clients act on it."""
-    if replacement.run.plan.has_new_servers or not checked.report.state_ok or checked.probes is None:
+    if session.run.plan.has_new_servers or not checked.report.state_ok or checked.probes is None:
         return False
     if any(finding.check == CLIENT_ASLEEP for finding in checked.report.finding_list):
         return False
     return not (client_status.need_restart(checked) or client_status.silent_clients(checked) or checked.orphans)
 
 
-def safe_to_restart(replacement: Replacement, workloads: Workloads) -> list[Allocation]:
+def safe_to_restart(session: RestoreSession, workloads: Workloads) -> list[Allocation]:
     """Return the dead allocations of service and system jobs, unless data is at stake or a part may be running."""
     dead = workloads.to_restart()
     unsafe = jobs_with(workloads, "unknown")
     for job in {allocation.job for allocation in dead}:
-        traits = saved_traits(replacement.sent, job)
+        traits = saved_traits(session.sent, job)
         if traits.is_sticky or traits.has_csi_volume:
             unsafe.add(job)
     return [allocation for allocation in dead if allocation.job not in unsafe]
@@ -49,29 +49,29 @@ def about_exits(ready: set[JobKey], dead: Collection[Allocation], tasks: NewerTa
     return detail
 
 
-def accepted_jobs(replacement: Replacement, jobs: Collection[JobKey], workloads: Workloads) -> set[JobKey]:
+def accepted_jobs(session: RestoreSession, jobs: Collection[JobKey], workloads: Workloads) -> set[JobKey]:
     """Ask, and return the jobs that the operator wants to restart."""
     dead = workloads.to_restart()
     # A client reports the stop of an allocation that it had forgotten, which frees the port.
     holding_ports = {each.job for each in dead if each.static_ports and each.sign != "forgotten"}
-    is_data_first = bool(sticky_jobs(replacement, dead))
+    is_data_first = bool(sticky_jobs(session, dead))
     accepted: set[JobKey] = set()
-    for offer in _offers(replacement, jobs):
+    for offer in _offers(session, jobs):
         with_ports = tuple(job for job in (*offer.down, *offer.stopped) if job in holding_ports)
-        if replacement.dialog.accepts(offer._replace(with_static_ports=with_ports, is_data_first=is_data_first)):
+        if session.dialog.accepts(offer._replace(with_static_ports=with_ports, is_data_first=is_data_first)):
             accepted.update(offer.down, offer.stopped)
     return accepted
 
 
-def has_jobs_to_offer(replacement: Replacement, checked: Checked) -> bool:
-    if not replacement.dialog.offers_restart or checked.workloads is None:
+def has_jobs_to_offer(session: RestoreSession, checked: CheckResult) -> bool:
+    if not session.dialog.offers_restart or checked.workloads is None:
         return False
-    return bool(safe_to_restart(replacement, checked.workloads))
+    return bool(safe_to_restart(session, checked.workloads))
 
 
-def _offers(replacement: Replacement, jobs: Collection[JobKey]) -> list[RestartOffer]:
+def _offers(session: RestoreSession, jobs: Collection[JobKey]) -> list[RestartOffer]:
     """Return the questions. The default is yes only for the jobs that were meant to run until the upload."""
-    before = replacement.states.get("before")
+    before = session.states.get("before")
     if before is None:
         return [RestartOffer(tuple(sorted(jobs)), (), default=False)]
     wanted = set()

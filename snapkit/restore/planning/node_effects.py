@@ -15,7 +15,7 @@ from typing import NamedTuple
 import msgspec
 
 from snapkit._internal.display.text import counted, key_text, listed
-from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.records import Alloc, Job, JobGroup, decoded
 from snapkit.findings import Finding
 from snapkit.restore.messages import CHECKS
@@ -60,21 +60,21 @@ def job_effects(
 
 
 def has_ready_clients(backup: Snapshot) -> bool:
-    return any(node.Status == "ready" for node in Evidence(backup).nodes.values())
+    return any(node.Status == "ready" for node in ClusterState(backup).nodes.values())
 
 
 def client_names(backup: Snapshot) -> list[str]:
     """Return the names of the clients that are not down."""
-    return sorted({node.Name for node in Evidence(backup).nodes.values() if node.Status != "down"})
+    return sorted({node.Name for node in ClusterState(backup).nodes.values() if node.Status != "down"})
 
 
 def absent_clients(live: Snapshot, backup: Snapshot) -> list[str]:
-    return Relocator(Evidence(backup), Evidence(live).nodes.values()).absent_clients
+    return Relocator(ClusterState(backup), ClusterState(live).nodes.values()).absent_clients
 
 
 def sticky_host_volumes(backup: Snapshot) -> Iterator[Finding]:
     """Yield a warning for each sticky host volume of a backup's jobs. Snapshots lack their claims."""
-    restored = Evidence(backup)
+    restored = ClusterState(backup)
     for key, job in _stored_jobs(backup).items():
         for group in job.TaskGroups or ():
             sticky = [volume.Source for volume in group.volumes if volume.Type == "host" and volume.Sticky]
@@ -93,8 +93,8 @@ class _Prediction:
     """The differences between two states, by job."""
 
     def __init__(self, live: Snapshot, backup: Snapshot, changes: Sequence[Effect], are_new_servers: bool) -> None:
-        now = self._now = Evidence(live)
-        restored = self._restored = Evidence(backup)
+        now = self._now = ClusterState(live)
+        restored = self._restored = ClusterState(backup)
         self._has_unknown_clients = are_new_servers and has_ready_clients(backup)
         self._live_jobs = _stored_jobs(live)
         self._restored_jobs = _stored_jobs(backup)
@@ -220,21 +220,21 @@ def _state(job: _StoredJob | None, running: Sequence[Alloc]) -> JobState:
     return "finished" if job.is_batch and job.Status == "dead" else "down"
 
 
-def _summary(allocs: Sequence[Alloc], evidence: Evidence) -> Allocations:
+def _summary(allocs: Sequence[Alloc], evidence: ClusterState) -> Allocations:
     if not allocs:
         return NONE
     versions = sorted({alloc.version[1] for alloc in allocs})
     return Allocations(len(allocs), tuple(versions), _node_names(allocs, evidence))
 
 
-def _sticky_disk(alloc: Alloc, evidence: Evidence) -> StickyDisk:
+def _sticky_disk(alloc: Alloc, evidence: ClusterState) -> StickyDisk:
     return StickyDisk(alloc.TaskGroup, alloc.ID, _node_name(alloc, evidence), name=alloc.Name)
 
 
 def deleted_data(replaced: Snapshot, restored: Snapshot, saved: Collection[str] = ()) -> Iterator[Finding]:
     """Yield a warning for each task group with a sticky disk that an upload has removed, unless it is `saved`."""
-    before = Evidence(replaced)
-    unsaved = [alloc for alloc in _removed_holders(before, Evidence(restored)) if alloc.ID not in saved]
+    before = ClusterState(replaced)
+    unsaved = [alloc for alloc in _removed_holders(before, ClusterState(restored)) if alloc.ID not in saved]
     for place, allocs in _by_group(unsaved).items():
         nodes = listed(_node_names(allocs, before), MAX_LISTED)
         removed = f"{counted(len(allocs), 'allocation')} with sticky data on {nodes}"
@@ -272,12 +272,12 @@ def _is_sticky(alloc: Alloc) -> bool:
     return disk.Sticky or disk.Migrate
 
 
-def _node_name(alloc: Alloc, evidence: Evidence) -> str:
+def _node_name(alloc: Alloc, evidence: ClusterState) -> str:
     node = evidence.nodes.get(alloc.NodeID)
     return node.Name if node is not None else alloc.NodeID
 
 
-def _node_names(allocs: Iterable[Alloc], evidence: Evidence) -> tuple[str, ...]:
+def _node_names(allocs: Iterable[Alloc], evidence: ClusterState) -> tuple[str, ...]:
     return tuple(sorted({_node_name(alloc, evidence) for alloc in allocs}))
 
 
@@ -295,7 +295,7 @@ def _by_job(allocs: Iterable[Alloc]) -> Mapping[JobKey, list[Alloc]]:
     return dict(sorted(jobs.items()))
 
 
-def _removed(now: Evidence, restored: Evidence) -> list[Alloc]:
+def _removed(now: ClusterState, restored: ClusterState) -> list[Alloc]:
     """Return the allocations that the restored state lacks, unless their nodes are gone."""
     present = {node.ID for node in now.nodes.values() if node.Status != "down"}
     removed = []
@@ -305,14 +305,14 @@ def _removed(now: Evidence, restored: Evidence) -> list[Alloc]:
     return removed
 
 
-def _is_cut_off(alloc: Alloc, now: Evidence) -> bool:
+def _is_cut_off(alloc: Alloc, now: ClusterState) -> bool:
     """Whether it may be running on a client that has lost its connection, so that nothing can stop it."""
     node = now.nodes.get(alloc.NodeID)
     is_disconnected = node is not None and node.Status == "disconnected"
     return alloc.is_live and (is_disconnected or alloc.ClientStatus == "unknown")
 
 
-def _dead_allocations(now: Evidence, restored: Evidence) -> list[Alloc]:
+def _dead_allocations(now: ClusterState, restored: ClusterState) -> list[Alloc]:
     """Return the allocations that a restored state lists as running, and that have ended since."""
     running = {alloc.ID for alloc in now.allocs if _is_listed(alloc)}
     # The other clients can't report.
@@ -321,7 +321,7 @@ def _dead_allocations(now: Evidence, restored: Evidence) -> list[Alloc]:
     return [alloc for alloc in listed_allocs if alloc.ID not in running and alloc.NodeID in connected]
 
 
-def _on_lost_nodes(now: Evidence, restored: Evidence) -> list[Alloc]:
+def _on_lost_nodes(now: ClusterState, restored: ClusterState) -> list[Alloc]:
     """Return the allocations of services that the restored state runs on nodes that are gone."""
     present = {node.ID for node in now.nodes.values() if node.Status != "down"}
     if not present:  # The servers are cut off, and the clients may still run everything.
@@ -331,7 +331,7 @@ def _on_lost_nodes(now: Evidence, restored: Evidence) -> list[Alloc]:
     return [alloc for alloc in stranded if _job(alloc).Type == "service"]
 
 
-def disk_holders(now: Evidence, restored: Evidence) -> list[Alloc]:
+def disk_holders(now: ClusterState, restored: ClusterState) -> list[Alloc]:
     """Return the allocations whose sticky data an upload puts at risk."""
     # An agent restart after an earlier restore can start an allocation that has ended in the restored state.
     known = [alloc for alloc in now.allocs if alloc.is_live and alloc.ID in restored.allocs_by_id]
@@ -339,7 +339,7 @@ def disk_holders(now: Evidence, restored: Evidence) -> list[Alloc]:
     return [*_removed_holders(now, restored), *ending]
 
 
-def _removed_holders(now: Evidence, restored: Evidence) -> list[Alloc]:
+def _removed_holders(now: ClusterState, restored: ClusterState) -> list[Alloc]:
     """Return the removed allocations whose directories have sticky data."""
     return [alloc for alloc in _removed(now, restored) if _is_sticky(alloc) and not _has_passed_data(alloc, now)]
 
@@ -355,8 +355,8 @@ class RemovedDisk(NamedTuple):
 
 
 def removed_disks(replaced: Snapshot, restored: Snapshot) -> list[RemovedDisk]:
-    before = Evidence(replaced)
-    after = Evidence(restored)
+    before = ClusterState(replaced)
+    after = ClusterState(restored)
     disks = []
     for holder, heir in _heirs(_removed_holders(before, after), before, after).items():
         is_late = _may_rebuild_directory(heir, before)
@@ -364,7 +364,7 @@ def removed_disks(replaced: Snapshot, restored: Snapshot) -> list[RemovedDisk]:
     return sorted(disks)
 
 
-def _may_rebuild_directory(heir: Alloc, now: Evidence) -> bool:
+def _may_rebuild_directory(heir: Alloc, now: ClusterState) -> bool:
     """Whether its client may empty its directory when it receives the allocation again.
 
     A client that has forgotten an allocation repeats its migration, and starts afresh when that fails. It may also have
@@ -374,7 +374,7 @@ def _may_rebuild_directory(heir: Alloc, now: Evidence) -> bool:
     return has_migrated or heir.ID not in now.allocs_by_id
 
 
-def _heirs(holders: Iterable[Alloc], now: Evidence, restored: Evidence) -> dict[str, Alloc]:
+def _heirs(holders: Iterable[Alloc], now: ClusterState, restored: ClusterState) -> dict[str, Alloc]:
     """Return the restored allocation that should get the data of a holder, by its ID. Each gets only one."""
     heirs: dict[str, Alloc] = {}
     taken = set()
@@ -398,7 +398,7 @@ def _rank_as_source(alloc: Alloc) -> tuple[int, int]:
     return (0, alloc.CreateIndex) if alloc.is_live else (1, -alloc.CreateIndex)
 
 
-def _has_passed_data(alloc: Alloc, now: Evidence) -> bool:
+def _has_passed_data(alloc: Alloc, now: ClusterState) -> bool:
     """Whether Nomad has moved the data of an allocation into its successor."""
     successor = now.allocs_by_id.get(alloc.NextAllocation)
     if successor is None or successor.ClientStatus == "pending" or not _is_sticky(successor):
@@ -406,14 +406,14 @@ def _has_passed_data(alloc: Alloc, now: Evidence) -> bool:
     return successor.NodeID == alloc.NodeID or _disk(successor).Migrate
 
 
-def _has_left_data_behind(alloc: Alloc, now: Evidence) -> bool:
+def _has_left_data_behind(alloc: Alloc, now: ClusterState) -> bool:
     """Whether the replica of an allocation has started again without its data."""
     successor = now.allocs_by_id.get(alloc.NextAllocation)
     is_undecided = successor is not None and successor.ClientStatus == "pending"
     return not is_undecided and not _has_passed_data(alloc, now)
 
 
-def _still_runs(alloc: Alloc, now: Evidence) -> bool:
+def _still_runs(alloc: Alloc, now: ClusterState) -> bool:
     current = now.allocs_by_id.get(alloc.ID)
     return current is not None and current.is_live
 
@@ -422,7 +422,7 @@ def _csi_volumes(alloc: Alloc) -> list[str]:
     return [volume.Source for volume in _group(alloc).volumes if volume.Type == "csi"]
 
 
-def _csi_claims(dead: Iterable[Alloc], restored: Evidence) -> CsiClaims | None:
+def _csi_claims(dead: Iterable[Alloc], restored: ClusterState) -> CsiClaims | None:
     """Return the claims of dead allocations. Nomad frees a claim only when the client reports the end."""
     claiming = [alloc for alloc in dead if _csi_volumes(alloc)]
     if not claiming:
@@ -433,7 +433,7 @@ def _csi_claims(dead: Iterable[Alloc], restored: Evidence) -> CsiClaims | None:
     return CsiClaims(tuple(sorted(volumes)), _node_names(claiming, restored))
 
 
-def _agent_restart(dead: Sequence[Alloc], restored: Evidence, *, is_deploying: bool) -> AgentRestart | None:
+def _agent_restart(dead: Sequence[Alloc], restored: ClusterState, *, is_deploying: bool) -> AgentRestart | None:
     """Return why the replacements of a job wait until a client reports the end of a dead allocation, if they do."""
     if not dead:
         return None

@@ -11,8 +11,8 @@ from itertools import chain
 
 from msgspec.structs import replace
 
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import Constraint, constraints_of, resolve
-from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.records import Alloc, Job, JobGroup, Node, NodeEvent, decoded
 from snapkit.analysis.starting.obstacles import StartCheck
 from snapkit.analysis.starting.per_alloc import has_own_host_volumes, single_allocation
@@ -31,7 +31,7 @@ _MORE_HOSTS = "more nodes for distinct_hosts"
 class Relocator:
     """Compares the clients of a restored state with those that the servers have."""
 
-    def __init__(self, restored: Evidence, live_nodes: Iterable[Node]) -> None:
+    def __init__(self, restored: ClusterState, live_nodes: Iterable[Node]) -> None:
         self._restored = restored
         present = {node.ID: node for node in live_nodes if node.Status != "down"}
         ready = {node.ID for node in restored.nodes.values() if node.Status == "ready"}

@@ -20,8 +20,8 @@ from snapkit.restore.screens.outcome_layout import OutcomeScreen
 from snapkit.restore.screens.outcome_table import job_rows
 from snapkit.restore.screens.step_list import StepList
 from snapkit.restore.state import raised_index
-from snapkit.restore.state.after_restore import BLOCKED, Checked
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.after_restore import BLOCKED, CheckResult
+from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.saved_data import restart_warning
 
 MAX_LISTED = 10  # findings of one check, and names in a sentence
@@ -33,7 +33,7 @@ LATER = (INDEX, STILL_RESERVED, "check.server-not-compared")
 _IN_ROWS = (JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE, JOB_UNKNOWN, BLOCKED)
 
 
-def outcome_screen(replacement: Replacement, checked: Checked, outcome: Outcome, steps: StepList) -> OutcomeScreen:
+def outcome_screen(session: RestoreSession, checked: CheckResult, outcome: Outcome, steps: StepList) -> OutcomeScreen:
     findings = findings_to_read(outcome)
     in_rows = _jobs_in_steps(findings, outcome) if "repair" in steps.numbers else set()
     warnings = []
@@ -47,7 +47,7 @@ def outcome_screen(replacement: Replacement, checked: Checked, outcome: Outcome,
         elif not has_row and finding.check not in LATER:
             warnings.append(finding)
     return OutcomeScreen(
-        result=list(_result(replacement, checked, outcome)),
+        result=list(_result(session, checked, outcome)),
         jobs=list(job_rows(in_rows, checked, steps)) if in_rows else [],
         warnings=[*finding_lines(warnings), *_token_lines(outcome)],
         steps=[Line("Next:"), *steps.lines] if steps.lines else [],
@@ -69,12 +69,12 @@ def _jobs_in_steps(findings: Iterable[Finding], outcome: Outcome) -> set[JobKey]
     return jobs
 
 
-def _result(replacement: Replacement, checked: Checked, outcome: Outcome) -> Iterator[Line]:
+def _result(session: RestoreSession, checked: CheckResult, outcome: Outcome) -> Iterator[Line]:
     workloads = checked.workloads
     if workloads is None or not outcome.state_ok:
         yield Line(outcome.message)
         return
-    action = "Rolled back" if replacement.is_rollback else "Restored"
+    action = "Rolled back" if session.is_rollback else "Restored"
     action += "." if outcome.ok and not outcome.next_steps else ", NOT FINISHED:"
     running = sum(state == "running" for state in workloads.jobs.values())
     version = " as restored" if workloads.maybe_newer else ""
@@ -86,7 +86,7 @@ def _result(replacement: Replacement, checked: Checked, outcome: Outcome) -> Ite
         yield Line(f"Saved sticky disks that are in use again: {arrived:,} of {len(checked.arrivals):,}.")
     if workloads.maybe_newer:
         yield Line(f"{len(workloads.maybe_newer):,} may still run in a newer version, which Nomad does not list.")
-    if not replacement.is_rollback and (raised := raised_index.about_raise(replacement.run.journal)):
+    if not session.is_rollback and (raised := raised_index.about_raise(session.run.journal)):
         yield Line(raised)
     if outcome.server_error:
         yield Line(f"The backup was applied despite this error: {outcome.server_error}")
@@ -142,7 +142,7 @@ def _token_lines(outcome: Outcome) -> Iterator[Line]:
         yield Line(SWAP_TOKENS, "command")
 
 
-def _closing(outcome: Outcome, findings: Sequence[Finding], checked: Checked) -> Iterator[Line]:
+def _closing(outcome: Outcome, findings: Sequence[Finding], checked: CheckResult) -> Iterator[Line]:
     if not outcome.next_steps:
         # The writes of a repair can hide that the indexes had decreased, and a rollback does not check them.
         if outcome.state_ok or any(finding.check == INDEX for finding in findings):

@@ -11,13 +11,13 @@ from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.screens.outcome_layout import JobRow, short_names
 from snapkit.restore.screens.step_list import StepList
 from snapkit.restore.state import client_status
-from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.after_restore import CheckResult
 
 MAX_LISTED = 5  # names in a cell
 WAITS_FOR_DATA = "waiting for data. A restart now means an old or empty disk"
 
 
-def job_rows(jobs: Iterable[JobKey], checked: Checked, steps: StepList) -> Iterator[JobRow]:
+def job_rows(jobs: Iterable[JobKey], checked: CheckResult, steps: StepList) -> Iterator[JobRow]:
     """Yield the rows. Jobs with the same advice share one, and those that wait for data come first."""
     workloads = checked.workloads
     assert workloads is not None
@@ -37,7 +37,7 @@ def _state(job: JobKey, workloads: Workloads) -> str:
     return "maybe newer" if job in workloads.maybe_newer else "down"
 
 
-def _advice(job: JobKey, checked: Checked, workloads: Workloads, steps: StepList) -> str:
+def _advice(job: JobKey, checked: CheckResult, workloads: Workloads, steps: StepList) -> str:
     repair = steps.numbers["repair"]
     restart = steps.numbers.get("restart agents")
     if restart and (client_status.need_restart(checked) or workloads.jobs[job] == "unknown"):
@@ -65,7 +65,7 @@ def _advice(job: JobKey, checked: Checked, workloads: Workloads, steps: StepList
     return advice if restart else f"{advice}, after step {repair}"
 
 
-def _before_first_restart(job: JobKey, checked: Checked, workloads: Workloads, steps: StepList) -> str:
+def _before_first_restart(job: JobKey, checked: CheckResult, workloads: Workloads, steps: StepList) -> str:
     restart = steps.numbers["restart agents"]
     state = workloads.jobs[job]
     is_system = any(allocation.job == job and allocation.job_type == "system" for allocation in workloads.allocations)

@@ -8,6 +8,7 @@ from itertools import groupby
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.remedies import remedy
 from snapkit.restore.clients.running_jobs import OperatorStep, StepKind
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.planning.plan_content import has_tar_commands
 from snapkit.restore.screens.lines import Line
 from snapkit.restore.screens.numbering import (
@@ -21,8 +22,8 @@ from snapkit.restore.screens.numbering import (
     numbered,
 )
 from snapkit.restore.state import client_status
-from snapkit.restore.state.after_restore import Checked
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.disk_commands import NodeCommand, caption, node_blocks
 
 MAX_COMMAND = 200  # characters on the screen
@@ -41,15 +42,15 @@ class StepList:
         next: The number with which the outcome of the next repair begins.
     """
 
-    def __init__(self, replacement: Replacement, checked: Checked, steps: Sequence[OperatorStep]) -> None:
-        self._replacement = replacement
+    def __init__(self, session: RestoreSession, checked: CheckResult, steps: Sequence[OperatorStep]) -> None:
+        self._session = session
         self.lines: list[Line] = []
         self.commands: list[str] = []
         self.numbers: dict[StepKind, str] = {}
-        self.first = self.next = _first_number(replacement, checked, steps)
+        self.first = self.next = _first_number(session, checked, steps)
         groups = list(_grouped(steps))
         kinds = [group[0].kind for group in groups]
-        if replacement.has_new_servers and self.first == RESTART_AGENTS and "repair" in kinds:
+        if session.has_new_servers and self.first == RESTART_AGENTS and "repair" in kinds:
             end = kinds.index("repair")
             self._add_planned(groups[:end], groups[end][0])
             groups = groups[end + 1 :]
@@ -81,12 +82,12 @@ class StepList:
         if step.kind == "save data":
             self.lines += [
                 Line(f"If you have skipped step {SAVE}, save the sticky data NOW:", "warning"),
-                Line(self._replacement.sticky_script.command("save"), "command"),
+                Line(self._session.sticky_script.command("save"), "command"),
             ]
         elif step.kind == "caveat":
             self.lines.append(Line(step.text, "warning"))
         elif step.kind == "put data back" and not step.command:
-            command = self._replacement.sticky_script.command("put-back")
+            command = self._session.sticky_script.command("put-back")
             self.lines += [numbered(number, "Put the saved data back:"), Line(command, "command")]
         elif step.kind == "unpack":
             nodes = listed(sorted({each.node for each in group}), MAX_LISTED)
@@ -112,9 +113,9 @@ def _grouped(steps: Sequence[OperatorStep]) -> Iterator[list[OperatorStep]]:
             yield from ([step] for step in of_kind)
 
 
-def _first_number(replacement: Replacement, checked: Checked, steps: Sequence[OperatorStep]) -> int:
+def _first_number(session: RestoreSession, checked: CheckResult, steps: Sequence[OperatorStep]) -> int:
     """Return where the list goes on. A repair ends the previous list, and a mere check repeats it."""
-    if replacement.has_new_servers:
+    if session.has_new_servers:
         kinds = [step.kind for step in steps]
         # The plan's numbers don't fit a list that restarts agents after the data is back.
         repeats_plan = "put data back" in kinds and kinds[kinds.index("put data back") + 1] == "repair"
@@ -122,8 +123,8 @@ def _first_number(replacement: Replacement, checked: Checked, steps: Sequence[Op
             return RESTART_AGENTS
         after_plan = RESTART_AGENTS
     else:
-        after_plan = _after_plan_on_old_servers(replacement)
-    earlier = replacement.done_since_upload("end")
+        after_plan = _after_plan_on_old_servers(session)
+    earlier = session.done_since_upload(JournalStep.END)
     if not earlier:
         return after_plan
     if checked.repair is None:
@@ -131,10 +132,10 @@ def _first_number(replacement: Replacement, checked: Checked, steps: Sequence[Op
     return earlier[-1].details.get("next_step", after_plan)
 
 
-def _after_plan_on_old_servers(replacement: Replacement) -> int:
-    plan = replacement.run.plan
-    if replacement.is_rollback:  # Its screen is not stored.
-        return 1 if replacement.disk_record is None else AFTER_SAVED_DISKS
+def _after_plan_on_old_servers(session: RestoreSession) -> int:
+    plan = session.run.plan
+    if session.is_rollback:  # Its screen is not stored.
+        return 1 if session.disk_record is None else AFTER_SAVED_DISKS
     if not any(job.disks for job in plan.jobs):
         return 1
     return AFTER_TAR_COMMANDS if has_tar_commands(plan) else AFTER_SAVED_DISKS

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from snapkit._internal.display.text import listed
-from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.client.upload_result import last_writes
 from snapkit.findings import Finding
 from snapkit.restore.messages import CHECKS
@@ -19,11 +19,11 @@ MAX_LISTED = 5  # clients in a finding
 
 def stranded_jobs(live: Snapshot, restored: Snapshot, before: Snapshot, silent: Collection[str]) -> Iterator[Finding]:
     """`silent` has the IDs of the nodes that Nomad lists as ready, and that do not respond."""
-    listed_nodes = Evidence(live).nodes
+    listed_nodes = ClusterState(live).nodes
     is_pending = any(node in listed_nodes for node in silent)  # The operator may have purged them since.
-    nodes = Evidence(before).nodes | listed_nodes  # A new client may not have registered again yet.
+    nodes = ClusterState(before).nodes | listed_nodes  # A new client may not have registered again yet.
     connected = [node for node in nodes.values() if node.ID not in silent and not node.is_unreachable]
-    relocator = Relocator(Evidence(restored), connected)
+    relocator = Relocator(ClusterState(restored), connected)
     by_job = relocator.by_job()
     if not by_job:
         return

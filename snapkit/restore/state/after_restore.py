@@ -16,9 +16,10 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import cache, partial
 from math import inf
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
+from snapkit._compat.modules import with_moved_names
 from snapkit._internal.display.dates import format_iso, format_time
 from snapkit._internal.display.text import counted, key_text
 from snapkit._internal.progress import phase
@@ -63,7 +64,7 @@ _SHRINKING = {"services"}
 
 
 @dataclass(frozen=True, slots=True)
-class Checked:
+class CheckResult:
     """What the steps after an upload have found so far."""
 
     report: Report  # the findings
@@ -108,7 +109,7 @@ class Checked:
             return self.report.verdict
         return f"The state is correct, but {', and '.join(problems)}."
 
-    def with_findings(self, findings: Iterable[Finding], *, instead_of: Collection[str] = ()) -> Checked:
+    def with_findings(self, findings: Iterable[Finding], *, instead_of: Collection[str] = ()) -> CheckResult:
         """Return a copy with more findings, and without the earlier ones of some checks."""
         kept = [finding for finding in self.report.finding_list if finding.check not in instead_of]
         ordered = sorted([*kept, *findings], key=lambda finding: SEVERITIES.index(finding.severity))
@@ -122,19 +123,19 @@ def check_cluster(
     before: Snapshot | None = None,
     replaced: Snapshot | None = None,
     work: ClientWork | None = None,
-    following: Collection[str] = (),
+    synced_nodes: Collection[str] = (),
     may_have_newer: bool = False,
     is_secondary: bool = False,
     autopilot: Mapping[str, Any] | None = None,
     timeout: float = TIMEOUT,
     now: datetime | None = None,
     on_live: Callable[[Snapshot], object] = lambda _: None,
-) -> Checked:
+) -> CheckResult:
     """Wait for the cluster to stabilize, and compare its state with the expected one.
 
     `replaced` is the state that a rollback has replaced. `work` has each client's running allocations from just before
     the upload, if known. `autopilot` has the Autopilot settings from that time. They are reapplied, because a restore
-    resets them. `on_live` receives the live state, so that other checks need no download. `following` has the IDs of
+    resets them. `on_live` receives the live state, so that other checks need no download. `synced_nodes` has the IDs of
     the clients that have accepted a probe since the upload. For `may_have_newer`, see `job_findings()`.
     """
     deadline = time.monotonic() + timeout
@@ -155,7 +156,7 @@ def check_cluster(
     clients: dict[str, str] = {}
     blocked: list[JobKey] = []
     replaced = replaced or before
-    orphans = [] if replaced is None else find_orphans(client, replaced, expected, following)
+    orphans = [] if replaced is None else find_orphans(client, replaced, expected, synced_nodes)
     findings += orphan_findings(orphans)
     watch = JobWatch(client, Goals(expected), last_reports(work, replaced, expected), running_elsewhere(orphans))
     try:
@@ -191,7 +192,9 @@ def check_cluster(
         levels=("check",),
         checks=tuple(name for name in CHECKS if name.startswith("check.")),
     )
-    return Checked(report, drift, workloads, watch, clients=clients, silent=silent, orphans=orphans, blocked=blocked)
+    return CheckResult(
+        report, drift, workloads, watch, clients=clients, silent=silent, orphans=orphans, blocked=blocked
+    )
 
 
 @phase("Waiting for a leader")
@@ -416,3 +419,7 @@ def _blocked(snapshot: Snapshot) -> set[tuple[str, str]]:
     evals = snapshot.table("evals", ["Namespace", "JobID", "Status"])
     blocked = evals[evals["Status"] == "blocked"]
     return {(str(row.Namespace), str(row.JobID)) for row in blocked.itertuples()}
+
+
+if not TYPE_CHECKING:  # mypy would accept any name
+    __getattr__ = with_moved_names(__name__)

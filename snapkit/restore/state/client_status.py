@@ -6,12 +6,12 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from snapkit._internal.display.text import counted
 from snapkit.findings import CLIENT_ASLEEP, CLIENT_IGNORES, Finding
-from snapkit.restore.clients import client_probe
 from snapkit.restore.clients.client_probe import Probed
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.messages import CHECKS, CLIENT_DOES_NOT_CONNECT
 from snapkit.restore.planning.plan_content import is_server
-from snapkit.restore.state.after_restore import Checked, ready_nodes
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.after_restore import CheckResult, ready_nodes
+from snapkit.restore.state.session import RestoreSession
 
 RESTART_CLIENTS = "check.restart-clients"
 NOT_PROBED = "check.client-not-probed"
@@ -25,31 +25,31 @@ def ignoring(probes: Iterable[Probed]) -> list[Probed]:
     return [probe for probe in probes if probe.result == "ignores"]
 
 
-def need_restart(checked: Checked) -> bool:
+def need_restart(checked: CheckResult) -> bool:
     """Whether clients ignore the scheduler, or may do so because the servers are new."""
     is_advised = any(finding.check == RESTART_CLIENTS for finding in checked.report.finding_list)
     return is_advised or bool(ignoring(checked.probes or ()))
 
 
-def to_restart(checked: Checked) -> list[str]:
+def to_restart(checked: CheckResult) -> list[str]:
     """Return the names of the clients that respond, and are not known to follow the scheduler."""
     if checked.probes is None:
         return sorted(name for node, name in checked.clients.items() if node not in checked.silent)
     return sorted(probe.name for probe in checked.probes if probe.responds and probe.result != "accepts")
 
 
-def silent_clients(checked: Checked) -> list[str]:
+def silent_clients(checked: CheckResult) -> list[str]:
     """Return the names of the clients that Nomad lists as ready, and that do not respond."""
     if checked.probes is None:
         return sorted(name for node, name in checked.clients.items() if node in checked.silent)
     return sorted(probe.name for probe in checked.probes if probe.status == "ready" and not probe.responds)
 
 
-def silent_on_servers(replacement: Replacement, checked: Checked) -> list[str]:
+def silent_on_servers(session: RestoreSession, checked: CheckResult) -> list[str]:
     """Return the silent clients that have the name of a new server. Such a client is disabled until the restore."""
-    if not replacement.has_new_servers:
+    if not session.has_new_servers:
         return []
-    return [name for name in silent_clients(checked) if is_server(name, replacement.run.plan.live)]
+    return [name for name in silent_clients(checked) if is_server(name, session.run.plan.live)]
 
 
 def probe_findings(probes: Iterable[Probed]) -> Iterator[Finding]:
@@ -63,41 +63,41 @@ def probe_findings(probes: Iterable[Probed]) -> Iterator[Finding]:
             yield CHECKS[NOT_PROBED].finding(place, message, "" if probe.responds else _SILENT)
 
 
-def client_findings(replacement: Replacement, probes: Sequence[Probed]) -> list[Finding]:
+def client_findings(session: RestoreSession, probes: Sequence[Probed]) -> list[Finding]:
     """Return the findings of a probe for the outcome of a restore."""
-    run = replacement.run
+    run = session.run
     if run.options.raise_index:
-        return [*probe_findings(probes), *_sleeping_clients(replacement, probes)]
-    if advice := advice_to_restart(replacement):  # not an error, because scripts restart the clients next
+        return [*probe_findings(probes), *_sleeping_clients(session, probes)]
+    if advice := advice_to_restart(session):  # not an error, because scripts restart the clients next
         return advice
     # Other checks report the clients that do not respond.
     responding = [probe for probe in probes if probe.responds]
-    return [*probe_findings(responding), *_sleeping_clients(replacement, probes)]
+    return [*probe_findings(responding), *_sleeping_clients(session, probes)]
 
 
-def _sleeping_clients(replacement: Replacement, probes: Iterable[Probed]) -> Iterator[Finding]:
+def _sleeping_clients(session: RestoreSession, probes: Iterable[Probed]) -> Iterator[Finding]:
     """Report the clients that got no probe, and so go on with allocations that the restored state lacks.
 
     Nomad does not show whether they have stopped them since. So only the first probe makes this an error.
     `unreachable.py` reports those that do not respond.
     """
-    is_first = len(replacement.done_since_upload(client_probe.STEP)) <= 1
-    work = replacement.saved.latest("clients") or {}
-    known = replacement.sent.records("allocs")
-    following = replacement.following
+    is_first = len(session.done_since_upload(JournalStep.PROBE)) <= 1
+    work = session.saved.latest("clients") or {}
+    known = session.sent.records("allocs")
+    synced_nodes = session.synced_nodes
     for probe in probes:
-        if probe.result != "not probed" or not probe.responds or probe.node in following:
+        if probe.result != "not probed" or not probe.responds or probe.node in synced_nodes:
             continue
         if removed := [allocation for allocation in work.get(probe.node, ()) if (allocation,) not in known]:
             message = f"The client {probe.name} may still run {counted(len(removed), 'removed allocation')}."
             yield CHECKS[CLIENT_ASLEEP].finding(f"node {probe.node}", message, severity=None if is_first else "warning")
 
 
-def advice_to_restart(replacement: Replacement) -> list[Finding]:
+def advice_to_restart(session: RestoreSession) -> list[Finding]:
     """Return the warning that new servers need restarted clients, unless a probe has settled that."""
-    if not replacement.has_new_servers or not ready_nodes(replacement.sent):
+    if not session.has_new_servers or not ready_nodes(session.sent):
         return []
-    probe = replacement.run.journal.last(client_probe.STEP, "done")
+    probe = session.run.journal.last(JournalStep.PROBE, "done")
     if probe is not None and probe.details.get("obeying") and not probe.details.get("ignoring"):
         return []
     message = "The servers are new, so clients that kept running may ignore the scheduler."

@@ -14,6 +14,7 @@ from snapkit.client.client import Client
 from snapkit.errors import SnapshotError
 from snapkit.restore.clients.stubs import list_allocations, should_run
 from snapkit.restore.journal import CHANGED_NOTHING, State, newest_restore, read, state_of
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.planning.plan import Plan, RestoreError
 from snapkit.restore.planning.preflight_inputs import live_server_ids
 from snapkit.restore.sticky.disk_list import SavedDisk, read_record
@@ -72,7 +73,7 @@ def _latest_of_cluster(client: Client, restores: list[EarlierRestore]) -> Earlie
 def was_prompted(journal: Path) -> bool:
     """Whether a person confirmed a journal's restore, or its later rollback, at the prompt."""
     for entry in reversed(newest_restore(read(journal))):
-        if entry.step in ("begin", "rollback"):
+        if entry.step in (JournalStep.BEGIN, JournalStep.ROLLBACK):
             return entry.details.get("prompted", False)
     return False
 
@@ -81,7 +82,7 @@ def _earlier_restores(journal: Path) -> Iterator[EarlierRestore]:
     for path in {journal, *journal.parent.glob("*.jsonl")}:
         with suppress(SnapshotError, OSError):  # not a journal
             entries = newest_restore(read(path)) if path.is_file() else ()
-            uploads = [entry for entry in entries if entry.step in ("upload", "rollback-upload")]
+            uploads = [entry for entry in entries if entry.step in (JournalStep.UPLOAD, JournalStep.ROLLBACK_UPLOAD)]
             state = state_of(entries)
             if uploads and state not in CHANGED_NOTHING:
                 plan = Plan.from_json(entries[0].details.get("plan"))

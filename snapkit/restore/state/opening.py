@@ -6,23 +6,26 @@ import os
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import TYPE_CHECKING
 
+from snapkit._compat.modules import with_moved_names
 from snapkit._internal.files import refuse_existing
 from snapkit._internal.remedies import remedy
 from snapkit.archive import RereadableSource, Source
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError
 from snapkit.restore.journal import CHANGED_NOTHING, Journal, changed_nothing
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.options import Options, RestoreOptions
 from snapkit.restore.planning.confirmation import confirms_restore
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError, Plan, PlanChangedError, RestoreError
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal, require_cluster_of_plan
 from snapkit.restore.state.interrupted import require_no_held_jobs
 from snapkit.restore.state.raised_index import require_raisable
-from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.state.rollback import require_old_state
 from snapkit.restore.state.run_context import RestoreRun
 from snapkit.restore.state.safety_save import unused_path
+from snapkit.restore.state.session import RestoreSession
 from snapkit.snapshot import Snapshot
 
 
@@ -38,7 +41,7 @@ def begin(
     safety: str | os.PathLike[str] | None = None,
     skip_safety_save: bool = False,
     accept: Collection[str] = (),
-) -> Iterator[Replacement]:
+) -> Iterator[RestoreSession]:
     """Begin a restore, with the arguments of `apply()`. If the block fails before the upload, its files are deleted."""
     options = Options.from_keywords(keywords)
     if not confirms_restore(confirm, plan):
@@ -60,7 +63,7 @@ def begin(
                 if not skip_safety_save:
                     before = _safety_save_path(log, safety)
                 log.write(
-                    "begin",
+                    JournalStep.BEGIN,
                     "done",
                     plan_id=plan.id,
                     archive=source.sha256,
@@ -76,11 +79,13 @@ def begin(
                     **({"allow_changes": True} if options.allow_changes else {}),
                     **({"prompted": True} if options.dialog.was_prompted else {}),
                 )
-                with Replacement(RestoreRun(client, log, options), source) as replacement:
-                    yield replacement
+                with RestoreSession(RestoreRun(client, log, options), source) as session:
+                    yield session
             except SnapshotError:
-                if log.last("upload") is None:  # nothing was sent, so remove the files that would block a retry
-                    if before is not None and log.last("safety-save", "begun"):
+                if (
+                    log.last(JournalStep.UPLOAD) is None
+                ):  # nothing was sent, so remove the files that would block a retry
+                    if before is not None and log.last(JournalStep.SAFETY_SAVE, "begun"):
                         before.unlink(missing_ok=True)
                     if is_new:
                         log.discard()
@@ -121,7 +126,7 @@ def reopen(
 
 
 @contextmanager
-def replacement_of(run: RestoreRun, src: Source | None = None, opened: Snapshot | None = None) -> Iterator[Replacement]:
+def session_of(run: RestoreRun, src: Source | None = None, opened: Snapshot | None = None) -> Iterator[RestoreSession]:
     """Open the snapshot that a reopened restore is about.
 
     `src` is the backup, if it has moved. `opened` is the snapshot, if the caller has it open.
@@ -129,8 +134,8 @@ def replacement_of(run: RestoreRun, src: Source | None = None, opened: Snapshot 
     if run.wants_rollback or run.journal.state == "rolled back":
         if run.wants_rollback:
             require_old_state(run)
-        with RereadableSource(run.safety) as before, Replacement(run, before, opened, is_rollback=True) as replacement:
-            yield replacement
+        with RereadableSource(run.safety) as before, RestoreSession(run, before, opened, is_rollback=True) as session:
+            yield session
         return
     if src is None and not run.begun.source:
         message = "The journal does not contain the path of the backup."
@@ -139,5 +144,9 @@ def replacement_of(run: RestoreRun, src: Source | None = None, opened: Snapshot 
         if backup.sha256 != run.begun.archive:
             message = "The plan was created for a different file."
             raise PlanChangedError(message, backup.name, "Use that file, or create a new plan.")
-        with Replacement(run, backup, opened) as replacement:
-            yield replacement
+        with RestoreSession(run, backup, opened) as session:
+            yield session
+
+
+if not TYPE_CHECKING:  # mypy would accept any name
+    __getattr__ = with_moved_names(__name__)

@@ -15,15 +15,16 @@ from snapkit._internal.remedies import remedy
 from snapkit.client.transfer import Saved
 from snapkit.errors import SourceError, as_sentence
 from snapkit.findings import Finding, Report
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.node_effects import DATA_LOST, job_effects
 from snapkit.restore.planning.plan import Plan, PlanChangedError, RestoreError, plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
-from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.after_restore import CheckResult
 from snapkit.restore.state.planned_stops import stopped_as_planned, without_objects
-from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.run_context import RestoreRun
 from snapkit.restore.state.safety_save import details_of
+from snapkit.restore.state.session import NextStep, RestoreSession
 from snapkit.restore.sticky.markers import with_saves
 from snapkit.restore.sticky.save_check import check_restore
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -36,16 +37,16 @@ class PreflightError(RestoreError):
     errors: tuple[Finding, ...]  #: The errors that were not accepted
 
 
-def next_step(replacement: Replacement) -> NextStep:
+def next_step(session: RestoreSession) -> NextStep:
     """Return where a restore starts or continues, from the state of its journal."""
-    run = replacement.run
+    run = session.run
     match run.journal.state:
         case "preparing":
             return "upload"
         case "uploading":  # a process was killed, or the outcome of its upload is unknown
-            return "check" if replacement.was_applied() else "upload"
+            return "check" if session.was_applied() else "upload"
         case "unchanged":  # Nomad rejected the backup, but someone else may have restored it since
-            cluster_state, error = replacement.identify_state()
+            cluster_state, error = session.identify_state()
             if cluster_state == "unreadable":
                 advice = f"When the cluster responds, {remedy('resume', journal=run.journal.path)}."
                 raise RestoreError(f"The state of the cluster can't be read. {error}", run.clients[0].address, advice)
@@ -54,34 +55,34 @@ def next_step(replacement: Replacement) -> NextStep:
             return "check"
 
 
-def describe_result(replacement: Replacement, checked: Checked) -> str:
+def describe_result(session: RestoreSession, checked: CheckResult) -> str:
     """Return the message of the outcome."""
     action = "Restored" if checked.drift is None else "Restored and checked"
-    name = replacement.target.name.rpartition("/")[2]
-    return f"{action} {name}. {_verdict(replacement.run, checked)}"
+    name = session.target.name.rpartition("/")[2]
+    return f"{action} {name}. {_verdict(session.run, checked)}"
 
 
-def confirm_plan_and_save(replacement: Replacement) -> dict[str, Any]:
+def confirm_plan_and_save(session: RestoreSession) -> dict[str, Any]:
     """Repeat the preflight checks, and save the current state. Return its details for the journal."""
-    run = replacement.run
+    run = session.run
     if run.journal.state == "uploading":  # An earlier process has done both.
         with run.find_client().snapshot() as state:
-            details = _require_planned_effects(run, state, replacement.sent)
-            _check_disks_again(replacement, state)
+            details = _require_planned_effects(run, state, session.sent)
+            _check_disks_again(session, state)
             return details
     if not run.safety:
-        live = _repeat_preflight(replacement)
-        run.journal.write("safety-save", "done", refused=run.begun.refused_safety)
+        live = _repeat_preflight(session)
+        run.journal.write(JournalStep.SAFETY_SAVE, "done", refused=run.begun.refused_safety)
         return live
-    if run.journal.last("safety-save", "done") is not None:  # by an earlier process
-        _repeat_preflight(replacement)
-    elif (checked := _check_and_save(run, replacement)) is not None:
+    if run.journal.last(JournalStep.SAFETY_SAVE, "done") is not None:  # by an earlier process
+        _repeat_preflight(session)
+    elif (checked := _check_and_save(run, session)) is not None:
         return checked
     with open_snapshot(run.safety) as state:  # this is not the state that the preflight checks read
-        return _require_planned_effects(run, state, replacement.sent)
+        return _require_planned_effects(run, state, session.sent)
 
 
-def _check_and_save(run: RestoreRun, replacement: Replacement) -> dict[str, Any] | None:
+def _check_and_save(run: RestoreRun, session: RestoreSession) -> dict[str, Any] | None:
     """Download the state once, for the preflight checks and as the safety save. None if it took two downloads."""
     downloaded: Saved | None = None
     with ExitStack() as stack:
@@ -93,18 +94,18 @@ def _check_and_save(run: RestoreRun, replacement: Replacement) -> dict[str, Any]
                 downloaded = run.clients[0].save(path, overwrite=True)
             return open_snapshot(downloaded.path) if downloaded else run.clients[0].snapshot()
 
-        live = _repeat_preflight(replacement, download)
-        replacement.saved.save(run.find_client(), run.safety, downloaded)
+        live = _repeat_preflight(session, download)
+        session.saved.save(run.find_client(), run.safety, downloaded)
     return live if downloaded else None
 
 
-def _repeat_preflight(replacement: Replacement, download: Callable[[], Snapshot] | None = None) -> dict[str, Any]:
+def _repeat_preflight(session: RestoreSession, download: Callable[[], Snapshot] | None = None) -> dict[str, Any]:
     """Raise an error if the plan has changed or has errors. Return the details of the current state."""
-    run = replacement.run
+    run = session.run
     options = replace(run.options, folder=Path(run.safety or run.journal.path).parent)
     with (
-        run.journal.step("preflight") as details,
-        collect_inputs(run.clients[0], replacement.target, options, download) as inputs,
+        run.journal.step(JournalStep.PREFLIGHT) as details,
+        collect_inputs(run.clients[0], session.target, options, download) as inputs,
     ):
         current_plan = plan_from(inputs)
         assert inputs.live is not None  # otherwise there is no plan
@@ -118,7 +119,7 @@ def _repeat_preflight(replacement: Replacement, download: Callable[[], Snapshot]
         if change and not (is_same_cluster and run.options.allow_changes):
             raise change
         errors = current_plan.errors([*run.accepted, DATA_LOST])
-        errors = errors or check_restore(replacement, current_plan.jobs, inputs.live)
+        errors = errors or check_restore(session, current_plan.jobs, inputs.live)
         if run.accepts:
             details["accepted"] = sorted(run.accepted)
         if errors:
@@ -126,11 +127,11 @@ def _repeat_preflight(replacement: Replacement, download: Callable[[], Snapshot]
     return live
 
 
-def _check_disks_again(replacement: Replacement, live: Snapshot) -> None:
+def _check_disks_again(session: RestoreSession, live: Snapshot) -> None:
     """Raise an error if a sticky disk is no longer saved when an interrupted upload is repeated."""
-    run = replacement.run
-    jobs = with_saves(run.find_client(), job_effects(live, replacement.sent, ()))
-    if errors := check_restore(replacement, jobs, live):
+    run = session.run
+    jobs = with_saves(run.find_client(), job_effects(live, session.sent, ()))
+    if errors := check_restore(session, jobs, live):
         raise preflight_error(replace(run.plan.report, finding_list=tuple(errors)), errors)
 
 
@@ -140,14 +141,14 @@ def _require_planned_effects(run: RestoreRun, live: Snapshot, backup: Snapshot) 
         return details_of(live, run.journal)
     current_plan = replace(run.plan, effects=tuple(effects(live, backup)))
     if error := _change_since_plan(run, current_plan, live):
-        run.journal.write("preflight", "failed", plan_id=current_plan.id, words=plain_line(str(error)))
+        run.journal.write(JournalStep.PREFLIGHT, "failed", plan_id=current_plan.id, words=plain_line(str(error)))
         raise error
     return details_of(live, run.journal)
 
 
-def _verdict(run: RestoreRun, checked: Checked) -> str:
+def _verdict(run: RestoreRun, checked: CheckResult) -> str:
     """Return the verdict of the check. If the response to the upload was ambiguous, describe it too."""
-    upload = run.journal.last("upload")
+    upload = run.journal.last(JournalStep.UPLOAD)
     if upload is None or "answer" not in upload.details or not checked.report.state_ok:  # only recorded if ambiguous
         return checked.verdict
     event = "The server returned an error during the restore"

@@ -23,15 +23,15 @@ from snapkit.archive.writing import write_to
 from snapkit.client.client import Client
 from snapkit.client.upload_result import grew_from, raft_index, wait_for_snapshot
 from snapkit.restore.journal import Journal
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.planning.deployments import unfinished_deployments
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.plan import Plan, RestoreError
 from snapkit.restore.planning.preflight_inputs import release
-from snapkit.restore.state.replacement import REPLICATION_TIMEOUT, Replacement
 from snapkit.restore.state.safety_save import unused_path
+from snapkit.restore.state.session import REPLICATION_TIMEOUT, RestoreSession
 from snapkit.snapshot import Snapshot, open_snapshot
 
-STEP = "raise-index"
 NEWEST_TESTED = (2, 0)  # the newest series of Nomad on which raising the index was tested
 SIDE_EFFECTS = (
     "Nomad says that archives are not designed to be modified, and does not support this. The Raft index jumps to "
@@ -52,7 +52,7 @@ def refusal(plan: Plan, journal: Journal | None = None) -> str:
     if not newest or newest > NEWEST_TESTED:
         running = f"run {_series_text(newest)}" if newest else "do not report their release"
         return f"Raising the index is tested up to Nomad {_series_text(NEWEST_TESTED)}, and the servers {running}."
-    if journal is not None and journal.last(STEP, "done"):
+    if journal is not None and journal.last(JournalStep.RAISE_INDEX, "done"):
         return "The index has already been raised."
     return ""
 
@@ -66,7 +66,7 @@ def require_raisable(plan: Plan) -> None:
 
 def about_raise(journal: Journal) -> str:
     """Return a sentence about the raised index, or "" if it was not raised."""
-    entry = journal.last(STEP, "done")
+    entry = journal.last(JournalStep.RAISE_INDEX, "done")
     if entry is None:
         return ""
     index = entry.details.get("raised_to")
@@ -75,13 +75,13 @@ def about_raise(journal: Journal) -> str:
 
 def settle_raise(client: Client, journal: Journal) -> None:
     """Record the result of a raise that a killed process did not see."""
-    entry = journal.last(STEP)
+    entry = journal.last(JournalStep.RAISE_INDEX)
     if entry is None or entry.event == "done":
         return
-    begun = journal.last(STEP, "begun")
+    begun = journal.last(JournalStep.RAISE_INDEX, "begun")
     index = begun.details.get("raised_to") if begun is not None else None
     if isinstance(index, int) and raft_index(client) >= index:
-        journal.write(STEP, "done", raised_to=index)
+        journal.write(JournalStep.RAISE_INDEX, "done", raised_to=index)
 
 
 def _newest_series(servers: Iterable[str]) -> tuple[int, ...]:
@@ -104,15 +104,15 @@ def raised(index: int) -> int:
 
 
 @phase("Raising the Raft index")
-def raise_index(replacement: Replacement) -> None:
+def raise_index(session: RestoreSession) -> None:
     """Save the current state, and restore the backup again with a higher index.
 
     Raises:
         RestoreError: This would revert writes.
     """
-    run = replacement.run
-    backup = replacement.sent
-    saved = _save_unchanged_state(replacement)
+    run = session.run
+    backup = session.sent
+    saved = _save_unchanged_state(session)
     index = raised(backup.meta.index or 0)
     copy = io.BytesIO()  # in memory, because the backup may be encrypted
     write_to(copy, {**backup.archive.meta, "Index": index}, backup.chunks(), backup.meta.size)
@@ -124,32 +124,32 @@ def raise_index(replacement: Replacement) -> None:
         "state_bin": state.sha256,
         "saved": saved,
     }
-    with run.journal.step(STEP, **facts) as details:
+    with run.journal.step(JournalStep.RAISE_INDEX, **facts) as details:
         client = run.find_client()
         client.restore(copy.getbuffer(), force=True, progress=run.options.progress)
         wait_for_snapshot(client, index, REPLICATION_TIMEOUT)
         details["raised_to"] = index
 
 
-def _save_unchanged_state(replacement: Replacement) -> str:
+def _save_unchanged_state(session: RestoreSession) -> str:
     """Save the current state unless the user skips such saves, and return its path."""
-    run = replacement.run
+    run = session.run
     if not run.safety:
         with run.find_client().snapshot() as live:
-            _require_no_writes(replacement, live)
+            _require_no_writes(session, live)
         return ""
     path = unused_path(Path(run.safety).with_name(f"{run.journal.path.stem}-before-raise.snap"))
     run.find_client().save(path)
     with open_snapshot(path) as live:
-        _require_no_writes(replacement, live)
+        _require_no_writes(session, live)
     return str(path)
 
 
-def _require_no_writes(replacement: Replacement, live: Snapshot) -> None:
-    backup = replacement.sent
-    if not grew_from(live, backup, replacement.index_before):
+def _require_no_writes(session: RestoreSession, live: Snapshot) -> None:
+    backup = session.sent
+    if not grew_from(live, backup, session.index_before):
         raise RestoreError("The cluster does not have the restored state any more.")
-    if replacement.run.options.allow_changes:
+    if session.run.options.allow_changes:
         return
     expires = backup.table("acl_tokens", ["ExpirationTime"])["ExpirationTime"]
     by_nomad: set[tuple[str, tuple[str, ...]]] = set()
@@ -157,7 +157,7 @@ def _require_no_writes(replacement: Replacement, live: Snapshot) -> None:
     by_nomad.update(("jobs", each.job) for each in unfinished_deployments(backup) if each.will_revert)
     written = []
     for effect in effects(live, backup):
-        is_written = effect.happens == "comes back" or (effect.live or 0) > replacement.index_before
+        is_written = effect.happens == "comes back" or (effect.live or 0) > session.index_before
         if is_written and effect.table not in _SELF_WRITTEN and (effect.table, effect.key) not in by_nomad:
             written.append(f"{effect.table} {key_text(effect.key)}")
     if written:

@@ -15,24 +15,22 @@ from functools import cached_property
 
 from snapkit.analysis.health.records import Alloc, read
 from snapkit.analysis.records.packed import json_of
-from snapkit.restore.clients import client_probe
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.clients.stop_times import UNKNOWN_VERSION, queue_time, stop_time
 from snapkit.restore.journal import JournalEntry, newest_restore
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.state.after_restore import ready_nodes
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.markers import has_saved_data
 from snapkit.snapshot import Snapshot
-
-STEP = "tasks-stopped"
 
 
 class RemovedAllocations:
     """Reads the two states only when a job is asked for."""
 
-    def __init__(self, replacement: Replacement, workloads: Workloads) -> None:
-        self._replacement = replacement
+    def __init__(self, session: RestoreSession, workloads: Workloads) -> None:
+        self._session = session
         self._workloads = workloads
 
     def stop_deadlines(self, dead: Allocation) -> Mapping[str, float]:
@@ -42,12 +40,12 @@ class RemovedAllocations:
     def record_idle(self, nodes: set[str]) -> None:
         """Keep the proof that clients have finished. Later, their collectors can be busy with other allocations."""
         if finished := nodes & self._woken.keys():
-            self._replacement.run.journal.write(STEP, "done", nodes=sorted(finished))
+            self._session.run.journal.write(JournalStep.TASKS_STOPPED, "done", nodes=sorted(finished))
 
     @cached_property
     def _finished(self) -> set[str]:
         nodes: set[str] = set()
-        for entry in self._replacement.done_since_upload(STEP):
+        for entry in self._session.done_since_upload(JournalStep.TASKS_STOPPED):
             nodes.update(entry.details.get("nodes", ()))
         return nodes
 
@@ -59,13 +57,13 @@ class RemovedAllocations:
         # If the replaced state listed it as running too, that state may come from a restore a moment ago.
         if dead.id in self._listed_before:
             return self._estimated(dead, self._woken)
-        if self._replacement.is_rollback:
+        if self._session.is_rollback:
             return self._removed_by_restore.get(dead.job, {})
         return {}
 
     @cached_property
     def _before(self) -> Snapshot | None:
-        return None if self._replacement.has_new_servers else self._replacement.states.get("before")
+        return None if self._session.has_new_servers else self._session.states.get("before")
 
     @cached_property
     def _listed_before(self) -> dict[str, Alloc]:
@@ -73,15 +71,15 @@ class RemovedAllocations:
 
     @cached_property
     def _listed_now(self) -> dict[str, Alloc]:
-        return _not_ended(self._replacement.sent)
+        return _not_ended(self._session.sent)
 
     @cached_property
     def _woken(self) -> dict[str, float]:
-        return _first_accepted(self._replacement.done_since_upload(client_probe.STEP))
+        return _first_accepted(self._session.done_since_upload(JournalStep.PROBE))
 
     @cached_property
     def _recorded(self) -> dict[JobKey, dict[str, float]]:
-        kept = self._replacement.sent.records("allocs")
+        kept = self._session.sent.records("allocs")
         removed = [alloc for alloc in self._listed_before.values() if (alloc.ID,) not in kept]
         # No probe wakes an ineligible node, so only the script can show that its task has ended.
         awaited = [alloc for alloc in removed if alloc.NodeID in self._woken or not self._is_put_back(alloc)]
@@ -89,16 +87,16 @@ class RemovedAllocations:
 
     def _is_put_back(self, removed: Alloc) -> bool:
         """Whether the script has copied the disk of an allocation, which it does only after the tasks have exited."""
-        record = self._replacement.disk_record
+        record = self._session.disk_record
         for disk in record.disks if record else ():
             if disk.source == removed.ID and disk.target:
-                return bool(has_saved_data(self._replacement.run.find_client(), disk.target, disk))
+                return bool(has_saved_data(self._session.run.find_client(), disk.target, disk))
         return False
 
     @cached_property
     def _removed_by_restore(self) -> dict[JobKey, dict[str, float]]:
         """A rollback lists the allocations again that its restore has removed. They may still be stopping."""
-        woken = _first_accepted(newest_restore(self._replacement.run.journal.entries))
+        woken = _first_accepted(newest_restore(self._session.run.journal.entries))
         removed = []
         for alloc in self._listed_now.values():
             if alloc.ID not in self._listed_before and alloc.NodeID in woken:
@@ -112,11 +110,11 @@ class RemovedAllocations:
         On new servers, an outcome advises the restart of a client that got no probe, and Nomad does not show that
         restart. So such a client counts as restarted at the next probe that no other client ignores.
         """
-        unprobed = dict.fromkeys(ready_nodes(self._replacement.sent), math.inf)  # A failed probe records no client.
+        unprobed = dict.fromkeys(ready_nodes(self._session.sent), math.inf)  # A failed probe records no client.
         is_advised = False
-        for entry in self._replacement.done_since_upload(client_probe.STEP, "end"):
-            if entry.step == "end":
-                is_advised = self._replacement.has_new_servers
+        for entry in self._session.done_since_upload(JournalStep.PROBE, JournalStep.END):
+            if entry.step == JournalStep.END:
+                is_advised = self._session.has_new_servers
             is_restarted = is_advised and not entry.details.get("ignoring")
             for node in entry.details.get("not_probed", ()):
                 since = _monotonic(entry) if is_restarted else math.inf

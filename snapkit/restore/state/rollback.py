@@ -17,6 +17,7 @@ from snapkit.findings import Report
 from snapkit.restore.clients.client_probe import wait_for_connections
 from snapkit.restore.clients.stubs import list_allocations, should_run
 from snapkit.restore.journal import newest_restore, read
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.planning.confirmation import confirms_rollback
 from snapkit.restore.planning.impact import Effect, effects
 from snapkit.restore.planning.job_effect import JobEffect
@@ -26,11 +27,11 @@ from snapkit.restore.planning.plan import ConfirmationError, Plan, RestoreError,
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.screens.plan_layout import PlanScreen
 from snapkit.restore.screens.plan_screen import rollback_screen
-from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.after_restore import CheckResult
 from snapkit.restore.state.planned_restore import preflight_error
-from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.run_context import RestoreRun
 from snapkit.restore.state.safety_save import details_of, unused_path
+from snapkit.restore.state.session import NextStep, RestoreSession
 from snapkit.restore.state.state_check import compare_named_servers
 from snapkit.restore.sticky.save_check import check_rollback
 from snapkit.restore.sticky.script import StickyScript
@@ -41,7 +42,7 @@ MAX_LISTED = 10  # objects named in an error message
 HAS_OLD_STATE = "The cluster has the state from before the restore."
 
 
-def next_step(replacement: Replacement) -> NextStep:
+def next_step(session: RestoreSession) -> NextStep:
     """Return where a rollback starts or continues, from the state of its journal.
 
     - `rolling back`: an earlier process has sent the old state. If it was applied, only check the cluster.
@@ -50,52 +51,52 @@ def next_step(replacement: Replacement) -> NextStep:
     - `unchanged` or `rolled back`: the cluster has the old state, and a rollback is an error. But if someone has
       restored another backup since, send the old state.
     """
-    run = replacement.run
+    run = session.run
     match run.journal.state:
         case "rolling back":
-            if replacement.was_applied():
+            if session.was_applied():
                 return "check"
         case "uploading":
             # A server that can't be compared may have received the backup.
-            if _has_old_state(replacement, run.time_left("upload"), compare_all=True):
+            if _has_old_state(session, run.time_left(JournalStep.UPLOAD), compare_all=True):
                 run.end("unchanged", f"{HAS_OLD_STATE} There is nothing to undo.")
                 return "nothing"
         case "uploaded" | "restored":
             pass
         case _:
-            if _has_old_state(replacement):
+            if _has_old_state(session):
                 raise RestoreError(HAS_OLD_STATE, str(run.journal.path), "There is nothing to undo.")
     return "upload"
 
 
-def confirm_and_save(replacement: Replacement, confirm: str | None) -> dict[str, Any]:
+def confirm_and_save(session: RestoreSession, confirm: str | None) -> dict[str, Any]:
     """Require a confirmation, and save the state that the rollback replaces. Return its details for the journal."""
-    run = replacement.run
+    run = session.run
     saved = unused_path(Path(run.safety).with_name(f"{Path(run.safety).stem}-rolled-back.snap"))
     # This was checked when the journal was opened, but the cluster may not have responded then.
     require_cluster_of_journal(run.find_client(), run.plan, run.journal.path, run.safety)
-    refuse_empty_state(run.find_client(), run.plan, replacement.sent)
-    _begin(replacement, confirm, saved)
-    details = _save_current_state(run, replacement, saved)
-    _require_saved_disks(replacement, replacement.states["before"] if details else None)
+    refuse_empty_state(run.find_client(), run.plan, session.sent)
+    _begin(session, confirm, saved)
+    details = _save_current_state(run, session, saved)
+    _require_saved_disks(session, session.states["before"] if details else None)
     return details
 
 
-def _require_saved_disks(replacement: Replacement, live: Snapshot | None) -> None:
+def _require_saved_disks(session: RestoreSession, live: Snapshot | None) -> None:
     try:
-        if errors := check_rollback(replacement, live):
-            raise preflight_error(Report(replacement.run.safety, tuple(errors), levels=("preflight",)), errors)
+        if errors := check_rollback(session, live):
+            raise preflight_error(Report(session.run.safety, tuple(errors), levels=("preflight",)), errors)
     except SnapshotError:
-        replacement.run.journal.repeat_end()
+        session.run.journal.repeat_end()
         raise
 
 
-def describe_result(replacement: Replacement, checked: Checked) -> str:
+def describe_result(session: RestoreSession, checked: CheckResult) -> str:
     """Return the message of the outcome."""
-    journal = replacement.run.journal
+    journal = session.run.journal
     message = f"Rolled back to the state from before the restore. {checked.verdict}"
-    saved = journal.last("rollback-save", "begun")
-    newest = journal.last("rollback-save")
+    saved = journal.last(JournalStep.ROLLBACK_SAVE, "begun")
+    newest = journal.last(JournalStep.ROLLBACK_SAVE)
     is_saved = newest is not None and newest.event == "done"  # a file that failed verification would not restore
     if saved is not None and is_saved and Path(saved.details["path"]).exists():
         message += f" Changes since the restore are saved in {saved.details['path']}."
@@ -125,7 +126,11 @@ def require_old_state(run: RestoreRun) -> None:
     """Raise an error if the pre-restore state was not saved, or if its file was modified."""
     # If there were writes during the upload, there are several saves. The file is the newest, or the one before it if
     # the process was killed in between.
-    steps = [line for line in newest_restore(run.journal.entries) if (line.step, line.event) == ("safety-save", "done")]
+    steps = [
+        line
+        for line in newest_restore(run.journal.entries)
+        if (line.step, line.event) == (JournalStep.SAFETY_SAVE, "done")
+    ]
     if not run.safety or not steps:
         raise RestoreError("The pre-restore state was not saved, so there is nothing to roll back to.")
     hashes = [line.details["sha256"] for line in steps]
@@ -134,28 +139,32 @@ def require_old_state(run: RestoreRun) -> None:
         raise RestoreError("The file was altered after it was saved.", run.safety, advice)
 
 
-def _has_old_state(replacement: Replacement, seconds: float = 0, *, compare_all: bool = False) -> bool:
+def _has_old_state(session: RestoreSession, seconds: float = 0, *, compare_all: bool = False) -> bool:
     """Whether all servers have the pre-restore state, and still have it after `seconds`.
 
     With `compare_all`, this is also false if a server can't be compared. Otherwise, such a server is ignored.
     """
-    if not replacement.is_already_applied(seconds):
+    if not session.is_already_applied(seconds):
         return False
-    findings = list(compare_named_servers(replacement))
+    findings = list(compare_named_servers(session))
     return not any(compare_all or finding.severity == "error" for finding in findings)
 
 
-def _begin(replacement: Replacement, confirm: str | None, saved: Path) -> None:
+def _begin(session: RestoreSession, confirm: str | None, saved: Path) -> None:
     """Record the start of a rollback in the journal. Rolling back a finished restore requires confirmation."""
-    run = replacement.run
-    newest = [line.step for line in run.journal.entries if line.step in ("begin", "end", "rollback")][-1]
-    if newest == "rollback":  # an earlier process has started it
+    run = session.run
+    newest = [
+        line.step
+        for line in run.journal.entries
+        if line.step in (JournalStep.BEGIN, JournalStep.END, JournalStep.ROLLBACK)
+    ][-1]
+    if newest == JournalStep.ROLLBACK:  # an earlier process has started it
         return
-    is_finished = newest == "end"
+    is_finished = newest == JournalStep.END
     if is_finished and not confirms_rollback(confirm, run.plan):
-        raise _not_confirmed(replacement, confirm, saved)
-    prompted = {"prompted": True} if replacement.dialog.was_prompted else {}
-    run.journal.write("rollback", "begun", confirmed=run.plan.confirmation, **prompted)
+        raise _not_confirmed(session, confirm, saved)
+    prompted = {"prompted": True} if session.dialog.was_prompted else {}
+    run.journal.write(JournalStep.ROLLBACK, "begun", confirmed=run.plan.confirmation, **prompted)
 
 
 class Preview(NamedTuple):
@@ -179,22 +188,22 @@ def preview(client: Client, plan: Plan, journal: Path, safety: str, before: Snap
     return Preview(screen, script.write() if screen.commands else None, changes, jobs)
 
 
-def _not_confirmed(replacement: Replacement, confirm: str | None, saved: Path) -> ConfirmationError:
+def _not_confirmed(session: RestoreSession, confirm: str | None, saved: Path) -> ConfirmationError:
     """Return an error that says what the rollback destroys."""
-    run = replacement.run
+    run = session.run
     sentences = ["A rollback of this restore has to be confirmed."]
     if confirm is not None:
         sentences = [f"The confirmation {confirm!r:.40} is wrong."]
     screen = None
     file = None
     try:
-        screen, file, changes, _ = preview(run.find_client(), run.plan, run.journal.path, run.safety, replacement.sent)
+        screen, file, changes, _ = preview(run.find_client(), run.plan, run.journal.path, run.safety, session.sent)
     except SnapshotError:
         sentences.append("Its effects are unknown, because the state of the cluster can't be read.")
     else:
         sentences += [screen.decision, _about_newer_writes(run.plan, changes), screen.data_loss, screen.lock_out]
         if screen.unsaved_disks:
-            sentences.append(f"To save them, run `{replacement.sticky_script.command('save')}`.")
+            sentences.append(f"To save them, run `{session.sticky_script.command('save')}`.")
     sentences.append(f"The current state will be saved to {saved} first.")
     error = ConfirmationError(" ".join(filter(None, sentences)), "", remedy("confirm", text=run.plan.confirmation))
     error._prompt = RollbackPrompt(run.plan.confirmation, screen, file)
@@ -208,18 +217,18 @@ def _about_newer_writes(plan: Plan, changes: Iterable[Effect]) -> str:
     return f"It reverts these changes since the restore: {listed(newer, MAX_LISTED)}." if newer else ""
 
 
-def _save_current_state(run: RestoreRun, replacement: Replacement, path: Path) -> dict[str, Any]:
+def _save_current_state(run: RestoreRun, session: RestoreSession, path: Path) -> dict[str, Any]:
     """Save the state that the rollback replaces, and return its details for the journal.
 
     If this fails after a finished restore, the rollback ends with an error. After an interrupted one, the cluster may
     be unable to save its state. So the rollback continues, and there are no details.
     """
     try:
-        replacement.saved.save(run.find_client(), str(path))
+        session.saved.save(run.find_client(), str(path))
         with open_snapshot(path) as live:
             return details_of(live, run.journal)
     except SnapshotError:
-        is_finished = run.journal.last("end") is not None
+        is_finished = run.journal.last(JournalStep.END) is not None
         if not is_finished:
             return {}
         run.journal.repeat_end()  # the newest line in the journal is then the result of the restore again

@@ -16,10 +16,11 @@ from snapkit._internal.hash_chain import ChainError
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
 from snapkit.restore.journal import Journal, Status, moved_with
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.options import Options
 from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.plan import Plan
-from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.after_restore import CheckResult
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +40,7 @@ class RestoreRun:
     """A restore in progress, with its open journal."""
 
     def __init__(self, client: Client, journal: Journal, options: Options) -> None:
-        line = journal.last("begin", "done")
+        line = journal.last(JournalStep.BEGIN, "done")
         try:
             self.begun = msgspec.convert(line and line.about, BegunRestore)  # raises if there is no such entry
         except ValueError as error:
@@ -64,7 +65,7 @@ class RestoreRun:
     @property
     def accepted(self) -> set[str]:
         """The IDs of the checks whose errors the operator has accepted, at the beginning or in a resume."""
-        preflight = self.journal.last("preflight", "done")
+        preflight = self.journal.last(JournalStep.PREFLIGHT, "done")
         earlier = preflight.details.get("accepted", ()) if preflight is not None else ()
         return {*self.begun.accepted, *earlier, *self.accepts}
 
@@ -92,14 +93,14 @@ class RestoreRun:
             return client
         return self.clients[-1]
 
-    def time_left(self, step: str) -> float:
-        """Return the seconds in which an interrupted upload may still take effect. `step`: its name in the journal."""
+    def time_left(self, step: JournalStep) -> float:
+        """Return the seconds in which an interrupted upload may still take effect."""
         upload = self.journal.last(step)
         assert upload is not None
         age = datetime.now(UTC) - datetime.fromisoformat(upload.time)
         return min(max(self.timeout - age.total_seconds(), 0), self.timeout)
 
-    def end(self, status: Status, message: str, checked: Checked | None = None, **details: object) -> Outcome:
+    def end(self, status: Status, message: str, checked: CheckResult | None = None, **details: object) -> Outcome:
         """Record the result in the journal, and return it. `checked`: None if nothing was sent or changed."""
         if checked is None:
             self.journal.end(status, message)
@@ -109,8 +110,8 @@ class RestoreRun:
 
     def outcome(self) -> Outcome:
         """Return the result recorded in the journal."""
-        end = self.journal.last("end")
-        upload = self.journal.last("upload")
+        end = self.journal.last(JournalStep.END)
+        upload = self.journal.last(JournalStep.UPLOAD)
         assert end is not None
         status = cast("Status", end.details["status"])
         ok = end.details.get("ok", status != "unchanged")  # earlier versions did not write this

@@ -23,6 +23,7 @@ from snapkit.client.upload_result import grew_from, is_unwritten_since
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.restore.clients.last_reports import client_work
 from snapkit.restore.journal import Journal, moved_with, not_seen_running
+from snapkit.restore.journal_steps import JournalStep, upload_steps
 from snapkit.restore.planning.plan import PlanChangedError, RestoreError
 from snapkit.snapshot import Snapshot, open_snapshot
 
@@ -42,11 +43,11 @@ class SafetySave:
 
     def __init__(self, journal: Journal, *, is_rollback: bool) -> None:
         self._journal = journal
-        self._step, self._upload = ("rollback-save", "rollback-upload") if is_rollback else ("safety-save", "upload")
+        self._steps = upload_steps(is_rollback=is_rollback)
 
     def save(self, client: Client, path: str, downloaded: Saved | None = None) -> None:
         """Save the current state, and verify the file. `downloaded`: a temporary file that already has this state."""
-        with self._journal.step(self._step, path=path) as details:
+        with self._journal.step(self._steps.save, path=path) as details:
             if downloaded is None:
                 details |= _save(client, path)
             else:
@@ -74,18 +75,18 @@ class SafetySave:
                 if not grew_from(live, before, before.meta.index or 0):
                     message = f"Another restore has just replaced the state of the cluster. So {stopped}."
                     advice = remedy("new_plan")
-                    if self._step == "rollback-save":
+                    if self._steps.save == JournalStep.ROLLBACK_SAVE:
                         journal = shlex.quote(str(self._journal.path))
                         advice = f"To roll back that state too, {remedy('run_rollback', journal=journal)}."
                     raise PlanChangedError(message, client.address, advice)
                 details |= details_of(live, self._journal)
-            self._journal.write(self._step, "done", path=str(path), again=True, **details)
+            self._journal.write(self._steps.save, "done", path=str(path), again=True, **details)
             newer.replace(path)
 
     @property
     def path(self) -> str:
         """The path of the saved file; empty if the state was not saved."""
-        begun = self._journal.last(self._step, "begun")
+        begun = self._journal.last(self._steps.save, "begun")
         if begun is None:
             return ""
         return moved_with(self._journal.path, begun.details["path"])
@@ -93,7 +94,7 @@ class SafetySave:
     @property
     def details(self) -> Mapping[str, Any]:
         """The details of the newest save, such as its `index`. Empty if the user skipped the save."""
-        done = self._journal.last(self._step, "done")
+        done = self._journal.last(self._steps.save, "done")
         if done is None or "refused" in done.about:
             return {}
         return done.about
@@ -103,7 +104,7 @@ class SafetySave:
         for line in reversed(self._journal.entries):
             if line.about.get(name) is not None:
                 return line.about[name]
-            if (line.step, line.event) == (self._upload, "begun"):
+            if (line.step, line.event) == (self._steps.upload, "begun"):
                 break
         return None
 

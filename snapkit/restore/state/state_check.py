@@ -13,6 +13,7 @@ from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.upload_result import StateOrigin, detect_state, origin_of
 from snapkit.findings import Finding
 from snapkit.restore.clients.last_reports import ClientWork
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.objects.selection import TABLES
 from snapkit.restore.planning.impact import Effect, effects
@@ -20,59 +21,59 @@ from snapkit.restore.planning.node_effects import DATA_LOST, deleted_data
 from snapkit.restore.planning.preflight import limit_findings
 from snapkit.restore.planning.preflight_inputs import RegionServer, region_servers
 from snapkit.restore.planning.replication import compare_regions
-from snapkit.restore.state.after_restore import Checked, check_cluster
+from snapkit.restore.state.after_restore import CheckResult, check_cluster
 from snapkit.restore.state.client_status import advice_to_restart
 from snapkit.restore.state.planned_stops import stopped_as_planned
-from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.state.safety_save import SafetySave
+from snapkit.restore.state.session import RestoreSession
 
 
 @phase("Checking the cluster")
-def compare_state(replacement: Replacement) -> Checked:
+def compare_state(session: RestoreSession) -> CheckResult:
     """Compare the cluster with the snapshot that was sent, and record the findings in the journal."""
-    run = replacement.run
+    run = session.run
     origins: list[StateOrigin] = []
-    autopilot = _autopilot_to_reapply(replacement)
-    restart_advice = advice_to_restart(replacement)
-    with run.journal.step(f"{replacement.prefix}check") as details:
-        states = replacement.states
+    autopilot = _autopilot_to_reapply(session)
+    restart_advice = advice_to_restart(session)
+    with run.journal.step(session.steps.check) as details:
+        states = session.states
         checked = check_cluster(
             run.find_client(),
             states["sent"],
-            before=None if replacement.is_rollback else states.get("before"),  # a rollback is meant to revert it
+            before=None if session.is_rollback else states.get("before"),  # a rollback is meant to revert it
             replaced=states.get("before"),
-            work=work_before(replacement.saved),
-            following=replacement.following,
+            work=work_before(session.saved),
+            synced_nodes=session.synced_nodes,
             may_have_newer=bool(restart_advice),
             is_secondary=run.plan.live.get("secondary", False),
             autopilot=autopilot,
             timeout=run.timeout,
             now=run.options.now,
-            on_live=lambda live: origins.append(origin_of(live, states, replacement.index_before)),
+            on_live=lambda live: origins.append(origin_of(live, states, session.index_before)),
         )
-        if mismatch := _describe_mismatch(origins[0] if origins else "unreadable", replacement):
+        if mismatch := _describe_mismatch(origins[0] if origins else "unreadable", session):
             # All other differences are a consequence.
             other = CHECKS["check.other-restore"].finding(run.clients[0].address, f"The cluster has {mismatch} now.")
             checked = replace(checked, report=replace(checked.report, finding_list=(other,)))
         else:
-            findings = [*compare_named_servers(replacement), *_deleted_data(replacement)]
+            findings = [*compare_named_servers(session), *_deleted_data(session)]
             findings += compare_regions(run.find_client(), run.plan.live.get("followers", ()))
             checked = checked.with_findings([*findings, *restart_advice])
-        checked = checked.with_findings(_unsaved_writes(replacement))
+        checked = checked.with_findings(_unsaved_writes(session))
         details |= journal_details(checked)
     return checked
 
 
-def _autopilot_to_reapply(replacement: Replacement) -> dict[str, Any] | None:
+def _autopilot_to_reapply(session: RestoreSession) -> dict[str, Any] | None:
     """Return the settings that the upload has reset. None once a check has passed: they may have been changed since."""
-    journal = replacement.run.journal
-    end = journal.last("end")
-    upload = journal.last(f"{replacement.prefix}upload")
+    journal = session.run.journal
+    end = journal.last(JournalStep.END)
+    upload = journal.last(session.steps.upload)
     if end is not None and upload is not None and end.number > upload.number and end.details.get("state_ok"):
-        raised = journal.last("raise-index")
+        raised = journal.last(JournalStep.RAISE_INDEX)
         if raised is None or raised.number < end.number:
             return None
-    preflight = journal.last("preflight", "done")
+    preflight = journal.last(JournalStep.PREFLIGHT, "done")
     return preflight.details.get("autopilot") if preflight else None
 
 
@@ -82,25 +83,25 @@ def work_before(saved: SafetySave) -> ClientWork | None:
     return work if saved.latest("unsaved") == 0 else None
 
 
-def _deleted_data(replacement: Replacement) -> Iterator[Finding]:
+def _deleted_data(session: RestoreSession) -> Iterator[Finding]:
     """Name the sticky disks that were deleted without acceptance: by a rollback, or after the last preflight check."""
-    before = replacement.states.get("before")
-    is_accepted = DATA_LOST in replacement.run.accepted and not replacement.is_rollback
-    was_reported = bool(replacement.done_since_upload("end"))
+    before = session.states.get("before")
+    is_accepted = DATA_LOST in session.run.accepted and not session.is_rollback
+    was_reported = bool(session.done_since_upload(JournalStep.END))
     if before is not None and not is_accepted and not was_reported:
-        record = replacement.disk_record
-        yield from deleted_data(before, replacement.sent, record.checked if record else ())
+        record = session.disk_record
+        yield from deleted_data(before, session.sent, record.checked if record else ())
 
 
-def _unsaved_writes(replacement: Replacement) -> Iterator[Finding]:
+def _unsaved_writes(session: RestoreSession) -> Iterator[Finding]:
     """Report the writes that the restore reverted although the plan does not list them."""
-    saved = replacement.saved
-    if saved.details and "before" in replacement.states:  # users can skip the safety save, or delete its file
-        yield from limit_findings(_lost_writes(replacement), f"{saved.path} contains all of them.")
+    saved = session.saved
+    if saved.details and "before" in session.states:  # users can skip the safety save, or delete its file
+        yield from limit_findings(_lost_writes(session), f"{saved.path} contains all of them.")
         yield from _unsaved_entries(saved)
 
 
-def journal_details(checked: Checked) -> dict[str, Any]:
+def journal_details(checked: CheckResult) -> dict[str, Any]:
     """Return a check's result as journal details. The next restore reads `lost` and `unknown`."""
     report = checked.report
     workloads = checked.workloads
@@ -114,28 +115,28 @@ def journal_details(checked: Checked) -> dict[str, Any]:
     return details
 
 
-def _describe_mismatch(state: StateOrigin, replacement: Replacement) -> str:
+def _describe_mismatch(state: StateOrigin, session: RestoreSession) -> str:
     """Describe a state that differs from the uploaded one. Empty if it matches or is unreadable."""
-    step = "rollback" if replacement.is_rollback else "restore"
+    step = "rollback" if session.is_rollback else "restore"
     return {"before": f"the state from before the {step}", "other": "another state"}.get(state, "")
 
 
-def compare_named_servers(replacement: Replacement) -> Iterator[Finding]:
+def compare_named_servers(session: RestoreSession) -> Iterator[Finding]:
     """Compare the servers in the `servers` option, and list the followers that were not compared."""
-    client = replacement.run.find_client()
+    client = session.run.find_client()
     servers: list[RegionServer] = []
     leader = ""
     with suppress(ClusterError, AttributeError):  # no response, or not a JSON object: the list stays empty
         _, servers = region_servers(client)
         leader = client.leader()
     compared = {server.name for server in servers if server.address == leader}
-    for address in replacement.run.options.servers:
+    for address in session.run.options.servers:
         name = ""
         try:
             server = client.at(address)
             name = str(server.get("/v1/agent/self").value["member"]["Name"])
             state, message = detect_state(
-                [server], replacement.states, replacement.index_before, replacement.run.timeout, stale=True
+                [server], session.states, session.index_before, session.run.timeout, stale=True
             )
         except (ClusterError, KeyError, TypeError) as error:
             state = "unreadable"
@@ -145,24 +146,24 @@ def compare_named_servers(replacement: Replacement) -> Iterator[Finding]:
             yield CHECKS["check.server-unread"].finding(place, message)
             continue
         compared.add(name)
-        if mismatch := _describe_mismatch(state, replacement):
+        if mismatch := _describe_mismatch(state, session):
             yield CHECKS["check.server-differs"].finding(place, f"The server at {address} has {mismatch}.")
     if not_compared := sorted({server.name for server in servers} - compared):
         yield CHECKS["check.server-not-compared"].finding("the servers", f"Not compared: {', '.join(not_compared)}.")
 
 
-def _lost_writes(replacement: Replacement) -> Iterator[Finding]:
+def _lost_writes(session: RestoreSession) -> Iterator[Finding]:
     """Report the objects that were written between the plan and the end of the upload. The safety save has them.
 
     The plan lists what the restore does to all other objects. There is no such list for a rollback.
     """
-    saved = replacement.saved
-    may_differ = "again" in saved.details or replacement.run.options.allow_changes
-    if may_differ and not replacement.is_rollback:
-        planned = set(replacement.run.plan.effects)
-        before = replacement.states["before"]
-        stopped = stopped_as_planned(replacement.run.plan, before)
-        for effect in effects(before, replacement.sent):
+    saved = session.saved
+    may_differ = "again" in saved.details or session.run.options.allow_changes
+    if may_differ and not session.is_rollback:
+        planned = set(session.run.plan.effects)
+        before = session.states["before"]
+        stopped = stopped_as_planned(session.run.plan, before)
+        for effect in effects(before, session.sent):
             if effect not in planned and (effect.table, effect.key) not in stopped:
                 yield _lost_write(effect, saved.path)
 

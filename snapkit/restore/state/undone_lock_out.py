@@ -10,23 +10,23 @@ from snapkit.restore.planning.lock_outs import (
     lock_out_findings,
     undone_finding,
 )
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.session import RestoreSession
 
 
-def undone_lock_out(replacement: Replacement) -> list[Finding]:
+def undone_lock_out(session: RestoreSession) -> list[Finding]:
     """Return the warning for the outcome, if it applies."""
-    if not _has_undone(replacement):
+    if not _has_undone(session):
         return []
-    if is_locked_out_again(replacement.sent, listed_tokens(replacement.run.find_client())):
+    if is_locked_out_again(session.sent, listed_tokens(session.run.find_client())):
         return []
     return [undone_finding()]
 
 
-def _has_undone(replacement: Replacement) -> bool:
-    run = replacement.run
+def _has_undone(session: RestoreSession) -> bool:
+    run = session.run
     planned_checks = {finding.check for finding in run.plan.report.finding_list}
-    if not replacement.is_rollback and WOULD_UNDO in planned_checks:
+    if not session.is_rollback and WOULD_UNDO in planned_checks:
         return True
     # A rollback has no plan, and a lock-out can be newer than a plan.
-    before = replacement.states.get("before")
-    return any(lock_out_findings(replacement.sent, before, run.journal.path.parent))
+    before = session.states.get("before")
+    return any(lock_out_findings(session.sent, before, run.journal.path.parent))

@@ -10,7 +10,7 @@ from typing import Literal, NamedTuple, TypeAlias
 
 from snapkit._internal.display.text import key_text
 from snapkit._internal.remedies import remedy
-from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.client.client import Client
 from snapkit.findings import JOB_DATA, Finding, Severity
 from snapkit.restore.clients.dead_allocations import is_system
@@ -39,7 +39,7 @@ def read_arrivals(
     client: Client, disks: Iterable[SavedDisk], restored: Snapshot, workloads: Workloads
 ) -> list[Arrival]:
     """Ask the clients for each disk that has a target."""
-    targets = Evidence(restored).allocs_by_id
+    targets = ClusterState(restored).allocs_by_id
     by_replica = defaultdict(list)
     for allocation in workloads.allocations:
         by_replica[allocation.job, allocation.name].append(allocation)

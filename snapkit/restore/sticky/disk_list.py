@@ -9,8 +9,8 @@ from typing import NamedTuple
 from snapkit._internal.files import atomic, open_regular
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.restore.journal import Journal, JournalEntry, newest_restore
+from snapkit.restore.journal_steps import upload_steps
 
-STEP = "saved-disks"
 MAX_SIZE = 2**24  # bytes of a list, which is enough for 100,000 disks
 
 
@@ -55,7 +55,7 @@ class DiskRecord(NamedTuple):
 def read_record(entries: Sequence[JournalEntry], *, is_rollback: bool) -> DiskRecord | None:
     """Return the latest record. None: no disk was at risk, no save is known, or version 0.9.0 sent the snapshot."""
     for entry in reversed(newest_restore(entries)):
-        if entry.step == _step(is_rollback):
+        if entry.step == upload_steps(is_rollback=is_rollback).saved_disks:
             details = entry.details
             return DiskRecord(
                 disks=tuple(SavedDisk(*row) for row in details.get("disks", ())),
@@ -71,17 +71,13 @@ def write_record(journal: Journal, record: DiskRecord, *, is_rollback: bool) -> 
     if record == read_record(journal.entries, is_rollback=is_rollback):
         return
     journal.write(
-        _step(is_rollback),
+        upload_steps(is_rollback=is_rollback).saved_disks,
         "done",
         disks=[list(disk) for disk in record.disks],
         checked=sorted(record.checked),
         waived=sorted(record.waived),
         finished=record.is_finished,
     )
-
-
-def _step(is_rollback: bool) -> str:
-    return f"rollback-{STEP}" if is_rollback else STEP
 
 
 def merged(preferred: Iterable[SavedDisk], others: Iterable[SavedDisk]) -> list[SavedDisk]:

@@ -17,7 +17,7 @@ from snapkit.restore.clients.client_probe import nodes_that_keep_directories
 from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.stubs import last_event_time
 from snapkit.restore.journal import Journal
-from snapkit.restore.node_requests import impatient
+from snapkit.restore.node_requests import with_short_timeout
 from snapkit.restore.sticky.disk_list import SavedDisk
 from snapkit.restore.sticky.markers import has_saved_data
 
@@ -61,4 +61,4 @@ class HandOver:
             record = self._client.get(f"/v1/{path}", namespace=namespace).value
             # Nomad keeps ten events, so repeated signals would push out the one that shows a forgotten allocation.
             if last_event_time(record, "Restart Signaled") < last_event_time(record, "Received"):
-                impatient(self._client).put(f"/v1/client/{path}/restart", {}, namespace=namespace)
+                with_short_timeout(self._client).put(f"/v1/client/{path}/restart", {}, namespace=namespace)

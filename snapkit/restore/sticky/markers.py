@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from snapkit.client.allocation_files import list_files
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
-from snapkit.restore.node_requests import for_each_node, impatient, is_forgotten, is_missing
+from snapkit.restore.node_requests import for_each_node, is_forgotten, is_missing, with_short_timeout
 from snapkit.restore.planning.job_effect import JobEffect, SaveState
 from snapkit.restore.sticky.disk_list import SavedDisk
 
@@ -92,7 +92,7 @@ def uses_saved_directory(client: Client, allocation: str) -> bool:
 def _names(client: Client, allocation: str, directory: str) -> list[str]:
     """Return the names in a directory. It has none if it does not exist."""
     try:
-        return list_files(impatient(client), allocation, directory)
+        return list_files(with_short_timeout(client), allocation, directory)
     except ServerError as error:
         if is_missing(error) or is_forgotten(error):
             return []

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from snapkit._internal.display.text import listed
 from snapkit._internal.remedies import remedy
-from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.findings import Finding
 from snapkit.restore.dialog import Dialog
 from snapkit.restore.planning.job_effect import JobEffect, unsaved_allocations
@@ -14,63 +14,63 @@ from snapkit.restore.planning.node_effects import DATA_LOST, MAX_LISTED, disk_ho
 from snapkit.restore.planning.node_findings import lost_disks
 from snapkit.restore.planning.plan import Plan, PlanChangedError
 from snapkit.restore.planning.plan_content import has_tar_commands
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk, merged, without_earlier_disks
 from snapkit.restore.sticky.undo_disks import inherited_record, undo_effects
 from snapkit.snapshot import Snapshot
 
 
-def check_restore(replacement: Replacement, jobs: Sequence[JobEffect], live: Snapshot) -> list[Finding]:
+def check_restore(session: RestoreSession, jobs: Sequence[JobEffect], live: Snapshot) -> list[Finding]:
     """Return the errors about unsaved disks. If there is none, record the saved ones. `jobs`: see `with_saves()`."""
-    run = replacement.run
-    if _is_accepted_at_prompt(replacement, jobs):
+    run = session.run
+    if _is_accepted_at_prompt(session, jobs):
         run.accepts = {*run.accepts, DATA_LOST}
     elif unsaved_allocations(jobs) and DATA_LOST not in run.accepted:
-        return _errors(replacement, jobs)
-    in_list = replacement.sticky_script.listed()
-    unseen = _unknown_to_servers(in_list, live, has_new_servers=replacement.has_new_servers)
-    _record(replacement, merged(_saved_disks(jobs, in_list), unseen), jobs, unsaved_allocations(jobs))
+        return _errors(session, jobs)
+    in_list = session.sticky_script.listed()
+    unseen = _unknown_to_servers(in_list, live, has_new_servers=session.has_new_servers)
+    _record(session, merged(_saved_disks(jobs, in_list), unseen), jobs, unsaved_allocations(jobs))
     return []
 
 
-def check_rollback(replacement: Replacement, live: Snapshot | None) -> list[Finding]:
+def check_rollback(session: RestoreSession, live: Snapshot | None) -> list[Finding]:
     """Do the same for a rollback. `live` is None if the state can't be read after an interrupted restore."""
-    run = replacement.run
-    before = replacement.sent
+    run = session.run
+    before = session.sent
     inherited = inherited_record(run.journal.entries, before)
     if live is None:
-        _record(replacement, [disk._replace(to_node=disk.node, target=disk.source) for disk in inherited.disks])
+        _record(session, [disk._replace(to_node=disk.node, target=disk.source) for disk in inherited.disks])
         return []
     predicted = job_effects(live, before, ())
     jobs = undo_effects(run.find_client(), predicted, inherited, before)
-    in_list = replacement.sticky_script.listed()
-    if DATA_LOST not in run.accepts and not _is_accepted_at_prompt(replacement, jobs):
+    in_list = session.sticky_script.listed()
+    if DATA_LOST not in run.accepts and not _is_accepted_at_prompt(session, jobs):
         # Scripts have always rolled back without `accept`. So only data that somebody has saved once can stop one.
         valued = {disk.replica for disk in (*inherited.disks, *in_list)}
         at_risk = [job for job in jobs if any((job.namespace, disk.name) in valued for disk in job.unsaved_disks)]
         if at_risk:
-            return _errors(replacement, at_risk)
+            return _errors(session, at_risk)
     disks = list(_saved_disks(jobs, in_list))
     superseded = {disk.target for disk in disks} - inherited.waived
     unused = [disk.without_target() for disk in inherited.disks if disk.source not in superseded]
-    _record(replacement, merged(disks, unused), predicted, unsaved_allocations(jobs))
+    _record(session, merged(disks, unused), predicted, unsaved_allocations(jobs))
     return []
 
 
-def require_no_move(replacement: Replacement) -> None:
+def require_no_move(session: RestoreSession) -> None:
     """Abort an upload during which a saved replica got a new allocation. That takes the data out of the saved copy."""
-    record = replacement.disk_record
-    if record is None or not record.disks or "again" not in replacement.saved.details:
+    record = session.disk_record
+    if record is None or not record.disks or "again" not in session.saved.details:
         return
     saved = {disk.source: disk.name for disk in record.disks}
     moved = []
-    for holder in disk_holders(Evidence(replacement.states["before"]), Evidence(replacement.sent)):
+    for holder in disk_holders(ClusterState(session.states["before"]), ClusterState(session.sent)):
         is_checked = holder.ID in record.checked or holder.ID in saved
         if holder.PreviousAllocation in saved and not is_checked:
             moved.append(holder.Name)
-    if moved and DATA_LOST not in (replacement.run.accepts if replacement.is_rollback else replacement.run.accepted):
+    if moved and DATA_LOST not in (session.run.accepts if session.is_rollback else session.run.accepted):
         message = f"Nomad has replaced {listed(moved, MAX_LISTED)} since the save. So the upload was aborted."
-        advice = f"Save the sticky data again with `{replacement.sticky_script.command('save')}`, and repeat this step."
+        advice = f"Save the sticky data again with `{session.sticky_script.command('save')}`, and repeat this step."
         raise PlanChangedError(f"{message} It changed nothing.", "", advice)
 
 
@@ -82,17 +82,17 @@ def accept_named_loss(plan: Plan, dialog: Dialog) -> list[str]:
     return [DATA_LOST] if has_loss and has_tar_commands(plan) else []
 
 
-def _is_accepted_at_prompt(replacement: Replacement, jobs: Sequence[JobEffect]) -> bool:
+def _is_accepted_at_prompt(session: RestoreSession, jobs: Sequence[JobEffect]) -> bool:
     """Whether a prompt has named exactly the unsaved disks. Whoever has saved some since then has missed the others."""
     unsaved = unsaved_allocations(jobs)
-    return bool(unsaved) and unsaved == replacement.dialog.unsaved_disks
+    return bool(unsaved) and unsaved == session.dialog.unsaved_disks
 
 
-def _errors(replacement: Replacement, jobs: Sequence[JobEffect]) -> list[Finding]:
+def _errors(session: RestoreSession, jobs: Sequence[JobEffect]) -> list[Finding]:
     # The script's file may be older than some of these nodes.
     nodes = sorted({disk.node for job in jobs for disk in job.unsaved_disks})
-    save = replacement.sticky_script.command("save", *nodes)
-    way_out = remedy("accept_loss_in_rollback" if replacement.is_rollback else "accept_data_loss")
+    save = session.sticky_script.command("save", *nodes)
+    way_out = remedy("accept_loss_in_rollback" if session.is_rollback else "accept_data_loss")
     advice = f"When its tasks have started, run `{save}`, and try again. To give the data up, {way_out}."
     return list(lost_disks(jobs, advice))
 
@@ -111,7 +111,7 @@ def _unknown_to_servers(in_list: Sequence[SavedDisk], live: Snapshot, *, has_new
     """Return the lines of the list that the live state can't confirm, unless it shows that they are stale."""
     if not in_list:
         return []
-    now = Evidence(live)
+    now = ClusterState(live)
     unknown = [disk for disk in without_earlier_disks(in_list) if disk.source not in now.allocs_by_id]
     if has_new_servers:
         return unknown
@@ -121,11 +121,11 @@ def _unknown_to_servers(in_list: Sequence[SavedDisk], live: Snapshot, *, has_new
 
 
 def _record(
-    replacement: Replacement, disks: Sequence[SavedDisk], jobs: Sequence[JobEffect] = (), unsaved: Collection[str] = ()
+    session: RestoreSession, disks: Sequence[SavedDisk], jobs: Sequence[JobEffect] = (), unsaved: Collection[str] = ()
 ) -> None:
     at_risk = {disk.allocation for job in jobs for disk in job.disks}
-    if not (at_risk or disks or replacement.sticky_script.lists() or replacement.disk_record):
+    if not (at_risk or disks or session.sticky_script.lists() or session.disk_record):
         return
-    replacement.sticky_script.assign(disks)
+    session.sticky_script.assign(disks)
     checked = frozenset(at_risk.difference(unsaved))
-    replacement.record_disks(DiskRecord(tuple(disks), checked))
+    session.record_disks(DiskRecord(tuple(disks), checked))

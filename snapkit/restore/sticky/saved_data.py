@@ -12,63 +12,64 @@ from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.node_effects import RemovedDisk, removed_disks
 from snapkit.restore.planning.plan_content import has_tar_commands
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.session import RestoreSession
 
 
-def without_saved_disk(replacement: Replacement, dead: Collection[Allocation]) -> list[Allocation]:
+def without_saved_disk(session: RestoreSession, dead: Collection[Allocation]) -> list[Allocation]:
     """Return the allocations for which the journal has no saved disk."""
-    record = replacement.disk_record
+    record = session.disk_record
     targets = {disk.target for disk in record.disks} if record else set()
     return [allocation for allocation in dead if allocation.id not in targets]
 
 
-def disks_to_unpack(replacement: Replacement, dead: Collection[Allocation]) -> list[RemovedDisk]:
+def disks_to_unpack(session: RestoreSession, dead: Collection[Allocation]) -> list[RemovedDisk]:
     """Return the disks that an earlier version had the operator save with tar, and unpack only after the upload."""
-    if not _was_saved_with_tar(replacement):
+    if not _was_saved_with_tar(session):
         return []
-    return [disk for disk in _unsaved_disks(replacement, dead) if disk.is_late]
+    return [disk for disk in _unsaved_disks(session, dead) if disk.is_late]
 
 
-def _was_saved_with_tar(replacement: Replacement) -> bool:
-    if replacement.is_rollback:  # Its screen is not stored.
-        return replacement.disk_record is None
-    return has_tar_commands(replacement.run.plan)
+def _was_saved_with_tar(session: RestoreSession) -> bool:
+    if session.is_rollback:  # Its screen is not stored.
+        return session.disk_record is None
+    return has_tar_commands(session.run.plan)
 
 
-def _unsaved_disks(replacement: Replacement, dead: Collection[Allocation]) -> list[RemovedDisk]:
-    heirs = {allocation.id for allocation in without_saved_disk(replacement, dead)}
-    replaced = replacement.states.get("before") if heirs else None
+def _unsaved_disks(session: RestoreSession, dead: Collection[Allocation]) -> list[RemovedDisk]:
+    heirs = {allocation.id for allocation in without_saved_disk(session, dead)}
+    replaced = session.states.get("before") if heirs else None
     if replaced is None:
         return []
-    return [disk for disk in removed_disks(replaced, replacement.sent) if disk.heir in heirs]
+    return [disk for disk in removed_disks(replaced, session.sent) if disk.heir in heirs]
 
 
-def jobs_to_put_back(replacement: Replacement, dead: Collection[Allocation]) -> list[JobKey]:
+def jobs_to_put_back(session: RestoreSession, dead: Collection[Allocation]) -> list[JobKey]:
     """Return the sticky jobs that may have saved data on new servers, if there is no list that would say so."""
-    if not dead or not replacement.has_new_servers or replacement.disk_record is not None:
+    if not dead or not session.has_new_servers or session.disk_record is not None:
         return []
     # A repair that follows an outcome comes after this step, even if it has left an allocation for the next one.
     left: set[str] = set()
-    entries = replacement.done_since_upload("end", "restart-lost")
-    for entry in dropwhile(lambda entry: entry.step != "end", entries):
+    entries = session.done_since_upload(JournalStep.END, JournalStep.RESTART_LOST)
+    for entry in dropwhile(lambda entry: entry.step != JournalStep.END, entries):
         left.update(entry.details.get("left", ()))
-    return sticky_jobs(replacement, [allocation for allocation in dead if allocation.id not in left])
+    return sticky_jobs(session, [allocation for allocation in dead if allocation.id not in left])
 
 
-def sticky_jobs(replacement: Replacement, allocations: Collection[Allocation]) -> list[JobKey]:
+def sticky_jobs(session: RestoreSession, allocations: Collection[Allocation]) -> list[JobKey]:
     """Return the jobs of those allocations whose groups have a sticky disk."""
     groups = {(allocation.job, allocation.group) for allocation in allocations}
-    return sorted({job for job, group in groups if group in saved_traits(replacement.sent, job).sticky_groups})
+    return sorted({job for job, group in groups if group in saved_traits(session.sent, job).sticky_groups})
 
 
-def waiting_for_data(replacement: Replacement, workloads: Workloads) -> set[JobKey]:
+def waiting_for_data(session: RestoreSession, workloads: Workloads) -> set[JobKey]:
     """Return the jobs that a restart would give an old or empty disk, until the operator has put their data back."""
     dead = [each for each in workloads.allocations if each.state in ("lost", "failed", "unknown")]
-    jobs = {disk.job for disk in disks_to_unpack(replacement, dead)}
-    return jobs.union(jobs_to_put_back(replacement, dead))
+    jobs = {disk.job for disk in disks_to_unpack(session, dead)}
+    return jobs.union(jobs_to_put_back(session, dead))
 
 
 def restart_warning(jobs: Collection[JobKey]) -> str:
@@ -79,18 +80,18 @@ def restart_warning(jobs: Collection[JobKey]) -> str:
     return f"Put the saved data of {names} back first. Without it, a restart means an old or empty disk."
 
 
-def data_warnings(replacement: Replacement, repair: Repair) -> Iterator[Finding]:
+def data_warnings(session: RestoreSession, repair: Repair) -> Iterator[Finding]:
     """Warn about each restarted job that may lack its newer data, and name its saved copy if there may be one."""
     copies = defaultdict(list)
     unsaved = set()
-    for disk in _unsaved_disks(replacement, repair.replaced):
-        if not _was_saved_with_tar(replacement):
+    for disk in _unsaved_disks(session, repair.replaced):
+        if not _was_saved_with_tar(session):
             unsaved.add(disk.job)
         elif disk.is_late:
             copies[disk.job].append(f"$SAVE_DIR/{disk.saved_from}.tar on {disk.node_name}")
-    if replacement.has_new_servers:
-        for job in sticky_jobs(replacement, without_saved_disk(replacement, repair.replaced)):
-            if replacement.disk_record is None:
+    if session.has_new_servers:
+        for job in sticky_jobs(session, without_saved_disk(session, repair.replaced)):
+            if session.disk_record is None:
                 copies[job].append("$DATA_DIR/alloc/*.keep on the node that ran the newer task")
             else:
                 unsaved.add(job)
@@ -102,7 +103,7 @@ def data_warnings(replacement: Replacement, repair: Repair) -> Iterator[Finding]
     if not copies:
         return
     problem = "It was restarted before its data was put back, so its disk is old or empty."
-    if replacement.done_since_upload("end"):  # An outcome has listed the step.
+    if session.done_since_upload(JournalStep.END):  # An outcome has listed the step.
         problem = "It was restarted. Unless you had put its data back, its disk is old or empty."
     for job, paths in copies.items():
         yield check.finding(f"job {key_text(job)}", f"{problem} Saved copy: {'; '.join(paths)}.")

@@ -14,7 +14,7 @@ from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
-from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.client.client import Client
 from snapkit.restore.clients.liveness import observe
 from snapkit.restore.clients.stubs import list_details
@@ -32,7 +32,7 @@ def inherited_record(entries: Sequence[JournalEntry], before: Snapshot) -> DiskR
     was_rolled_back = any(entry.details.get("status") == "rolled back" for entry in newest_restore(entries))
     if record is None or was_rolled_back:
         return DiskRecord()
-    running = {alloc.ID for alloc in Evidence(before).allocs if alloc.is_live}
+    running = {alloc.ID for alloc in ClusterState(before).allocs if alloc.is_live}
     return record._replace(disks=tuple(disk for disk in record.disks if disk.source in running))
 
 
@@ -42,7 +42,7 @@ def undo_effects(
     """Return the effects of a rollback, with the disks that it hands over, and whether each is saved."""
     targets = set() if inherited.is_finished else {disk.target for disk in inherited.disks}
     idle = _without_processes(client, targets)
-    allocs = Evidence(before).allocs_by_id
+    allocs = ClusterState(before).allocs_by_id
     by_job = defaultdict(list)
     for saved in inherited.disks:
         by_job[saved.namespace, allocs[saved.source].JobID].append(saved)

@@ -14,7 +14,7 @@ from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.actions import Action, ActionTimes, author_of, names_of_tokens
 from snapkit.analysis.actions.ledger import ledger
-from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.records.packed import Key, Records, index_of
 from snapkit.investigate.triage.acl_grants import describe_grant
 from snapkit.investigate.triage.job_differences import changed_job_reason, new_job_reason
@@ -99,7 +99,7 @@ def _other_running_versions(baseline: Snapshot, live: Snapshot) -> Iterator[NetD
     Until canaries are promoted, Nomad replaces an allocation with its old version, even after a revert.
     """
     versions: dict[tuple[Key, int], bytes] = {}
-    for alloc in Evidence(live).allocs:
+    for alloc in ClusterState(live).allocs:
         if alloc.is_live:
             job = bytes(alloc.Job)
             versions[(alloc.Namespace, alloc.JobID), index_of(job, "JobModifyIndex")] = job

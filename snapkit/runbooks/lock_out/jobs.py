@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from snapkit.analysis.health.cluster_health import ClusterHealth
+from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.desired_allocations import live_slot
-from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.analysis.health.records import Job, read
 from snapkit.analysis.starting.working_jobs import jobs_at_risk

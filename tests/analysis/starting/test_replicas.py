@@ -3,7 +3,7 @@
 import pytest
 
 import snapkit
-from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.restore.planning.relocation import Relocator
 from tests.investigate.why.cluster import Cluster
 
@@ -38,7 +38,7 @@ def test_each_replica_needs_only_its_own_volume(second, reasons):
 )
 def test_a_lost_replica_is_not_placed_beside_the_other(volumes, offered, nodes, needs):
     with snapkit.open(two_replicas(volumes, *offered)) as backup:
-        evidence = Evidence(backup)
+        evidence = ClusterState(backup)
         connected = [node for node in evidence.nodes.values() if node.Name != "second"]
         [relocation] = Relocator(evidence, connected).by_job()["default", "web"]
     assert relocation.kind == ("placed" if nodes else "no client")

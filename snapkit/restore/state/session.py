@@ -12,8 +12,10 @@ from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Literal, Self, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias
 
+from snapkit._compat.library import with_old_attributes
+from snapkit._compat.modules import with_moved_names
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy, resuming_with
@@ -22,6 +24,7 @@ from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
 from snapkit.client.upload_result import PAUSE, StateOrigin, detect_state, is_rejection, wait_for_snapshot
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.restore.journal import JournalEntry, newest_restore
+from snapkit.restore.journal_steps import JournalStep, upload_steps
 from snapkit.restore.planning.node_effects import client_names
 from snapkit.restore.planning.plan import RestoreError
 from snapkit.restore.state.run_context import RestoreRun
@@ -35,8 +38,9 @@ REPLICATION_TIMEOUT = 5.0  # seconds for a follower to receive the restored stat
 NextStep: TypeAlias = Literal["upload", "check", "nothing"]
 
 
-class Replacement:
-    """The replacement of a cluster's state with one snapshot. It opens each state once, and closes it on exit.
+@with_old_attributes
+class RestoreSession:
+    """A restore or a rollback, which uploads one snapshot. It opens each state once, and closes it on exit.
 
     |            | uploads `target`      | first saves as `saved` |
     | ---------- | --------------------- | ---------------------- |
@@ -52,7 +56,7 @@ class Replacement:
         self.target = target
         self._opened = opened  # the target, if the caller keeps it open
         self.is_rollback = is_rollback
-        self.prefix = "rollback-" if is_rollback else ""  # for step names in the journal
+        self.steps = upload_steps(is_rollback=is_rollback)
         self.saved = SafetySave(run.journal, is_rollback=is_rollback)
         self._identity = None if is_rollback else run.options.identity  # only the backup can be encrypted
         self._stack = ExitStack()
@@ -74,7 +78,7 @@ class Replacement:
         journal = self.run.journal
         options = self.run.options
         client = self.run.find_client()
-        step = f"{self.prefix}upload"
+        step = self.steps.upload
         description = "the safety save" if self.is_rollback else "archive"
         journal.write(step, "begun", what=description, **live)
 
@@ -112,11 +116,11 @@ class Replacement:
 
     def was_applied(self) -> bool:
         """Whether an earlier process's upload was applied. Waits while it could still be in flight."""
-        upload = self.run.journal.last(f"{self.prefix}upload")
+        upload = self.run.journal.last(self.steps.upload)
         if upload is not None and upload.event == "done":
             return True
-        with self.run.journal.step(f"{self.prefix}read-back") as journal_entry:
-            time_left = self.run.time_left(f"{self.prefix}upload")
+        with self.run.journal.step(self.steps.read_back) as journal_entry:
+            time_left = self.run.time_left(self.steps.upload)
             state, reason = self.identify_state(time_left)
             journal_entry.update(where=state, words=plain_line(reason))
         if state == "unreadable":
@@ -146,7 +150,7 @@ class Replacement:
         may_still_apply = isinstance(error, RestoreUnclearError)  # otherwise, a proxy did not forward the upload
         timeout = self.run.timeout if may_still_apply else 0
         deadline = time.monotonic() + timeout
-        with self.run.journal.step(f"{self.prefix}read-back") as journal_entry:
+        with self.run.journal.step(self.steps.read_back) as journal_entry:
             server_snapshot = wait_for_snapshot(self.run.find_client(), self._saved_index, timeout)
             state, reason = self.identify_state()
             if state == "sent":
@@ -177,7 +181,7 @@ class Replacement:
 
     def _state_error(self, state: StateOrigin, reason: str, advice: str = "") -> RestoreError:
         """Return the error for a cluster that has not applied the snapshot, or is unreadable."""
-        self.run.journal.write("unclear", "done", where=state, words=plain_line(reason))
+        self.run.journal.write(JournalStep.UNCLEAR, "done", where=state, words=plain_line(reason))
         if state == "unreadable":
             message = f"The state of the cluster can't be read. {as_sentence(reason)}"
             advice = f"If this server stays down, set {remedy('address')} to another one."
@@ -228,11 +232,11 @@ class Replacement:
             self._saves[version] = self._stack.enter_context(open_snapshot(self.saved.path))
         return {"sent": self.sent, "before": self._saves[version]}
 
-    def done_since_upload(self, *steps: str) -> list[JournalEntry]:
+    def done_since_upload(self, *steps: JournalStep) -> list[JournalEntry]:
         """Return the journal's lines `done` of these steps, since the snapshot was sent."""
         found: list[JournalEntry] = []
         for entry in newest_restore(self.run.journal.entries):
-            if entry.step == f"{self.prefix}upload":
+            if entry.step == self.steps.upload:
                 found = []
             elif entry.step in steps and entry.event == "done":
                 found.append(entry)
@@ -244,10 +248,10 @@ class Replacement:
         return self.run.plan.has_new_servers and not self.is_rollback
 
     @property
-    def following(self) -> set[str]:
+    def synced_nodes(self) -> set[str]:
         """The IDs of the nodes that have accepted a probe, and so have begun to stop all that the snapshot lacks."""
         nodes: set[str] = set()
-        for probe in self.done_since_upload("probe"):
+        for probe in self.done_since_upload(JournalStep.PROBE):
             nodes.update(probe.details.get("obeying", ()))
         return nodes
 
@@ -273,3 +277,7 @@ class Replacement:
 
     def record_disks(self, record: DiskRecord) -> None:
         write_record(self.run.journal, record, is_rollback=self.is_rollback)
+
+
+if not TYPE_CHECKING:  # mypy would accept any name
+    __getattr__ = with_moved_names(__name__)

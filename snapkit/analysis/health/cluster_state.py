@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from functools import cached_property
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
+from snapkit._compat.modules import with_moved_names
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.placement import Placement
 from snapkit.analysis.health.reasons import clock_time
@@ -35,7 +36,7 @@ MAX_PREDECESSORS = 1_000  # of an allocation that are counted
 AllocOrEval = TypeVar("AllocOrEval", Alloc, Eval)
 
 
-class Evidence:
+class ClusterState:
     """The nodes, allocations, evaluations and deployments of a snapshot."""
 
     def __init__(self, snapshot: Snapshot) -> None:
@@ -193,3 +194,7 @@ def _by_job(records: Iterable[AllocOrEval]) -> Mapping[JobKey, list[AllocOrEval]
     for record in records:
         grouped[record.Namespace, record.JobID].append(record)
     return grouped
+
+
+if not TYPE_CHECKING:  # mypy would accept any name
+    __getattr__ = with_moved_names(__name__)
