@@ -7,8 +7,10 @@ of each action. Without one, snapshots still bound the time. `snapkit.analysis.a
 
 from snapkit._internal.raftlog.verbs import BY_NOMAD
 from snapkit.analysis.actions.details import SAME_CONTENT, Describer, mask_of, resembles
+from snapkit.analysis.actions.display import ActionFormatter, ActionText
 from snapkit.analysis.actions.listing import actions, find_actions, find_actions_between, frame_of
 from snapkit.analysis.actions.objects import ACL_TABLES, Action
+from snapkit.analysis.actions.sentences import action_clause, author_phrase, object_name
 from snapkit.analysis.actions.summaries import author_of, describe_actions, name_of, names_of_tokens, summary
 from snapkit.analysis.actions.times import ActionTimes, time_text
 from snapkit.analysis.records.changed_fields import content_of
@@ -18,10 +20,14 @@ __all__ = [
     "BY_NOMAD",
     "SAME_CONTENT",
     "Action",
+    "ActionFormatter",
+    "ActionText",
     "ActionTimes",
     "Describer",
+    "action_clause",
     "actions",
     "author_of",
+    "author_phrase",
     "content_of",
     "describe_actions",
     "find_actions",
@@ -30,6 +36,7 @@ __all__ = [
     "mask_of",
     "name_of",
     "names_of_tokens",
+    "object_name",
     "resembles",
     "summary",
     "time_text",

@@ -7,11 +7,12 @@ from dataclasses import replace
 
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pack, unpack
-from snapkit.analysis.actions.jobs import ENDED, run_as_job
+from snapkit.analysis.actions.jobs import ENDED, ENDED_NOTE, as_purge_of_run, run_as_job
 from snapkit.analysis.actions.objects import Action, as_replicated
 from snapkit.analysis.actions.periods import indexes_around
 from snapkit.analysis.log import Log, LogWrite
 from snapkit.analysis.log.authors import sender_of
+from snapkit.analysis.log.versions import requested_scaling
 from snapkit.analysis.records.packed import Key, index_of, replicates_acls
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import RUN, job_of_run
@@ -31,7 +32,9 @@ def actions_of_log(log: Log, snapshots: Sequence[Snapshot]) -> Iterator[Action]:
             jobs[row.write.key] = row.write.record
     for entry, age in log.forced_collections():
         detail = f"an evaluation was deleted after {age:,} seconds, and by default Nomad keeps them for an hour"
-        yield Action(Verb.FORCED, "evals", (), indexes_around(indexes, entry.index), detail, entry.index, entry.time)
+        note = f"An evaluation was deleted after {age:,} seconds. By default, Nomad keeps evaluations for an hour."
+        between = indexes_around(indexes, entry.index)
+        yield Action(Verb.FORCED, "evals", (), between, detail, entry.index, entry.time, note=note)
 
 
 def _in_secondary(action: Action) -> Action:
@@ -61,6 +64,9 @@ def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes])
         verb = Verb.WROTE
     action = Action(verb, write.table, write.key, period, write.detail, before=row.before, after=write.record)
     action = replace(with_author(action, row), message=write.message, version=write.version)
+    if row.type == "ScalingEventRegisterRequestType":
+        group, count = requested_scaling(write.request)
+        action = replace(action, group=group, requested_count=count)
     if write.verdict.outcome == "undecidable":
         action = replace(action, doubt=write.verdict.reason, is_unclear=True)
     if write.table == "jobs" and write.key and RUN.search(str(write.key[1])):
@@ -80,7 +86,7 @@ def _on_run(action: Action, jobs: Mapping[Key, bytes]) -> Action:
     namespace, run = action.key
     job = namespace, job_of_run(run)
     if action.action == Verb.PURGED:
-        return replace(action, action=Verb.PURGED_RUN, key=job, detail=run.removeprefix(f"{job[1]}/"), before=None)
+        return as_purge_of_run(replace(action, before=None), job, run.removeprefix(f"{job[1]}/"))
     if action.before is None and action.after is not None:
         parent = jobs.get(job)
         return replace(action, action=Verb.DISPATCHED, key=job, before=parent, after=run_as_job(action.after, parent))
@@ -94,6 +100,6 @@ def collections_only_in_log(actions: Sequence[Action], log: Log) -> list[Action]
     for row in log.rows(people=False, table="jobs"):
         key, index = row.write.key, row.entry.index
         if row.type == "JobBatchDeregisterRequestType" and key and key not in known and not RUN.search(str(key[1])):
-            collection = Action(Verb.COLLECTED, "jobs", key, (index - 1, index), ENDED, index)
+            collection = Action(Verb.COLLECTED, "jobs", key, (index - 1, index), ENDED, index, note=ENDED_NOTE)
             collections.append(replace(collection, time=row.entry.time, before=row.before))
     return collections

@@ -48,6 +48,7 @@ from snapkit.snapshot.ids import RUN, job_of_run
 #: The detail of a purge that may have come after garbage collection.
 ALREADY_COLLECTED = "perhaps Nomad had already deleted it, because it had ended"
 ENDED = "because it had ended"
+ENDED_NOTE = "The job had ended."
 #: The detail of a garbage collection that only a Raft log can distinguish from a purge.
 ENDED_OR_PURGED = f"{ENDED}, or somebody purged it"
 SCHEDULED = "by its schedule"  # the detail of a launch
@@ -208,7 +209,8 @@ class JobActions:
         if self._is_scaling(job, index, record):
             return None
         if (same := self._same_version(job, index, record)) is not None:
-            return replace(stop, detail=f"perhaps by a revert to version {same}")
+            note = f"Perhaps the job was reverted to version {same}, which was stopped too."
+            return replace(stop, detail=f"perhaps by a revert to version {same}", note=note)
         return stop
 
     def _is_scaling(self, job: Key, index: int, record: bytes) -> bool:
@@ -225,11 +227,12 @@ class JobActions:
             time = time_of(pick(record, {"SubmitTime": None}), "SubmitTime")
         version = index_of(record, "Version")
         detail = f"version {version}"
-        if (same := self._same_version(job, index, record)) not in (None, version - 1):
+        same = self._same_version(job, index, record)
+        if same not in (None, version - 1):
             detail += f" (back to version {same})"
         accessor = self._tokens.get((job, index), "")
         registration = self._action(Verb.REGISTERED, job, detail, index=index, time=time, accessor=accessor)
-        return replace(registration, before=before, after=record, version=version)
+        return replace(registration, before=before, after=record, version=version, same_version=same)
 
     def _same_version(self, job: Key, index: int, record: bytes) -> int | None:
         """Return the number of the last earlier version with the same content; None if no snapshot has one."""
@@ -299,16 +302,19 @@ class JobActions:
         if run.startswith("/dispatch-") or (current is not None and changes_of("jobs", current, request)):
             return self._action(Verb.DISPATCHED, job, index=index, time=time, before=current, after=request)
         launch_time = _launch_time(run)
+        launch = self._action(Verb.LAUNCHED, job, index=index, time=time)
         if version is None:
-            return self._action(Verb.LAUNCHED, job, "by its schedule, or somebody forced it", index=index, time=time)
+            note = "Either the run was scheduled, or somebody forced it."
+            return replace(launch, detail="by its schedule, or somebody forced it", note=note)
         if not launch_time or _next_due(version, launch_time - SECOND) in (0, launch_time):
-            return self._action(Verb.LAUNCHED, job, SCHEDULED, index=index, time=time, is_scheduled=True)
+            return replace(launch, detail=SCHEDULED, note="The run was scheduled.", is_scheduled=True)
         # A restore also sets back the time of the last launch.
         was_due = _next_due(version, self._last_launch(job, launch_time, version)) < launch_time
         if not was_due and not self._period.restored:
             return self._action(Verb.FORCED_RUN, job, index=index, time=time)
         detail = "late by a new leader, or somebody forced it"
-        return self._action(Verb.LAUNCHED, job, detail, index=index, time=time, is_unclear=True)
+        note = "Either a new leader caught up on a missed run, or somebody forced the run."
+        return replace(launch, detail=detail, note=note, is_unclear=True)
 
     def _was_current(self, job: Key, version: bytes, index: int) -> bool:
         """Whether a version of a job was still the newest at an index. A purge may have deleted those after it."""
@@ -354,15 +360,19 @@ class JobActions:
             # Deployments have a time since Nomad 1.10.
             time = time_of(failure, "ModifyTime") or self._times.get((job, "deployment-watcher", index))
             reason = f"because {deployment} failed"
+            note = f"{deployment.capitalize()} had failed."
             if text_field(failure.get(b"StatusDescription")).startswith("Deployment marked as failed"):
                 reason = f"because somebody marked {deployment} as failed"
+                note = f"Somebody had marked {deployment} as failed."
         elif 0 < index_of(record, "SubmitTime") < index_of(before, "SubmitTime"):
             time, reason = None, f"perhaps because {deployment} failed"
+            note = f"Perhaps {deployment} had failed."
         else:
             return None
         target = "to an older version" if original is None else f"to version {original}"
         detail = f"{target}, {reason}"
-        return self._action(Verb.ROLLED_BACK, job, detail, index=index, time=time, before=before, after=record)
+        rollback = self._action(Verb.ROLLED_BACK, job, detail, index=index, time=time, before=before, after=record)
+        return replace(rollback, note=note, same_version=original)
 
     def _original(self, job: Key, index: int, record: bytes) -> int | None:
         """Return the number of the last earlier version that was submitted at the same time; None if there is none."""
@@ -395,21 +405,24 @@ class JobActions:
             last = self._deleted[job].record if job in self._deleted else None
             purge = self._action(Verb.PURGED, job, index=evaluation.at, time=evaluation.time, before=last)
             if run := RUN.search(job[1]):
-                name, detail = job[1][: run.start()], job[1][run.start() + 1 :]
-                yield replace(purge, action=Verb.PURGED_RUN, key=(job[0], name), detail=detail)
+                name, run_name = job[1][: run.start()], job[1][run.start() + 1 :]
+                yield as_purge_of_run(purge, (job[0], name), run_name)
             elif last is not None:
                 # Nomad deletes a dead job together with its evaluations. A purge that comes after that still creates an
                 # evaluation. So if there is no other one, Nomad may have been first.
                 if self._may_be_collected(job, last) and self._evaluations_left[job] == 1:
-                    purge = replace(purge, detail=ALREADY_COLLECTED, is_unclear=True, may_be_collected=True)
+                    note = "The job had ended, so Nomad may already have garbage-collected it."
+                    purge = replace(purge, detail=ALREADY_COLLECTED, note=note, is_unclear=True, may_be_collected=True)
                 yield purge
             elif job not in self._known_jobs and job[1]:
                 registration = self._registrations_of_purged.get(job)
                 absence = "neither of these two snapshots has" if self._period.before else "this snapshot does not have"
                 purge = replace(purge, detail=f"{absence} it", before=registration.after if registration else None)
+                note = "The job is in neither of the two snapshots around the purge." if self._period.before else ""
                 if registration is None and has_probe_name(job) and resembles_probe(self._probe_evaluations[job]):
                     purge = replace(purge, detail=LOOKALIKE, is_unclear=True)
-                yield purge
+                    note = "The job was probably snapkit's probe of the clients. Only the Raft log has its content."
+                yield replace(purge, note=note)
 
     def _deletions_without_evaluation(self) -> Iterator[Action]:
         """Yield the other job deletions: garbage collections, and purges whose evaluation was deleted."""
@@ -418,14 +431,17 @@ class JobActions:
                 continue
             purge = self._action(Verb.PURGED, job, before=deletion.record)
             purge = replace(purge, between=(self._period.since, deletion.latest))
+            collected = replace(purge, action=Verb.COLLECTED)
             if collection := self._collections.get(job):
-                yield replace(purge, action=Verb.COLLECTED, detail=ENDED, index=collection.at, time=collection.time)
+                yield replace(collected, detail=ENDED, note=ENDED_NOTE, index=collection.at, time=collection.time)
             elif self._may_be_collected(job, deletion.record):
-                yield replace(purge, action=Verb.COLLECTED, detail=ENDED_OR_PURGED, is_unclear=True, may_be_purged=True)
+                note = "The job had ended. Somebody may have purged it before Nomad could collect it."
+                yield replace(collected, detail=ENDED_OR_PURGED, note=note, is_unclear=True, may_be_purged=True)
             else:
                 ending = "only ended" if can_end(deletion.record) else "was only stopped"
                 detail = f"perhaps it {ending}, and Nomad deleted it later"
-                yield replace(purge, detail=detail, is_unclear=True)
+                note = f"Perhaps the job {ending}, and Nomad garbage-collected it later."
+                yield replace(purge, detail=detail, note=note, is_unclear=True)
 
     def _may_be_collected(self, job: Key, last: bytes) -> bool:
         return is_dead(last) and job not in self._tagged
@@ -483,7 +499,7 @@ class JobActions:
                 registrations[job] = self._action(
                     Verb.REGISTERED, job, f"version {copy.get(b'Version')}, and purged since",
                     index=index, time=time, accessor=accessor, after=bytes(fields["Job"]),
-                    version=number(copy, "Version"),
+                    version=number(copy, "Version"), note="The job has since been purged.",
                 )  # fmt: skip
         return registrations
 
@@ -499,7 +515,7 @@ class JobActions:
                     message = message_of(text_field(event.get(b"Message")))
                     scaling = self._action(Verb.SCALED, key, detail, index=index, time=time_of(event, "Time"))
                     counts = number(event, "PreviousCount"), number(event, "Count")
-                    yield replace(scaling, message=message, counts=counts)
+                    yield replace(scaling, message=message, counts=counts, group=group)
 
     # -- evaluations and allocations
 
@@ -585,6 +601,11 @@ def _with_lost_versions(action: Action) -> Action:
         return action
     count = _lost_between(action.before, action.after)
     return replace(action, lost_versions=count) if count else action
+
+
+def as_purge_of_run(purge: Action, job: Key, run: str) -> Action:
+    """Return the purge of a run, such as `dispatch-1`, as an action on its job."""
+    return replace(purge, action=Verb.PURGED_RUN, key=job, detail=run, note=f"The run was {run}.")
 
 
 def run_as_job(run: bytes, job: bytes | None) -> bytes:

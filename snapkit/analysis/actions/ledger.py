@@ -103,12 +103,15 @@ def _find_actions(period: Period) -> Iterator[Action]:
         since, until = action.limits
         if period.restored and since < until and action.before is not None and action.after is None:
             detail = "perhaps lost when somebody restored the cluster"
-            action = replace(action, detail=detail, is_unclear=True, may_be_collected=False, may_be_purged=False)
+            note = "Perhaps nobody deleted the object, and it was lost when the cluster was restored."
+            action = replace(action, detail=detail, note=note, is_unclear=True)
+            action = replace(action, may_be_collected=False, may_be_purged=False)
         yield action
     if period.restored:
         count = counted(len(period.restored), "object")
         detail = f"{count} went back to an earlier version, of index {max(period.restored)} or before"
-        yield Action(Verb.RESTORED, "cluster_metadata", (), period.indexes, detail)
+        note = f"{count} went back to an earlier version, from Raft index {max(period.restored)} or before."
+        yield Action(Verb.RESTORED, "cluster_metadata", (), period.indexes, detail, note=note)
 
 
 # -- merging with a Raft log

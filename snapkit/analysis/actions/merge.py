@@ -14,7 +14,7 @@ from dataclasses import replace
 
 from snapkit._internal.raftlog.verbs import BY_NOMAD, Verb
 from snapkit.analysis.actions.from_log import actions_of_log, with_author
-from snapkit.analysis.actions.jobs import ENDED
+from snapkit.analysis.actions.jobs import ENDED, ENDED_NOTE
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import log_covers
 from snapkit.analysis.log import Log, LogWrite
@@ -101,7 +101,7 @@ class _Merge:
         """Add an action for which the log has no user write."""
         if action.action in (*BY_NOMAD, Verb.FORCED_RUN, Verb.RESTORED):  # the log does not list these
             if action.may_be_purged and self._is_covered(action):
-                action = replace(action, detail=ENDED, is_unclear=False, may_be_purged=False)
+                action = replace(action, detail=ENDED, note=ENDED_NOTE, is_unclear=False, may_be_purged=False)
             self.actions.append(action)
             return
         if _is_a_guess(action) and self._is_covered(action):
@@ -177,7 +177,8 @@ def _combined(logged: Action, shown: Action) -> Action:
     if logged.action == Verb.WROTE and shown.action in (Verb.CREATED, Verb.CHANGED):
         logged = replace(logged, action=shown.action)
     if logged.action == Verb.LOCKED and shown.action in (Verb.CREATED, Verb.CHANGED):
-        logged = replace(logged, action=shown.action, detail="with a lock")  # acquiring a lock also writes the items
+        note = "The request also acquired the lock of the variable."  # acquiring a lock writes the items
+        logged = replace(logged, action=shown.action, detail="with a lock", note=note)
     if logged.action == shown.action == Verb.REGISTERED:
         # A request lacks what the servers fill in, such as the version. And a stop has no job in its request.
         is_previous = shown.before is not None and index_of(shown.before, "Version") + 1 == shown.version
@@ -187,6 +188,8 @@ def _combined(logged: Action, shown: Action) -> Action:
     return replace(
         logged,
         detail=shown.detail if has_exact_detail else logged.detail,
+        note=shown.note if has_exact_detail else logged.note,
+        same_version=shown.same_version if has_exact_detail else None,
         time=logged.time or shown.time,
         is_unclear=False,  # A snapshot confirms this write.
         doubt="",

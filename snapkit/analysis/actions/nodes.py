@@ -70,7 +70,8 @@ def node_actions(period: Period) -> Iterator[Action]:
         removed = Action(Verb.REMOVED, "nodes", deletion.key, (period.since, deletion.latest), before=deletion.record)
         removed = replace(removed, index=deletion.likely_index, is_upper_bound=deletion.record is not None)
         if deletion.record is not None and _status(deletion.record) == "down":
-            removed = replace(removed, detail="perhaps Nomad itself, because it was down", is_unclear=True)
+            note = "The node was down, so Nomad itself may have removed it."
+            removed = replace(removed, detail="perhaps Nomad itself, because it was down", note=note, is_unclear=True)
         yield removed
 
 
@@ -137,7 +138,7 @@ def _events(period: Period, key: Key, node: bytes, drains: Mapping[Any, ActorRef
     for action in actions:
         if action.action == Verb.LOST_CONTACT:
             is_current = action is last and _status(node) in _UNREACHABLE
-            yield replace(action, detail=f"it is {_status(node) if is_current else 'down or disconnected'}")
+            yield _with_status(action, _status(node) if is_current else "down or disconnected")
         else:
             yield action
 
@@ -185,8 +186,12 @@ def _without_event(
 
 def _change_of_status(key: Key, status: str, between: tuple[int, int]) -> Action:
     if status in _UNREACHABLE:
-        return Action(Verb.LOST_CONTACT, "nodes", key, between, f"it is {status}")
+        return _with_status(Action(Verb.LOST_CONTACT, "nodes", key, between), status)
     return Action(Verb.REGAINED_CONTACT, "nodes", key, between)
+
+
+def _with_status(lost_contact: Action, status: str) -> Action:
+    return replace(lost_contact, detail=f"it is {status}", note=f"The node was marked as {status}.")
 
 
 def _is_eligible(node: bytes) -> bool:

@@ -30,7 +30,9 @@ def restorations(snapshots: Sequence[Snapshot], table: str, selection: Selection
                 continue
             if old is None or changes_of(table, old, restored):
                 detail = "the cluster was restored from a snapshot"
-                yield Action(Verb.RESTORED, table, key, (period.since, until), detail, before=old, after=restored)
+                note = "The whole cluster was restored from a snapshot."
+                between = period.since, until
+                yield Action(Verb.RESTORED, table, key, between, detail, before=old, after=restored, note=note)
 
 
 def _restored_job(period: Period, key: Key, job: bytes) -> tuple[bytes, int]:

@@ -149,10 +149,14 @@ def _detail(request: RequestType, values: Mapping[str, Buffer]) -> str:
     """Return the new count of a scaled group; "" for other requests."""
     if request.name != "ScalingEventRegister":
         return ""
-    detail, event = f"group {field_of(values, 'TaskGroup')}", split_map(values.get("ScalingEvent", EMPTY_MAP))
-    if (count := field_of(event, "Count")) is not None:
-        detail += f" to {count}"
-    return detail
+    group, count = requested_scaling(values)
+    return f"group {group}" if count is None else f"group {group} to {count}"
+
+
+def requested_scaling(values: Mapping[str, Buffer]) -> tuple[str, int | None]:
+    """Return the group and the new count in the request for a scaling event. A mere message has no count."""
+    count = field_of(split_map(values.get("ScalingEvent", EMPTY_MAP)), "Count")
+    return str(field_of(values, "TaskGroup")), count if isinstance(count, int) else None
 
 
 def _message(request: RequestType, values: Mapping[str, Buffer]) -> Excerpt | None:

@@ -193,7 +193,7 @@ def describe_change(change: FieldChange, mask: Mask) -> str:
     repository = f"{was.rpartition(':')[0]}:"
     if change.path.endswith(".Config.image") and now.startswith(repository):  # only the tag differs
         was, now = was.removeprefix(repository), now.removeprefix(repository)
-    was, now = _around_first_difference(was, now)
+    was, now = around_first_difference(was, now)
     if change.change == "added":
         return f"{label} {now} added"
     if change.change == "removed":
@@ -201,7 +201,7 @@ def describe_change(change: FieldChange, mask: Mask) -> str:
     return f"{label} {was} → {now}"
 
 
-def _around_first_difference(was: str, now: str) -> Iterator[str]:
+def around_first_difference(was: str, now: str) -> Iterator[str]:
     """Truncate two strings to a range that includes their first difference."""
     common = len(common_prefix([was, now]))
     start = common - MAX_LENGTH // 4 if common > MAX_LENGTH * 3 // 4 and max(len(was), len(now)) > MAX_LENGTH else 0

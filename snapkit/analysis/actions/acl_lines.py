@@ -1,0 +1,103 @@
+"""Displays what an action changed in a policy, a token or a role."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from snapkit._internal.display.text import joined
+from snapkit._internal.schema.codec import EMPTY_MAP, Mask, as_list, maps, pick, text_field
+from snapkit.analysis.access.acl import ANONYMOUS
+from snapkit.analysis.access.permission_changes import compare_policies
+from snapkit.analysis.actions.details import attached_workload
+from snapkit.analysis.actions.objects import Action
+
+#: The fields that these lines cover, by table.
+COVERED_FIELDS = {
+    "acl_policies": ("Rules", "JobACL"),
+    "acl_tokens": ("Type", "Policies", "Roles"),
+    "acl_roles": ("Policies",),
+}
+_LINKS = dict.fromkeys(COVERED_FIELDS["acl_tokens"])
+
+
+def policy_lines(action: Action, mask: Mask) -> Iterator[str]:
+    """Yield what a written policy now allows and no longer allows, and how its workloads changed."""
+    change = None if action.before is None else compare_policies(action.before, action.after)
+    if change is None:
+        yield from _all_permissions(action, mask)
+    elif change:
+        yield from change.lines(mask)
+    elif any(field.path == "Rules" for field in action.changes):
+        yield "The rules were edited, but the policy by itself allows the same as before."
+    was, now = attached_workload(action.before), attached_workload(action.after)
+    if action.before is None or was == now:
+        return
+    if was:
+        yield f"The policy is no longer attached to {was}."
+    if now:
+        yield f"The policy is now attached to {now}."
+    if now and change is not None:  # All of it is new to this workload.
+        yield from _allowed(action.after, mask)
+
+
+def policy_notes(action: Action) -> Iterator[str]:
+    """Yield whom a policy applies to, apart from the tokens that have it."""
+    if action.key == (ANONYMOUS,):
+        yield "The policy applies to every request without a token."
+    workload = attached_workload(action.after)
+    if workload and (action.before is None or attached_workload(action.before) == workload):
+        yield f"The policy applies to {workload}, and to any token that has the policy."
+
+
+def _all_permissions(action: Action, mask: Mask) -> Iterator[str]:
+    """Yield what a policy allows, if it can't be compared with an earlier version."""
+    permissions = compare_policies(None, action.after)
+    if permissions is None:
+        yield "The rules can't be parsed, so the permissions are unknown."
+        return
+    if action.before is not None:
+        yield "The earlier rules can't be parsed."
+    yield from _allowed(action.after, mask)
+
+
+def _allowed(policy: bytes | None, mask: Mask) -> list[str]:
+    permissions = compare_policies(None, policy)
+    if not permissions:
+        return ["The policy allows nothing."]
+    lines = [grant.line("Allowed", mask) for grant in permissions.gained]
+    return lines + [f"Explicitly denied: {denial.objects(mask)}" for denial in permissions.denials]
+
+
+def holder_lines(action: Action, name: str, roles: Mapping[str, str]) -> Iterator[str]:
+    """Yield the policies and roles that a token or a role gained and lost. `roles` has their names by ID."""
+    was_management, old = _links(action.before, roles)
+    is_management, new = _links(action.after, roles)
+    if action.before is None:
+        if is_management:
+            yield "This is a management token, which may do everything."
+        else:
+            noun = "token" if action.table == "acl_tokens" else "role"
+            links = [f"{kind} {link}" for (kind, _), link in new.items()]
+            yield f"The {noun} has {joined(links) or 'no policy'}."
+        return
+    if is_management and not was_management:
+        yield "The token is now a management token, which may do everything."
+    elif was_management and not is_management:
+        yield "The token is no longer a management token."
+    for ours, theirs, verb in ((new, old, "added to"), (old, new, "removed from")):
+        for (kind, id_), link in ours.items():
+            if (kind, id_) not in theirs:
+                yield f"{kind.capitalize()} {link} was {verb} {name}."
+
+
+def _links(record: bytes | None, roles: Mapping[str, str]) -> tuple[bool, dict[tuple[str, str], str]]:
+    """Return whether a record is a management token, and the names of its policies and roles by kind and ID."""
+    fields = pick(record or EMPTY_MAP, _LINKS)
+    links = {}
+    for policy in as_list(fields.get(b"Policies")):
+        name = text_field(policy.get(b"Name") if isinstance(policy, dict) else policy)  # a role has links
+        links["policy", name] = name
+    for role in maps(fields, b"Roles"):
+        id_ = text_field(role.get(b"ID"))
+        links["role", id_] = roles.get(id_) or text_field(role.get(b"Name")) or id_[:8]
+    return fields.get(b"Type") == b"management", links

@@ -1,0 +1,189 @@
+"""Displays an action as a whole sentence and a list of details.
+
+The text is built from the values of the action, and never from `Action.detail`, which users' triage rules match.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from snapkit._internal.display.text import capitalized
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import NIL, is_list, is_map, pick, split_list, split_map, text_field
+from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.shortening import shorten_middle
+from snapkit.analysis.actions.acl_lines import COVERED_FIELDS, holder_lines, policy_lines, policy_notes
+from snapkit.analysis.actions.details import DESCRIBED, mask_of, rewrites_same_permissions
+from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.actions.sentences import action_clause, object_name, range_of_versions
+from snapkit.analysis.actions.variable_items import ItemChange, Resemblance, VariableItems, resemblance
+from snapkit.analysis.records.changed_fields import MAX_PART_LENGTH, task_settings
+from snapkit.analysis.records.field_labels import change_lines, field_label
+from snapkit.snapshot import Snapshot
+
+_WITH_CHANGES = (*DESCRIBED, Verb.RESTORED, Verb.WROTE)
+#: What `Action.message` is, if it is not the message of the author.
+_MESSAGES = {
+    **dict.fromkeys((Verb.TAGGED, Verb.UNTAGGED), 'The tag is "{}".'),
+    **dict.fromkeys((Verb.RESTARTED, Verb.SIGNALLED), "Allocation {}."),
+}
+_EXTENTS = {
+    Resemblance.NONE: "",
+    Resemblance.FEW_CHARACTERS_DIFFER: " in only a few characters",
+    Resemblance.SAME_ENDS: " in the middle only",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class ActionText:
+    """What a person reads of an action."""
+
+    sentence: str  # `Version 4 of job shop/web was registered.`
+    changes: tuple[str, ...] = ()  # one line for each changed field, permission or item
+    notes: tuple[str, ...] = ()  # sentences with reasons, doubts and the author's message
+    has_masked_values: bool = False  # whether revealing secrets would add values to the changes
+
+    @property
+    def details(self) -> tuple[str, ...]:
+        return (*self.changes, *self.notes)
+
+    def __str__(self) -> str:
+        """Return the sentence, and below it the indented details."""
+        return "\n  ".join((self.sentence, *self.details))
+
+
+class ActionFormatter:
+    """Builds the displayed text of actions. The snapshots must be open. `tokens` has the names by AccessorID."""
+
+    def __init__(self, snapshots: Sequence[Snapshot], tokens: Mapping[str, str], reveal: bool = False) -> None:
+        self._snapshots = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
+        self._tokens = tokens
+        self._items = VariableItems(self._snapshots)
+        self._mask = mask_of(self._snapshots, reveal)
+
+    def format(self, action: Action, first: Collection[str] = ()) -> ActionText:
+        """Return the text of an action. The changes with a path in `first` come before the others."""
+        sentence = f"{capitalized(action_clause(action, self._tokens))}."
+        text = ActionText(sentence, notes=tuple(self._notes(action)))
+        if action.action not in _WITH_CHANGES or action.after is None or _has_later_content(action):
+            return text
+        if action.table == "variables":
+            return self._with_items(text, action)
+        if action.table == "jobs" and action.before is None:
+            return replace(text, changes=self._programs(action.after))
+        if rewrites_same_permissions(action):
+            note = "The content is the same as before, but may have been different in between."
+            return replace(text, notes=(*text.notes, note))
+        if action.table in COVERED_FIELDS:
+            text = self._with_permissions(text, action)
+        return self._with_fields(text, action, first)
+
+    def _notes(self, action: Action) -> Iterator[str]:
+        if action.lost_versions:
+            versions = range_of_versions(action)
+            yield f"Only the last of {versions} is still recorded, so any of them may have made each change."
+        if action.action == Verb.REGISTERED and action.same_version is not None:
+            yield f"Version {action.version} has the same content as version {action.same_version}."
+        if action.note:
+            yield action.note
+        if action.message is not None:
+            template = _MESSAGES.get(action.action, 'The request has the message "{}".')
+            yield replace(action.message, words=template).shown(self._mask)
+        if action.doubt:
+            yield f"The request may have had no effect ({action.doubt})."
+        if action.is_replicated:
+            yield "The change was replicated from the authoritative region."
+
+    def _with_fields(self, text: ActionText, action: Action, first: Collection[str]) -> ActionText:
+        covered = COVERED_FIELDS.get(action.table, ())
+        fields = [change for change in action.changes if not change.path.startswith(covered)]
+        is_masked = any(change.is_hidden(self._mask) for change in fields)
+        inputs: list[str] = []
+        if action.action == Verb.DISPATCHED:  # Its inputs change nothing in the job.
+            fields = [change for change in fields if not change.path.startswith(("Payload", "Meta"))]
+            inputs += self._inputs_of_run(action)
+        fields.sort(key=lambda change: change.path not in first)
+        name_tasks = bool(fields) and action.table == "jobs" and _has_several_tasks(action.after)
+        lines = change_lines(fields, self._mask, name_tasks=name_tasks)
+        return replace(text, changes=(*text.changes, *inputs, *lines), has_masked_values=is_masked)
+
+    def _with_permissions(self, text: ActionText, action: Action) -> ActionText:
+        if action.table == "acl_policies":
+            lines = policy_lines(action, self._mask)
+            notes = [mask_credentials(note, self._mask) for note in policy_notes(action)]
+        else:
+            lines = holder_lines(action, object_name(action, self._tokens), self._role_names)
+            notes = []
+        changes = tuple(mask_credentials(line, self._mask) for line in lines)
+        return replace(text, changes=changes, notes=(*notes, *text.notes))
+
+    @cached_property
+    def _role_names(self) -> Mapping[str, str]:
+        """The name of each role by its ID. A stored token has only the IDs of its roles."""
+        names = {}
+        for snapshot in self._snapshots:
+            for (id_,), record in snapshot.records("acl_roles").items():
+                names[id_] = text_field(pick(record, {"Name": None}).get(b"Name"))
+        return names
+
+    def _programs(self, job: bytes) -> tuple[str, ...]:
+        """Return what a new job runs, if secrets are revealed."""
+        if self._mask is not None:
+            return ()
+        name_tasks = _has_several_tasks(job)
+        settings = task_settings(job, None)
+        return tuple(f"{field_label(path, name_tasks=name_tasks)}: {_one_line(value)}" for path, value in settings)
+
+    def _inputs_of_run(self, action: Action) -> Iterator[str]:
+        """Yield the payload and the metadata of a dispatch, unless they are masked."""
+        for change in action.changes:
+            if not change.path.startswith(("Payload", "Meta")) or change.is_hidden(self._mask):
+                continue
+            _, value = change.values(self._mask)
+            if isinstance(value, dict):
+                if self._mask is None:
+                    yield from (f"{change.path}.{name}: {_one_line(value[name])}" for name in sorted(value))
+            elif value:
+                yield f"{change.path}: {_one_line(value)}"
+
+    def _with_items(self, text: ActionText, action: Action) -> ActionText:
+        items = self._items.changes(action)
+        if items is None:
+            reason = "a KMS wraps the root key" if self._items.needs_kms(action) else "the root key is missing"
+            return replace(text, notes=(*text.notes, f"The items of the variable are unknown, because {reason}."))
+        lines = tuple(self._item_line(action, item) for item in items)
+        return replace(text, changes=lines, has_masked_values=bool(lines) and self._mask is not None)
+
+    def _item_line(self, action: Action, item: ItemChange) -> str:
+        label = f'item "{mask_credentials(item.name, self._mask)}"'
+        is_revealed = self._mask is None
+        if item.before is None:
+            return f"{label} added: {item.after}" if is_revealed else f"{label} added"
+        if item.after is None:
+            return f"{label} removed (was {item.before})" if is_revealed else f"{label} removed"
+        if is_revealed:
+            return f"{label}: {item.before} → {item.after}"
+        if source := self._items.earlier_source(action, item):
+            return f"{label} changed back to its value in {source}"
+        return f"{label} changed{_EXTENTS[resemblance(item.before, item.after)]}"
+
+
+def _has_later_content(action: Action) -> bool:
+    return action.was_overwritten and action.action != Verb.RESTORED  # A restore has no index to compare with.
+
+
+def _one_line(value: object) -> str:
+    return shorten_middle(" ".join(str(value).split()), MAX_PART_LENGTH)
+
+
+def _has_several_tasks(job: bytes | None) -> bool:
+    parent = job or NIL
+    for name in ("TaskGroups", "Tasks"):
+        packed = bytes(split_map(parent).get(name, NIL)) if is_map(parent[0]) else NIL
+        items = split_list(packed) if is_list(packed[0]) else []
+        if len(items) != 1:
+            return bool(items)
+        parent = bytes(items[0])
+    return False

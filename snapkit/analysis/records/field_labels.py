@@ -1,0 +1,191 @@
+"""Displays changed fields, one on each line: `count of group front: 3 → 4`.
+
+The summaries in `changed_fields.py` can't be reworded, because users' triage rules match them.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+from snapkit._internal.schema.codec import EMPTY_MAP, NIL, Mask, go_duration, is_map, unpack
+from snapkit._internal.schema.credentials import mask_credentials
+from snapkit.analysis.records.changed_fields import around_first_difference
+from snapkit.analysis.records.field_diff import FieldChange, differences
+
+#: The lists and maps whose items have names -> the noun for an item.
+_ITEMS = {
+    "TaskGroups": "group", "Tasks": "task", "Services": "service", "Checks": "check", "Templates": "template",
+    "ReservedPorts": "static port", "DynamicPorts": "port", "Volumes": "volume", "Identities": "identity",
+    "Attributes": "attribute", "Drivers": "driver", "HostVolumes": "host volume", "HostNetworks": "host network",
+    "CSINodePlugins": "CSI plugin", "Policies": "policy",
+}  # fmt: skip
+#: A path that begins with such an item. A port is known by its label, whichever network has it.
+_ITEM = re.compile(
+    rf"(?:(?:Resources\.)?Networks\[\d+\]\.)?({'|'.join(_ITEMS)})" r'(?:\[("(?>[^"\\]|\\.)*+")\]|\.([\w-]+))\.?'
+)
+#: The fields whose names differ from those in a job file, by the noun of the item that has them.
+_FIELDS = {
+    ("", "Stop"): "job stopped",
+    ("group", "Count"): "count",
+    ("port", "To"): '"to"',
+    ("static port", "To"): '"to"',
+    ("static port", "Value"): "",
+    ("template", "EmbeddedTmpl"): "content",
+    ("driver", "Healthy"): "health",
+    ("CSI plugin", "Healthy"): "health",
+}
+_CONDITION = re.compile(r"(Constraints|Affinities)\[\d+\](?:\.(LTarget|RTarget|Operand|Weight))?")
+_CONDITION_WORDS = {
+    "Constraints": "constraint", "Affinities": "affinity", "LTarget": "attribute", "RTarget": "value",
+    "Operand": "operator", "Weight": "weight",
+}  # fmt: skip
+_SMALL_BLOCK = 3  # fields. A larger block consists mostly of defaults
+_POSITION = re.compile(r"\[\d+\]$")
+
+
+class _Field(NamedTuple):
+    """The label of a field, and the group and the task that it belongs to but does not name."""
+
+    label: str
+    group: str = ""
+    task: str = ""
+
+
+def field_label(path: str, *, name_tasks: bool = False) -> str:
+    """Return `count of group front` for `TaskGroups["front"].Count`. `name_tasks` adds the task and the group."""
+    label, group, task = _field(path)
+    if not name_tasks or not group:
+        return label
+    if not task:
+        return f"{label} in group {group}"
+    return f"{label} in task {task}" if task == group else f"{label} in task {task} of group {group}"
+
+
+def change_lines(changes: Iterable[FieldChange], mask: Mask, *, name_tasks: bool = False) -> list[str]:
+    """Return a line for each change. If several tasks changed, or with `name_tasks`, the lines name their tasks."""
+    changes = [part for change in changes for part in _parts(change)]
+    fields = [_field(change.path) for change in changes]
+    groups = {field.group for field in fields if field.group}
+    tasks = {field.task for field in fields if field.task}
+    name_tasks = name_tasks or len(groups) > 1 or len(tasks) > 1
+    return list(dict.fromkeys(_line(change, mask, name_tasks) for change in changes))
+
+
+def _parts(change: FieldChange) -> list[FieldChange]:
+    """Split the addition or removal of a small block, such as the first `Meta`, into that of its fields."""
+    is_added = change.before == NIL
+    block = change.after if is_added else change.before
+    if NIL not in (change.before, change.after) or block is None or not is_map(block[0]):
+        return [change]
+    parts = []
+    for part in differences(EMPTY_MAP, block, change.kind):
+        if unpack(part.after or NIL):
+            path = change.path + (part.path if part.path.startswith("[") else f".{part.path}")
+            before, after = (None, part.after) if is_added else (part.after, None)
+            parts.append(part._replace(path=path, before=before, after=after, secret=change.secret or part.secret))
+    return parts if 0 < len(parts) <= _SMALL_BLOCK else [change]
+
+
+@lru_cache(maxsize=10_000)
+def _field(path: str) -> _Field:
+    items: list[tuple[str, str]] = []  # the noun and the name of each, the outermost first
+    while match := _ITEM.match(path):
+        items.append((_ITEMS[match[1]], match[3] or _unquoted(match[2])))
+        path = path[match.end() :]
+    owner = items[-1][0] if items else ""
+    name = _field_name(owner, path)
+    names_owner = not name or owner != "task"
+    context = {}
+    for noun in ("group", "task"):
+        if len(items) > names_owner and items[0][0] == noun:
+            context[noun] = items.pop(0)[1]
+    parts = [name, *(_item_name(noun, item) for noun, item in reversed(items))]
+    return _Field(" of ".join(filter(None, parts)), **context)
+
+
+def _item_name(noun: str, name: str) -> str:
+    if noun == "check" and name.startswith('service: "'):  # Nomad's name for a check without one
+        return "the check"
+    return f'{noun} "{name}"' if " " in name else f"{noun} {name}"
+
+
+def _unquoted(name: str) -> str:
+    try:
+        return str(json.loads(name))
+    except ValueError:  # `task_settings()` does not escape names
+        return name[1:-1]
+
+
+def _field_name(owner: str, path: str) -> str:
+    """Return the name of a field, given its path within a named item."""
+    if condition := _CONDITION.fullmatch(path):
+        return " ".join(_CONDITION_WORDS[part] for part in condition.groups() if part)
+    if owner == "task":
+        return path.removeprefix("Config.")
+    return _FIELDS.get((owner, path), path)
+
+
+def _line(change: FieldChange, mask: Mask, name_tasks: bool) -> str:
+    label = mask_credentials(field_label(change.path, name_tasks=name_tasks), mask)
+    if change.change == "moved":
+        return f"order of {label} changed"
+    verb = _verb(change)
+    values = _values(change, mask)
+    if verb != "changed" and _POSITION.search(_field(change.path).label):
+        # The positions of added and removed items belong to two different lists, so they would only confuse.
+        label = mask_credentials(field_label(_POSITION.sub("", change.path), name_tasks=name_tasks), mask)
+        if values is None:
+            return f"{label} changed"
+        return f"{label}: {values[1] if verb == 'added' else values[0]} {verb}"
+    if values is None:
+        return f"{label} {verb}"
+    was, now = values
+    if verb == "added":
+        return f"{label} added: {now}"
+    if verb == "removed":
+        return f"{label} removed (was {was})"
+    return f"{label}: {was} → {now}"
+
+
+def _verb(change: FieldChange) -> str:
+    if change.before in (None, NIL):
+        return "added"
+    return "removed" if change.after in (None, NIL) else "changed"
+
+
+def _values(change: FieldChange, mask: Mask) -> tuple[str, str] | None:
+    """Return the earlier and the later value as text. None if they are secret, or do not fit on a line."""
+    if change.is_hidden(mask):
+        return None
+    was, now = (_text(value, change.kind.kind == "duration") for value in change.values(mask))
+    if was is None or now is None:
+        return None
+    repository = f"{was.rpartition(':')[0]}:"
+    if change.path.endswith(".Config.image") and now.startswith(repository):  # only the tag differs
+        was, now = was.removeprefix(repository), now.removeprefix(repository)
+    was, now = around_first_difference(was, now)
+    return was, now
+
+
+def _text(value: Any, is_duration: bool = False) -> str | None:
+    """Return a value for one line, or None if it is a block or has several lines."""
+    if value in (None, "", []):
+        return "none"
+    if isinstance(value, bool):
+        return str(value).lower()
+    if isinstance(value, int) and is_duration:
+        return go_duration(value)
+    if isinstance(value, list):
+        items = [_text(item) for item in value]
+        return None if None in items else ", ".join(map(str, items))
+    if isinstance(value, dict):
+        condition = (value.get(name) for name in ("LTarget", "Operand", "RTarget"))
+        return " ".join(str(part) for part in condition if part) or None
+    text = str(value)
+    if "\n" in text:
+        return None
+    return f'"{text}"' if " " in text and '"' not in text else text
