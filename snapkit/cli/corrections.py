@@ -142,8 +142,9 @@ def _distribute(words: list[str], arguments: Sequence[TyperArgument], values: di
     values[str(last.name)] = "/".join(rest) if last.nargs == 1 else rest
 
 
-#: Option -> its equivalents in other tools.
+#: Option -> its equivalents in other tools. The first match is suggested, so `-o` is a place rather than a format.
 OTHER_OPTIONS = {
+    "--to": ("--output", "-o"),
     "--columns": ("--fields",),
     "--json": ("--format", "--output", "-o"),
     "--overwrite": ("-f",),
@@ -182,7 +183,28 @@ def usage_error(error: Any) -> SnapshotError:
         advice = f"Example: `{examples[0]}`"
     else:
         advice = f"{help_}the arguments."
+    if problem := _problem_with_value(error):
+        return SnapshotError(f"Invalid value for {max(error.param.opts, key=len)}: {problem}", advice=advice)
     return SnapshotError(error.format_message().replace("'", ""), advice=advice)
+
+
+#: The type of a pydantic error -> the problem. The names in braces are from the error's context.
+_VALUE_PROBLEMS = {
+    "int_parsing": "{value} is not a whole number",
+    "float_parsing": "{value} is not a number",
+    "greater_than_equal": "{value} is less than {ge}",
+}
+
+
+def _problem_with_value(error: Any) -> str:
+    """Say why pydantic, which parses values for Typer, has rejected one. Empty for any other error."""
+    if not hasattr(error.__cause__, "errors"):
+        return ""
+    first = error.__cause__.errors()[0]
+    context = first.get("ctx", {})
+    if first["type"] == "value_error":  # Typer's own sentence, such as the list of choices
+        return str(context["error"])
+    return _VALUE_PROBLEMS.get(first["type"], "").format(value=f"{first['input']!r:.60}", **context)
 
 
 def _advice_on_option(error: Any, name: str, usage: str) -> str:
@@ -194,6 +216,6 @@ def _advice_on_option(error: Any, name: str, usage: str) -> str:
     if name not in known and any(name == f"--{param.name}" for param in command.params):  # `show FILE --table jobs`
         return f"It is a positional argument: `{usage}`"
     equivalents = [option for option, others in OTHER_OPTIONS.items() if name in others and option in known]
-    if similar := equivalents or getattr(error, "possibilities", None):
+    if similar := equivalents[:1] or getattr(error, "possibilities", None):
         return f"Did you mean {', '.join(similar)}? `{error.ctx.command_path} --help` lists all options."
     return ""
