@@ -22,6 +22,7 @@ from snapkit._internal.schema.codec import (
     as_array,
     go_time,
     is_map,
+    is_utf8_error,
     items_of,
     pack,
     split_list,
@@ -104,7 +105,7 @@ class Decoding:
         except _ERRORS as other_error:
             self._record_damage(table.kind, number, record, other_error)
             return table.readable(record)
-        if isinstance(error, UnicodeDecodeError):
+        if is_utf8_error(error):
             self._record_damage(table.kind, number, record, error)
         return row
 
@@ -112,7 +113,7 @@ class Decoding:
         """Add a finding for a record that can't be decoded."""
         if isinstance(error, RecursionError):
             self._add("state.depth", kind, number, "it is nested too deeply")
-        elif isinstance(error, UnicodeDecodeError):
+        elif is_utf8_error(error):
             self._add("state.text", kind, number, _not_utf8(unpack(record), kind))
         elif not is_map(record[0]):
             self.rejected.add(kind.table)

@@ -13,7 +13,7 @@ from snapkit._internal.raftlog.damage import Damage
 from snapkit._internal.raftlog.entries import CONFIGURATION, Entry, LogScan, version_of
 from snapkit._internal.raftlog.requests import REQUEST, RequestType, field_of, fields_of, first_release, request_type_of
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit._internal.schema.codec import MSGSPEC_ERRORS, to_json, unpack
+from snapkit._internal.schema.codec import MSGSPEC_ERRORS, is_utf8_error, to_json, unpack
 from snapkit._internal.schema.types import ANY, BY_TABLE
 from snapkit.checks.decoding import decoder
 from snapkit.errors import ArchiveError, RecordError, SourceError, as_sentence
@@ -116,9 +116,9 @@ def _check_types(request: RequestType, packed: memoryview) -> None:
     """Raise RecordError for a value of the wrong type or a missing object, on which a server panics."""
     try:
         decoded = decoder(REQUEST.struct, packed).decode(packed)
-    except UnicodeDecodeError:
-        return  # servers accept any bytes as text
     except MSGSPEC_ERRORS as error:
+        if is_utf8_error(error):
+            return  # servers accept any bytes as text
         raise RecordError(str(error).replace("`", "'")) from error
     if request.name in _NEED_OBJECT and getattr(decoded, request.field) is None:
         raise RecordError(f"it has no {request.field}")

@@ -621,6 +621,13 @@ ITEMS = msgspec.msgpack.Decoder(list[msgspec.Raw])
 MSGSPEC_ERRORS = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 
 
+def is_utf8_error(error: Exception) -> bool:
+    """Whether msgspec has met a string that is not UTF-8. Since version 0.23, it has no separate class for this."""
+    if isinstance(error, msgspec.DecodeError):
+        return str(error).startswith("Invalid UTF-8")
+    return isinstance(error, UnicodeDecodeError)
+
+
 def split_map(data: Buffer) -> Mapping[str, Buffer]:
     """Return the fields of a msgpack map, each still packed."""
     try:
