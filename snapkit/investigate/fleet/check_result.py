@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-import textwrap
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from itertools import groupby
@@ -17,7 +16,7 @@ from snapkit._internal import formats
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import escaped, plain_line
-from snapkit._internal.display.text import aligned, counted, duration_text, listed, size_text, wrapped
+from snapkit._internal.display.text import aligned, counted, duration_text, joined, listed, size_text, wrapped
 from snapkit._internal.files import atomic
 from snapkit._internal.formats import FLEET_CHECK_SCHEMA
 from snapkit._internal.remedies import remedy
@@ -31,7 +30,6 @@ from snapkit.investigate.fleet.retention_decisions import Decision
 if TYPE_CHECKING:
     import pandas as pd
 
-WIDTH = 100  # columns of the text report
 LISTED = 5  # problems that the text report lists per kind and cluster
 REPORTED = "reported.json"  # in the store: the problems that earlier checks reported
 
@@ -113,7 +111,7 @@ class FleetCheck:
 
     def to_text(self) -> str:
         """Return the text report: a row for each cluster, then the problems, in 100 columns."""
-        lines = list(self._verdict())
+        lines = [line for sentence in self._verdict() for line in wrapped(plain_line(sentence))]
         if self.clusters:
             lines += ["", *_table(self.clusters)]
         sections = {"Errors": self.errors, "Problems": list(self._problem_messages()), "Notes": self.notes}
@@ -133,28 +131,25 @@ class FleetCheck:
         return [f"  {line.rstrip()}" for line in aligned(rows, right=[1])]
 
     def _verdict(self) -> Iterator[str]:
-        """Return the first lines of the report: the most urgent first."""
+        """Yield the first sentences of the report: the most urgent first."""
         urgent = {problem.cluster for problem in self.problems if problem.lasting}
         others = {problem.cluster for problem in self.problems} - urgent
-        if self.errors and self.clusters:
-            yield "The check is incomplete."
-        elif self.errors:
-            yield "No backup could be checked."
-        elif not urgent and self.without_keys:
-            yield "Each cluster has an intact backup, but not all variables can be read from it."
-        elif not urgent and self.age_not_checked:
-            yield "Each cluster has an intact backup, but the age was not checked."
-        elif not urgent:
-            yield "Each cluster has a good backup."
-        titles = {
-            "No recent good backup": urgent,
-            "Root keys not found": self.without_keys,
-            "Age not checked": self.age_not_checked,
-            "Other problems": others,
-        }
-        for title, names in titles.items():
-            if names:
-                yield textwrap.shorten(plain_line(f"{title}: {', '.join(sorted(names))}"), WIDTH)
+        caveats = []
+        if self.without_keys:
+            caveats.append(
+                f"Root keys were not found for {named_clusters(self.without_keys)}, so some variables can't be read."
+            )
+        if self.age_not_checked:
+            caveats.append(f"Backup age was not checked for {named_clusters(self.age_not_checked)}.")
+        if self.errors:
+            yield "The check is incomplete." if self.clusters else "No backup could be checked."
+        if urgent:
+            yield f"No recent good backup was found for {named_clusters(urgent)}."
+        yield from caveats
+        if not self.errors and not urgent:
+            yield "Each cluster has an intact backup." if caveats else "Each cluster has a good backup."
+        if others:
+            yield f"Other problems were found for {named_clusters(others)}."
 
     def _problem_messages(self) -> Iterator[str]:
         for (cluster, kind), group in groupby(self.problems, key=lambda problem: (problem.cluster, problem.kind)):
@@ -267,6 +262,12 @@ class FleetCheck:
         )
 
 
+def named_clusters(names: Collection[str]) -> str:
+    """Return clusters as the object of a sentence: `cluster prod`, or `clusters prod and test`."""
+    noun = "cluster" if len(names) == 1 else "clusters"
+    return f"{noun} {joined(sorted(names))}"
+
+
 def _summary(cluster: Cluster) -> dict[str, Any]:
     """Return the row of a cluster in the JSON."""
     summary: dict[str, Any] = {
@@ -288,7 +289,10 @@ def _summary(cluster: Cluster) -> dict[str, Any]:
 
 
 def _table(clusters: Iterable[Cluster]) -> list[str]:
-    rows = [("CLUSTER", "NEWEST GOOD BACKUP", "AGE", "MISSING", "DAMAGED", "STATE", "PER WEEK")]
+    rows = [
+        ("", "", "", "BACKUPS", "BACKUPS", "SIZE OF", "GROWTH"),
+        ("CLUSTER", "NEWEST GOOD BACKUP", "AGE", "MISSING", "DAMAGED", "STATE", "PER WEEK"),
+    ]
     for cluster in clusters:
         damaged = sum(backup.verdict == "damaged" for backup in cluster.listed)
         file, age, state, change = "none", "", "", ""

@@ -11,7 +11,7 @@ from snapkit._internal.display.text import counted, listed
 from snapkit._internal.remedies import remedy
 from snapkit.investigate.fleet.backup import Backup
 from snapkit.investigate.fleet.catalog import Catalog
-from snapkit.investigate.fleet.check_result import LISTED
+from snapkit.investigate.fleet.check_result import LISTED, named_clusters
 from snapkit.investigate.fleet.cluster_backups import Cluster
 from snapkit.investigate.fleet.clusters import SHORT_ID
 from snapkit.investigate.fleet.frozen import SHOWS_FREEZE
@@ -124,8 +124,8 @@ def cluster_notes(clusters: Sequence[Cluster], max_age: timedelta | None, foreig
     if foreign:  # these files may be the only backups of a Consul cluster
         yield f"{counted(len(foreign), 'snapshot')} of Consul or Vault, not counted here: {listed(foreign, LISTED)}."
     if max_age is None and (without_limit := unscheduled(clusters)):
-        names = listed(without_limit, LISTED)
-        yield f"No age limit applies to {names}: no backup schedule was detected. {remedy('set_max_age')}"
+        names = named_clusters(without_limit)
+        yield f"No backup schedule was detected for {names}. {remedy('set_max_age')}"
     older = Counter(b.snapkit for cluster in clusters for b in cluster.listed if b.snapkit != __version__)
     for version, count in sorted(older.items()):
         advice = f"To check them with {__version__}, {remedy('add_again')}."
@@ -147,4 +147,4 @@ def cluster_notes(clusters: Sequence[Cluster], max_age: timedelta | None, foreig
         growth, good = cluster.weekly_growth, cluster.newest_good
         if growth and good is not None and growth > FAST_GROWTH * (good.state_bytes or 0):
             command = f"snapkit fleet growth … --by job --cluster {shlex.quote(cluster.name)}"
-            yield f"{cluster.name} is growing fast. Details: `{command}`"
+            yield f"{cluster.name}: The state is growing fast. To see the growth of each job, run `{command}`"

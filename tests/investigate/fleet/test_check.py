@@ -43,13 +43,14 @@ def test_the_text_is_a_complete_mail(tmp_path: Path) -> None:
     result = checked(tmp_path, max_age=timedelta(hours=4))
     text = result.to_text()
     lines = text.splitlines()
-    assert lines[:4] == [
+    assert lines[:5] == [
         "Each cluster has a good backup.",
-        "Other problems: prod-eu",
+        "Other problems were found for cluster prod-eu.",
         "",
-        "CLUSTER               NEWEST GOOD BACKUP  AGE  MISSING  DAMAGED  STATE  PER WEEK",
+        "                                               BACKUPS  BACKUPS  SIZE OF    GROWTH",
+        "CLUSTER               NEWEST GOOD BACKUP  AGE  MISSING  DAMAGED    STATE  PER WEEK",
     ]
-    assert [line.split() for line in lines[4:6]] == [
+    assert [line.split() for line in lines[5:7]] == [
         ["a-cluster…-any-other", "0009.snap", "3", "h", "-", "-", "187", "B"],
         ["prod-eu", "0009.snap", "3", "h", "1", "1", "187", "B"],
     ]
@@ -275,7 +276,7 @@ def test_control_characters_in_names_are_escaped(tmp_path: Path) -> None:
     written(tmp_path, "b.snap", forge.archive(forge.LITTLE + forge.record(200, {"a": "<script>"})))
     result = checked(tmp_path, keep={"last": 1})
     assert all(line.isprintable() for line in result.to_text().split("\n"))
-    assert "\nEach cluster" not in result.to_text()
+    assert "\nEach cluster has a good" not in result.to_text()
     assert ET.fromstring(result.to_junit()) is not None
 
 

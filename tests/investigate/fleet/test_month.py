@@ -87,7 +87,8 @@ def test_a_month_with_every_failure(tmp_path: Path) -> None:
     for _ in range(4):
         night = month.night()
         assert (night.status, night.problems) == (0, []), night.mail
-    assert night.mail.startswith("Each cluster has a good backup.\n\nCLUSTER  NEWEST GOOD BACKUP")
+    assert night.mail.startswith("Each cluster has a good backup.\n\n")
+    assert "\nCLUSTER  NEWEST GOOD BACKUP" in night.mail
 
     # A backup is missing: the problem is reported each night until there is a new one.
     night = month.night("prod-eu")
@@ -165,7 +166,7 @@ def test_a_month_with_every_failure(tmp_path: Path) -> None:
     both = [subprocess.Popen(month.command(), stdout=subprocess.PIPE, text=True) for _ in range(2)]
     mails = [process.communicate()[0] for process in both]
     assert [process.returncode for process in both] == [0, 0], mails
-    assert mails[0].splitlines()[:5] == mails[1].splitlines()[:5]
+    assert mails[0].splitlines()[:6] == mails[1].splitlines()[:6]
 
     # A check is killed: the next one does the rest.
     for _ in range(3):

@@ -111,7 +111,7 @@ def test_clusters_in_folders_by_date_are_checked_before_and_after_they_are_named
     two_clusters(tmp_path, "{day}/{name}.snap", days=range(6))
     options = {"now": START + timedelta(days=5, hours=9), "max_age": timedelta(hours=26)}
     unnamed = check(Catalog(str(tmp_path)), keep={"last": 1}, **options)
-    assert unnamed.to_text().startswith("No recent good backup: 22222222\n")
+    assert unnamed.to_text().startswith("No recent good backup was found for cluster 22222222.\n")
     assert all(each.keep for each in unnamed.decisions if each.backup.cluster_id == THERE)
     named = check(Catalog(str(tmp_path), names=[f"{THERE[:8]}=stage"]), **options)
     assert [(problem.kind, problem.cluster) for problem in named.problems] == [("too-old", "stage")]
@@ -134,7 +134,8 @@ def test_missing_root_keys_are_named_and_fail_with_a_keystore_that_lacks_them(tm
     keys.mkdir()
     command = ["fleet", "check", backups, "--max-age", "9999d"]
     unchecked = run(*command)
-    assert (unchecked.status, unchecked.out.splitlines()[1]) == (0, "Root keys not found: prod")
+    assert unchecked.status == 0
+    assert unchecked.out.startswith("Root keys were not found for cluster prod, ")
     assert "has a good backup" not in unchecked.out
     lacking = run(*command, "--keystore", keys, "--keep", "last=1", "--prune")
     assert "Missing root keys" in " ".join(lacking.out.split())

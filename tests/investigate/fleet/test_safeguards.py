@@ -156,7 +156,8 @@ def test_the_headline_says_if_the_age_was_not_checked(tmp_path):
     save(tmp_path, "prod/1.snap", 1)
     result = check(Catalog(tmp_path), now=START + 50 * DAY)
     assert (result.status, result.to_json()["age_not_checked"]) == (0, ["prod"])
-    assert "age was not checked" in result.to_text().splitlines()[0]
+    assert "age was not checked for cluster prod" in result.to_text().splitlines()[0]
+    assert result.to_text().count("not checked") == 1
     assert not check(Catalog(tmp_path), now=START + 50 * DAY, max_age=99 * DAY).age_not_checked
 
 
