@@ -37,6 +37,12 @@ SEVERITIES: tuple[Severity, ...] = ("error", "warning", "note")  # the worst fir
 PlaceAndMessage: TypeAlias = tuple[str, str]
 
 LEVELS = ("archive", "framing", "records", "references")  # the levels of checks; each includes the earlier ones
+_SKIPPED_FROM = {
+    "archive": "The checks of `verify` were not run.",
+    "framing": "Only the archive format was checked, not the cluster state.",
+    "records": "The contents of the records were not checked.",
+    "references": "The references between records were not checked.",
+}
 MAX_SHOWN = 20  # findings in a notebook's cell; to_html() has all
 TABLE = "table "  # the start of the location of a table or record, as in `table jobs, shop/web`
 COPY = "archive.copy"  # a note that every display shows, because it changes what `OK` means
@@ -80,9 +86,13 @@ class Finding:
     place: str
     message: str
     advice: str
-    # Private values for the screens. JSON, tables and stored files have only `FIELDS`.
+    # Private values. JSON, tables and stored files have only `FIELDS`.
     job: tuple[str, str] | None = field(default=None, kw_only=True, compare=False, repr=False)  # namespace and ID
     command: str = field(default="", kw_only=True, compare=False, repr=False)  # the command line in the advice
+    #: At `MORE_FINDINGS`: how many findings the check has, such as `5,000` or `over 1,000,019`.
+    total: str = field(default="", kw_only=True, compare=False, repr=False)
+    #: Whether it only reports that a backup script has compressed or archived the snapshot.
+    is_packing: bool = field(default=False, kw_only=True, compare=False, repr=False)
 
     @property
     def located(self) -> str:
@@ -119,12 +129,24 @@ def _first_of_each_kind(findings: Iterable[Finding]) -> Iterator[str]:
             yield from map(str, (first, *others))
             continue
         if others:
-            more = f"{len(others):,} more"
-            if others[-1].place == MORE_FINDINGS:
-                # Of "found 5,000 times; the first 20 are listed", only the first half is true here.
-                more = others[-1].message.partition(";")[0]
-            first = replace(first, message=f"{first.message} ({more})")
+            first = replace(first, message=f"{first.message} ({_how_many(others)})")
         yield str(first)
+
+
+def _how_many(others: Sequence[Finding]) -> str:
+    """Count the findings of a kind that follow its first one."""
+    last = others[-1]
+    if last.total:
+        return f"found {last.total} times"
+    if last.place == MORE_FINDINGS:  # a stored finding has no total
+        return f"at least {len(others):,} more"
+    return f"{len(others):,} more"
+
+
+def _skipped_levels(checked: Sequence[str]) -> str:
+    """Return a sentence about what the checks have not covered. At least one of `LEVELS` must be missing."""
+    first_skipped = next(level for level in LEVELS if level not in checked)
+    return _SKIPPED_FROM[first_skipped]
 
 
 class UnreadableSource(NamedTuple):
@@ -216,7 +238,7 @@ class Report:
         scope = f" for a restore{into}" if into else ""
         if set(LEVELS) <= set(self.levels):
             return f"No error was found{scope}{warnings}."
-        return f"No error was found{scope}{warnings}. Checked only: {', '.join(self.levels)}."
+        return f"No error was found{scope}{warnings}. {_skipped_levels(self.levels)}"
 
     @property
     def not_checked(self) -> str:
@@ -290,7 +312,7 @@ class Report:
             lines += [*(f"{name}: {value}" for name, value in self.facts()), *map(str, self.finding_list)]
         else:
             if set(self.levels) < set(LEVELS):
-                lines.append(f"checked only: {', '.join(self.levels)}")
+                lines.append(_skipped_levels(self.levels))
             shown = [finding for finding in self.finding_list if finding.severity != "note" or finding.check == COPY]
             lines += _first_of_each_kind(shown)
             if self.not_checked:

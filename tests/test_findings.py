@@ -164,7 +164,9 @@ def test_the_short_text_has_one_line_per_kind_and_no_notes() -> None:
         "error: archive.hash: state.bin: hash check failed (1 more). Fetch the file again.",
         "warning: refs.eval-job: table evals, e0: its job is gone (10 more). Nothing.",
     ]
-    more = Finding("refs.eval-job", "warning", MORE_FINDINGS, "found 5,000 times; the first 11 are listed", "nothing")
+    stored = Finding("refs.eval-job", "warning", MORE_FINDINGS, "any words", "nothing")
+    assert "its job is gone (at least 11 more)" in Report("a.snap", (*many, stored)).to_text(details=False)
+    more = Finding("refs.eval-job", "warning", MORE_FINDINGS, "any words", "nothing", total="5,000")
     last = Report("a.snap", (*many, more)).to_text(details=False, hint="--all").splitlines()
     assert last[0] == "a.snap: OK; 12 warnings"
     assert last[1:] == ["warning: refs.eval-job: table evals, e0: its job is gone (found 5,000 times). Nothing."]
@@ -372,7 +374,7 @@ def test_the_verdict_claims_only_what_was_checked() -> None:
         == "No error was found for a restore into 1.6.2, but read the warnings."
     )
     assert verdict("note", "error") == "It would not restore, or data would be lost."
-    assert verdict(levels=LEVELS[:2]) == "No error was found. Checked only: archive, framing."
+    assert verdict(levels=LEVELS[:2]) == "No error was found. The contents of the records were not checked."
     assert verdict("error", levels=(*LEVELS, "preflight")).endswith(", so the restore does not start.")
     assert verdict(levels=(*LEVELS, "preflight")) == "No error was found."
     assert verdict(levels=("check",)) == "The state is correct."

@@ -98,6 +98,7 @@ class ArchiveWarning:
     message: str  # what is unusual, as a sentence
     advice: str = ""  # what to do, as a sentence
     refused: bool = False  # whether a server rejects the archive because of it
+    is_packing: bool = False  # whether it only reports that a backup script has compressed or archived the snapshot
 
     @classmethod
     def of(cls, error: ArchiveError) -> ArchiveWarning:

@@ -48,6 +48,7 @@ from snapkit.archive.raft_snapshots import read_state
 from snapkit.archive.source import PeekedStream, open_decrypted
 from snapkit.archive.storage import describe
 from snapkit.archive.targz import Inflater, TarReader, read_first_meta
+from snapkit.archive.unwrapping import Packing
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError, did_you_mean
 
 _IN_DATA_DIRECTORY = re.compile(r"(^|/)raft/(raft\.db|wal|snapshots)(/|$)")
@@ -95,7 +96,8 @@ def read(
             archive = _read_stream(stream, name, options)
         if layers:
             message = f"The snapshot is wrapped in: {' and '.join(layers)}"
-            wrapped = ArchiveWarning("archive.wrapped", "byte 0", message, refused=True)
+            is_packing = set(layers) <= set(Packing)
+            wrapped = ArchiveWarning("archive.wrapped", "byte 0", message, refused=True, is_packing=is_packing)
             archive = replace(archive, warnings=(wrapped, *bundle_notes[:1], *archive.warnings))
         return replace(archive, encrypted=encrypted)
     except SnapshotError as error:

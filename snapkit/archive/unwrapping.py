@@ -22,6 +22,7 @@ import zipfile
 import zlib
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, suppress
+from enum import StrEnum
 from itertools import islice
 from typing import IO, Any, TypeAlias
 
@@ -57,6 +58,19 @@ _TAR_MAGIC = slice(257, 262)
 _Data: TypeAlias = bytes | mmap.mmap
 #: The name of a wrapper, such as "leading HTTP headers", and its content. None if the wrapper is absent.
 _Unwrapped: TypeAlias = tuple[str, Spool] | None
+
+
+class Packing(StrEnum):
+    """The wrappers in which a script packs one backup on purpose. Any other wrapper points to a fault."""
+
+    GZIP = "gzip"
+    XZ = "xz"
+    BZIP2 = "bzip2"
+    ZSTD = "zstd"
+    BASE64 = "base64"
+    ZIP = "a zip file"
+    TAR = "a tar archive that is not gzipped"
+    GZIPPED_TAR = "a repacked tar archive"
 
 
 class _Budget:
@@ -370,7 +384,7 @@ def _base64(content: Spool) -> _Unwrapped:
             decoded = binascii.a2b_base64(match[1])
             is_bare = match.start(1) == 0  # otherwise it may be a key or a certificate
             if ARCHIVE_BEGIN.match(decoded) or decoded.startswith(GZIP_MAGIC) or (is_bare and len(decoded) >= BLOCK):
-                return "base64", content.derive([decoded])
+                return Packing.BASE64, content.derive([decoded])
     return None
 
 
@@ -383,9 +397,9 @@ def _tar(content: Spool, budget: _Budget) -> _Unwrapped:
     chunks: Iterator[bytes | memoryview]
     has_namesake = False
     if data[_TAR_MAGIC] == b"ustar":
-        name, chunks = "a tar archive that is not gzipped", content.chunks()
+        name, chunks = Packing.TAR, content.chunks()
     elif data[:2] == GZIP_MAGIC and _inflated(data[:BLOCK])[_TAR_MAGIC] == b"ustar":
-        name, chunks = "a repacked tar archive", _gunzip(data, budget)
+        name, chunks = Packing.GZIPPED_TAR, _gunzip(data, budget)
         has_namesake = begins_with_namesake(_inflated(data[:BLOCK]))
     else:
         return None
@@ -413,7 +427,7 @@ def _zip(content: Spool, budget: _Budget) -> _Unwrapped:
             if len(file.infolist()) > max_members:
                 raise too_many
             members = ((each.filename, _read_chunks(open_member(file, each), budget)) for each in file.infolist())
-            return _unpack(content, "a zip file", members, budget)
+            return _unpack(content, Packing.ZIP, members, budget)
     except SnapshotError:
         raise
     except ZIP_ERRORS as error:
@@ -575,7 +589,7 @@ def _compression(content: Spool, budget: _Budget) -> _Unwrapped:
             return None
         if not _may_contain_a_snapshot(start):
             return None
-        return "gzip", content.derive(_gunzip(data, budget))
+        return Packing.GZIP, content.derive(_gunzip(data, budget))
     for magic, (name, open_) in DECOMPRESSORS.items():
         if data[: len(magic)] == magic:
             return name, content.derive(_read_chunks(open_(io.BytesIO(data)), budget))
@@ -590,9 +604,9 @@ def _open_zstd(stream: IO[bytes]) -> Any:
 
 #: The first bytes of compressed files, with the format and a function that opens the decompressed content.
 DECOMPRESSORS: dict[bytes, tuple[str, Callable[[IO[bytes]], Any]]] = {
-    b"\xfd7zXZ\0": ("xz", lzma.LZMAFile),
-    b"BZh": ("bzip2", bz2.BZ2File),
-    b"\x28\xb5\x2f\xfd": ("zstd", _open_zstd),
+    b"\xfd7zXZ\0": (Packing.XZ, lzma.LZMAFile),
+    b"BZh": (Packing.BZIP2, bz2.BZ2File),
+    b"\x28\xb5\x2f\xfd": (Packing.ZSTD, _open_zstd),
 }
 
 

@@ -55,8 +55,7 @@ def digest(subject: CheckInput) -> Iterator[PlaceAndMessage]:
 
 @check("archive.mode")
 def mode(subject: CheckInput) -> Iterator[PlaceAndMessage]:
-    is_snapshot = all(warning.check != "archive.not-a-snapshot" for warning in subject.archive.warnings)
-    if isinstance(subject.path, Path) and subject.path.is_file() and is_snapshot and not subject.archive.encrypted:
+    if isinstance(subject.path, Path) and subject.path.is_file() and not subject.archive.encrypted:
         bits = subject.path.stat().st_mode & 0o777
         # A group is the way to share backups. The secrets in the installed samples protect nothing.
         if bits & 0o007 and not subject.path.resolve().is_relative_to(INSTALLED):

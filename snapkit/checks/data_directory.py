@@ -31,7 +31,7 @@ from snapkit.checks.directory_owner import unreadable_by_owner
 from snapkit.checks.directory_peers import parse_peers_file, peers_in, with_new_addresses
 from snapkit.checks.registry import CHECKS
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.findings import MORE_FINDINGS, Finding, Report, Severity
+from snapkit.findings import Finding, Report, Severity
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import UUID
 from snapkit.snapshot.release import allows, parse
@@ -62,9 +62,9 @@ class CheckedState(NamedTuple):
 
 
 class TargetRelease(NamedTuple):
-    """The release that will start on the directory."""
+    """The release that will restore a snapshot, or start on a data directory."""
 
-    name: str  # "" for the release that wrote the directory
+    name: str  # "" for the release that wrote the state
     version: tuple[int, ...] | None
     enterprise: bool
 
@@ -100,8 +100,7 @@ class DirectoryCheck:
         peers = self._check_peers(node_id)
         for check, count in self._counts.items():
             if count > self._limit:
-                message = f"found {count:,} times; the first {self._limit:,} are listed"
-                self._findings.append(CHECKS[check].finding(MORE_FINDINGS, message))
+                self._findings.append(CHECKS[check].total_finding(count, listed=self._limit))
         return self._findings, self._status(node_id, state, peers)
 
     def _report(

@@ -6,6 +6,7 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import replace
 from itertools import groupby, islice, pairwise
 from typing import NamedTuple, TypeAlias
 
@@ -79,7 +80,8 @@ def read_source(
         for warning in container.warnings:
             check = CHECKS[warning.check]
             severity = "error" if warning.refused else check.severity
-            findings.append(check.finding(warning.place, warning.message, warning.advice, severity))
+            finding = check.finding(warning.place, warning.message, warning.advice, severity)
+            findings.append(replace(finding, is_packing=warning.is_packing))
         state = None
         if framing and any(member.name == archive.STATE for member in container.members):
             try:

@@ -305,6 +305,7 @@ def test_long_lists_of_findings_are_shortened() -> None:
         data = rewritten(snap, b"".join(edited(snap, {"allocs": elsewhere})))
     found = [f for f in verify(data, most=5).finding_list if f.check == "refs.alloc-node"]
     assert (found[-1].place, found[-1].message) == ("and so on", "found 18 times; the first 5 are listed")
+    assert found[-1].total == "18"
     assert len(found) == 6
     assert len([f for f in verify(data, most=1_000).finding_list if f.check == "refs.alloc-node"]) == 18
 
@@ -487,3 +488,11 @@ def test_each_row_of_the_documentation_is_a_check() -> None:
 
 def test_every_archive_has_expected_findings() -> None:
     assert set(EXPECTED_FINDINGS) | {"every-table/every-table"} == set(ARCHIVES)
+
+
+@pytest.mark.parametrize("content", [b"These are notes.\n", b"", b"<html>403</html>"])
+def test_a_file_that_is_no_snapshot_exposes_no_tokens(tmp_path: Path, content: bytes) -> None:
+    path = tmp_path / "backup.snap"
+    path.write_bytes(content)
+    path.chmod(0o644)
+    assert [finding.check for finding in verify(path).finding_list] == ["archive.not-a-snapshot"]

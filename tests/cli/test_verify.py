@@ -476,7 +476,7 @@ def test_a_damaged_archive_gets_a_recommendation(tmp_path: Path) -> None:
     (tmp_path / "cut.snap").write_bytes(MONDAY.read_bytes()[:20_000])
     (tmp_path / "page.snap").write_bytes(b"<html>")
     ran = run("verify", tmp_path / "cut.snap")
-    assert "checked only: archive\n" in ran.out, "no more could be"
+    assert "Only the archive format was checked" in ran.out, "no more could be"
     assert ran.out.endswith(f"To save the intact records: snapkit verify {tmp_path}/cut.snap --salvage OUT\n")
     assert "salvage" not in run("verify", tmp_path / "page.snap").out
     line = failed(run("show", tmp_path / "cut.snap"))

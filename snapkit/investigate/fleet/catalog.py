@@ -34,7 +34,7 @@ from snapkit.archive import DEFAULT_LIMITS, Limits, Progress
 from snapkit.archive.age_encryption import Identity
 from snapkit.archive.copy_marks import without_copies
 from snapkit.archive.locations import BackupAccess, Location, is_named, linked_files
-from snapkit.checks import parse_target
+from snapkit.checks.verify_options import parse_target
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import findings_frame
 from snapkit.investigate.fleet.backup import Backup, from_future

@@ -28,7 +28,7 @@ from snapkit._internal.formats import STORE
 from snapkit._internal.schema.types import BY_TABLE, TYPES, RecordType
 from snapkit._internal.schema.types import fields as schema_fields
 from snapkit.errors import NotInSnapshotError, SnapshotError, SourceError, suggest
-from snapkit.findings import Finding
+from snapkit.findings import FIELDS, Finding
 from snapkit.investigate.fleet.backup import Backup, TableSize
 from snapkit.investigate.fleet.flat_rows import COMPUTED, column_types, row_schema
 from snapkit.snapshot import refuse_flat_table
@@ -40,6 +40,8 @@ if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection
 
 OLD_MASKS = 1  # the format that masks too few values. `store_migration.py` replaces such a store
+#: These belong to the format of the store. The last two are always empty.
+_FINDING_FIELDS = (*FIELDS, "job", "command")
 #: The types of those fields of `Backup` that are not strings.
 _TYPES: Mapping[str, pa.DataType] = {
     "size": pa.int64(),
@@ -54,7 +56,7 @@ _TYPES: Mapping[str, pa.DataType] = {
     "tables": pa.list_(
         pa.struct([(f.name, pa.string() if f.type == "str" else pa.int64()) for f in fields(TableSize)])
     ),
-    "findings": pa.list_(pa.struct([(f.name, pa.string()) for f in fields(Finding)])),
+    "findings": pa.list_(pa.struct([(name, pa.string()) for name in _FINDING_FIELDS])),
 }
 #: The columns of `internal.backups`: the fields of `Backup`, and the name of the cluster for the views.
 BACKUPS = pa.schema([(name, _TYPES.get(name, pa.string())) for name in (*(f.name for f in fields(Backup)), "cluster")])
