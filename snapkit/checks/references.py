@@ -9,13 +9,13 @@ from typing import Any, NamedTuple
 
 from snapkit._internal.display.text import counted
 from snapkit._internal.formats import BEFORE_KEY_ID
+from snapkit._internal.model.statuses import CLIENT_TERMINAL
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.checks.check_input import CheckInput
 from snapkit.checks.registry import CHECKS, PlaceAndMessage, check
 from snapkit.checks.state_bin import name_of, place_of
 from snapkit.errors import RecordError, as_sentence
 from snapkit.snapshot.key_uses import ALLOC_FIELDS, alloc_needs_key
-from snapkit.snapshot.reservations import ENDED
 from snapkit.snapshot.root_keys import KeyringError
 
 
@@ -198,7 +198,7 @@ def identity_key(subject: CheckInput) -> Iterator[tuple[str, str, str]]:
 
 def _terminal_allocs(subject: CheckInput) -> set[str]:
     """Return the IDs of the terminal allocations."""
-    return {key for key, status in subject.keyed("allocs", ("ClientStatus",)) if status in ENDED}
+    return {key for key, status in subject.keyed("allocs", ("ClientStatus",)) if status in CLIENT_TERMINAL}
 
 
 @check("refs.volume-claim", {"csi_volumes": ("ReadAllocs", "WriteAllocs"), "allocs": ("ClientStatus",)})

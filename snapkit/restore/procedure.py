@@ -13,6 +13,7 @@ from dataclasses import replace
 from functools import partial
 
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.remedies import remedy
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.errors import SnapshotError, as_sentence
@@ -23,7 +24,6 @@ from snapkit.restore.clients.dead_addresses import address_findings
 from snapkit.restore.clients.eligibility import restore_eligibility
 from snapkit.restore.clients.ineligible_clients import eligibility_step
 from snapkit.restore.clients.job_findings import JOB_CHECKS, consul_findings, crowded_jobs, job_findings
-from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.operator_steps import operator_steps, restart_step
 from snapkit.restore.clients.repair import ConfirmRepair, Repair, Repairer, jobs_with, wait_for_jobs
 from snapkit.restore.clients.restarted_agents import ended_by_restarts, wait_for_reports, wait_for_starts

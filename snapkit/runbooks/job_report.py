@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from snapkit._internal.display.text import key_text, listed
-from snapkit.restore.clients.job_goals import JobKey
+from snapkit._internal.model.jobs import JobKey
 from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.messages import nomad_command

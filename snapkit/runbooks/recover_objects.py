@@ -11,12 +11,13 @@ import pandas as pd
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.parameters import as_flag, as_list
 from snapkit._internal.shortening import shorten
 from snapkit.client.upload_result import last_writes
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.findings import Finding
-from snapkit.restore.clients.job_goals import Goals, JobKey
+from snapkit.restore.clients.job_goals import Goals
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.running_jobs import JobWatch, Workloads
 from snapkit.restore.clients.stubs import list_allocations

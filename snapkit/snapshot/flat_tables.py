@@ -17,6 +17,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from snapkit._internal.display.dataframe import STR
+from snapkit._internal.model.reservations import BEFORE_POSTSTART, HOOKS, PHASES, phases_of
+from snapkit._internal.model.statuses import CLIENT_TERMINAL
 from snapkit._internal.schema.codec import Buffer, Mask
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.schema.task_events import with_masked_events
@@ -24,7 +26,6 @@ from snapkit._internal.schema.types import BY_TABLE, RecordType, fields
 from snapkit.errors import RecordError
 from snapkit.snapshot.arrow_frames import to_frame
 from snapkit.snapshot.nested_columns import Own, Reader, Selection, dotted_columns, type_of_item
-from snapkit.snapshot.reservations import BEFORE_POSTSTART, ENDED, HOOKS, PHASES, phases_of
 from snapkit.snapshot.tables import TEXT
 from snapkit.snapshot.template_references import references
 
@@ -147,7 +148,7 @@ def _text(frame: pd.DataFrame, **values: Any) -> pd.DataFrame:
 
 
 def _holds_resources(allocs: pd.DataFrame) -> pd.Series[Any]:
-    return (~allocs["ClientStatus"].isin(ENDED)).astype("boolean")
+    return (~allocs["ClientStatus"].isin(CLIENT_TERMINAL)).astype("boolean")
 
 
 # -- how the selections of a table are combined

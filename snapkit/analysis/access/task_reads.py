@@ -11,11 +11,12 @@ from typing import NamedTuple
 
 import msgspec
 
+from snapkit._internal.model.decoding import NIL, decoded
+from snapkit._internal.model.jobs import Job
+from snapkit._internal.model.tasks import Task
 from snapkit._internal.schema.codec import Buffer
 from snapkit.analysis.access.acl import Acl, variable
 from snapkit.analysis.access.rules import parse_rules
-from snapkit.analysis.health.records import NIL, Job, decoded
-from snapkit.analysis.health.specs import Task
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.template_references import references, unconditional_variables

@@ -16,6 +16,8 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any, NamedTuple
 
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Periodic
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import EMPTY_MAP, NIL, Buffer, is_map, pack, pick, split_map, text_field, unpack
 from snapkit._internal.time_units import SECOND
@@ -25,7 +27,6 @@ from snapkit.analysis.actions.probes import LOOKALIKE, PROBE_ACTIONS, has_probe_
 from snapkit.analysis.actions.releases import is_from_garbage_collection, kept_submit_time
 from snapkit.analysis.actions.selection import ALL
 from snapkit.analysis.health.periodic_jobs import next_run
-from snapkit.analysis.health.records import Periodic, decoded
 from snapkit.analysis.records.changed_fields import changes_of, content_of
 from snapkit.analysis.records.excerpts import Excerpt, message_of
 from snapkit.analysis.records.packed import (

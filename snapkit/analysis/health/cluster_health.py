@@ -10,15 +10,18 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.theme import tone_of
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import Job, JobKey
+from snapkit._internal.model.nodes import Node
 from snapkit._internal.time_units import HOUR
-from snapkit.analysis.health.cluster_state import ClusterState, JobKey
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.desired_allocations import live_slot
 from snapkit.analysis.health.drains import describe_drain
 from snapkit.analysis.health.job_health import deleted_job_health, judge
 from snapkit.analysis.health.job_states import NOT_FINE, STATES, JobHealth, state_word
 from snapkit.analysis.health.periodic_jobs import is_parent, parent_health
 from snapkit.analysis.health.reasons import clock_time, waiting_time
-from snapkit.analysis.health.records import Alloc, Job, Node, read
 from snapkit.archive import Source
 from snapkit.snapshot import Snapshot, enter_snapshot
 
@@ -129,7 +132,7 @@ class ClusterHealth:
         return {id: NodeHealth(node.Name, *self._node(node), running[id]) for id, node in self.evidence.nodes.items()}
 
     def _node(self, node: Node) -> tuple[str, str]:
-        if node.is_unreachable:
+        if node.is_unresponsive:
             why = f"unreachable since {clock_time(node.since, self.evidence.now)}"
             ttl = self.evidence.identity_ttls.get(node.NodePool, 0)
             if 0 < ttl < SHORT_IDENTITY_TTL:
@@ -137,7 +140,7 @@ class ClusterHealth:
             return node.Status, why
         if node.Status == "ready" and node.is_draining:
             return "draining", describe_drain(self.evidence, node)
-        if node.Status == "ready" and not node.is_eligible:
+        if node.Status == "ready" and not node.is_ready:
             return "ineligible", "it accepts no new allocations"
         unhealthy = [name for name, driver in node.drivers.items() if driver and driver.Detected and not driver.Healthy]
         return node.Status or "unknown", f"its driver {min(unhealthy)} is unhealthy" if unhealthy else ""

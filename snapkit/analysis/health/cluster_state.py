@@ -8,30 +8,21 @@ from functools import cached_property
 from typing import TYPE_CHECKING, TypeVar
 
 from snapkit._compat.modules import with_moved_names
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import decoded, nanoseconds, read
+from snapkit._internal.model.jobs import JobKey, JobSummary
+from snapkit._internal.model.nodes import Node, NodePool
+from snapkit._internal.model.reservations import BEFORE_POSTSTART
+from snapkit._internal.model.scheduling import Deployment, Eval, SchedulerConfig
+from snapkit._internal.model.services import Registration
+from snapkit._internal.model.variables import RootKey, Variable
+from snapkit._internal.model.volumes import CsiVolume
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.placement import Placement
 from snapkit.analysis.health.reasons import clock_time
-from snapkit.analysis.health.records import (
-    Alloc,
-    CsiVolume,
-    Deployment,
-    Eval,
-    JobSummary,
-    Node,
-    NodePool,
-    Registration,
-    RootKey,
-    SchedulerConfig,
-    Variable,
-    decoded,
-    nanoseconds,
-    read,
-)
 from snapkit.analysis.health.resources import Resources
 from snapkit.snapshot import Snapshot
-from snapkit.snapshot.reservations import BEFORE_POSTSTART
 
-JobKey = tuple[str, str]  # the namespace and the ID of a job
 MAX_PREDECESSORS = 1_000  # of an allocation that are counted
 AllocOrEval = TypeVar("AllocOrEval", Alloc, Eval)
 

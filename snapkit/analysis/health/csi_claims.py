@@ -6,11 +6,14 @@ Source: `CSIVolume.claimWrite` in nomad/structs/csi.go, and client/allocrunner/c
 
 from __future__ import annotations
 
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job, JobGroup
+from snapkit._internal.model.tasks import VolumeRequest
+from snapkit._internal.model.volumes import CsiVolume
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.records import Alloc, CsiVolume, Job, JobGroup, decoded
-from snapkit.analysis.health.specs import VolumeRequest
 
 HANDOVER = 15 * SECOND  # the time in which an allocation usually gets the volume of the one that it replaces
 

@@ -8,6 +8,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import decoded, nanoseconds
+from snapkit._internal.model.jobs import Job, JobGroup
+from snapkit._internal.model.scheduling import Deployment, Rollout
 from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import DAY, MINUTE
 from snapkit.analysis.health.cluster_state import ClusterState
@@ -16,7 +20,6 @@ from snapkit.analysis.health.exit_reasons import quoted
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.job_states import JobHealth
 from snapkit.analysis.health.reasons import clock_time, reason, waiting_time
-from snapkit.analysis.health.records import Alloc, Deployment, Job, JobGroup, Rollout, decoded, nanoseconds
 from snapkit.analysis.health.tasks import failure_of, last_start, located
 
 GRACE = MINUTE  # the time after a deadline in which Nomad ends the deployment
@@ -123,7 +126,7 @@ def outdated_version(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) 
     live = [alloc for alloc in allocs if alloc.is_live]
     old = [alloc for alloc in live if (job.CreateIndex, 0) <= alloc.version < job.version]
     if job.is_system:  # its scheduler does not update an allocation on an ineligible node
-        old = [alloc for alloc in old if alloc.NodeID in evidence.nodes and evidence.nodes[alloc.NodeID].is_eligible]
+        old = [alloc for alloc in old if alloc.NodeID in evidence.nodes and evidence.nodes[alloc.NodeID].is_ready]
     if not old:
         return None
     _, old_version = old[0].version

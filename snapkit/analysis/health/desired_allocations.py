@@ -9,6 +9,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
+from snapkit._internal.model.allocations import Alloc, TaskRun
+from snapkit._internal.model.decoding import nanoseconds
+from snapkit._internal.model.jobs import Job, JobGroup
+from snapkit._internal.model.nodes import Node
+from snapkit._internal.model.scheduling import Deployment, Eval
 from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import HOUR
 from snapkit.analysis.health.cluster_state import ClusterState
@@ -18,7 +23,6 @@ from snapkit.analysis.health.drains import stopped_by
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.placement import why_ineligible
 from snapkit.analysis.health.reasons import MAX_WORDS, clock_time, reason
-from snapkit.analysis.health.records import Alloc, Deployment, Eval, Job, JobGroup, Node, TaskRun, nanoseconds
 from snapkit.analysis.health.tasks import (
     failure,
     failure_count,
@@ -205,7 +209,7 @@ def live_slot(evidence: ClusterState, alloc: Alloc) -> Slot:
         return _slot("failed", alloc, Kind.NODE_LOST, "its node no longer exists")
     if node.Status == "disconnected" or alloc.ClientStatus == "unknown":
         contact = f"{node.Name} reconnected, but has not reported it yet"
-        if node.is_unreachable:
+        if node.is_unresponsive:
             contact = evidence.describe_outage(node)
         return _slot("unknown", alloc, Kind.NODE_LOST, reason(contact, "it may still run"))
     if node.Status == "down":
@@ -327,7 +331,7 @@ def _broken_slot(
         slot = Slot("waiting", reason(fault.summary, unplaced_reason or "not replaced"), alloc)
     else:
         fault = Fault(Kind.NODE_LOST, f"its node was lost{where}")
-        if node is not None and node.is_unreachable:
+        if node is not None and node.is_unresponsive:
             fault = Fault(Kind.NODE_LOST, evidence.describe_outage(node))
             if unplaced_reason == why_ineligible([node]):  # it would only repeat the fault
                 unplaced_reason = "no other node is allowed"

@@ -11,10 +11,13 @@ from typing import Literal
 import msgspec
 
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import NIL, decoded, nanoseconds
+from snapkit._internal.model.jobs import Job, JobKey
+from snapkit._internal.model.nodes import DrainMetadata, Node
 from snapkit._internal.time_units import SECOND
-from snapkit.analysis.health.cluster_state import ClusterState, JobKey
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.reasons import clock_time
-from snapkit.analysis.health.records import NIL, Alloc, DrainMetadata, Job, Node, decoded, nanoseconds
 
 #: The DesiredDescription of an allocation after a drain, but also after `nomad alloc stop`.
 _MIGRATED = ("alloc is being migrated", "alloc not needed as node is tainted")

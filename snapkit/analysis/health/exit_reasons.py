@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import re
 
+from snapkit._internal.model.allocations import TaskEvent, TaskRun
 from snapkit._internal.shortening import shorten_words
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.records import TaskEvent, TaskRun
 
 MAX_EVENTS = 10  # that Nomad keeps of a task
 MAX_WORDS = 8  # of an error message in a summary

@@ -9,10 +9,11 @@ from collections.abc import Iterator
 from enum import IntEnum, auto
 from typing import NamedTuple
 
+from snapkit._internal.model.jobs import Job, JobGroup
+from snapkit._internal.model.nodes import Node
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import constraints_of, is_in_datacenter, is_in_pool
 from snapkit.analysis.health.node_requirements import lacking
-from snapkit.analysis.health.records import Job, JobGroup, Node
 
 
 class Check(IntEnum):

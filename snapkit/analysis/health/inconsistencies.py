@@ -6,6 +6,8 @@ from collections import Counter
 from collections.abc import Sequence
 
 from snapkit._internal.display.text import counted, listed
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.jobs import Job, JobGroup
 from snapkit._internal.schema.codec import pack
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.cluster_state import ClusterState
@@ -13,7 +15,6 @@ from snapkit.analysis.health.constraints import is_in_pool
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.job_states import JobHealth
 from snapkit.analysis.health.reasons import name_or_count, reason, waiting_time
-from snapkit.analysis.health.records import Alloc, Job, JobGroup
 
 _NOMAD_SERVICE = pack("Provider") + pack("nomad")  # in a packed service
 SETTLED = 10 * SECOND  # the time after its last update in which an allocation may still register its services

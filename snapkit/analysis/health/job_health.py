@@ -11,6 +11,9 @@ from collections.abc import Iterable, Sequence
 
 from snapkit._compat.modules import with_moved_names
 from snapkit._internal.display.text import counted
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import nanoseconds
+from snapkit._internal.model.jobs import Job
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.shortening import first_clause
 from snapkit.analysis.health.cluster_state import ClusterState
@@ -27,7 +30,6 @@ from snapkit.analysis.health.inconsistencies import (
 from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
 from snapkit.analysis.health.notes import restart_note, rollback_note
 from snapkit.analysis.health.reasons import reason
-from snapkit.analysis.health.records import Alloc, Job, nanoseconds
 
 __getattr__ = with_moved_names(__name__)
 

@@ -7,9 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import JobGroup
+from snapkit._internal.model.nodes import Node, NodeResources
+from snapkit._internal.model.tasks import Network, Task, VolumeRequest
+from snapkit._internal.model.volumes import Capability, HostVolume
 from snapkit.analysis.health.constraints import resolve
-from snapkit.analysis.health.records import Capability, HostVolume, JobGroup, Node, NodeResources, decoded
-from snapkit.analysis.health.specs import Network, Task, VolumeRequest
 
 BUILT_IN_SECRETS = ("nomad", "vault")  # other secrets providers are plugins
 #: The kinds of equipment that are also properties of a node. With a name after it, each identifies one piece.

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from snapkit._internal.model.allocations import Alloc, TaskEvent, TaskRun
+from snapkit._internal.model.jobs import Job
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.exit_reasons import is_check_restart, last_failure, quoted
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.reasons import clock_time
-from snapkit.analysis.health.records import Alloc, Job, TaskEvent, TaskRun
 from snapkit.analysis.health.tasks import failure_count, failure_of, located
 
 REPEATED = 2  # restarts

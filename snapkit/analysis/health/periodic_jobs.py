@@ -15,13 +15,14 @@ from zoneinfo import ZoneInfo
 from cronsim import CronSim, CronSimError
 
 from snapkit._internal.display.text import counted
+from snapkit._internal.model.decoding import NIL, decoded
+from snapkit._internal.model.jobs import Job, Periodic
 from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.job_states import JobHealth
 from snapkit.analysis.health.reasons import clock_time, reason, waiting_time
-from snapkit.analysis.health.records import NIL, Job, Periodic, decoded
 
 GRACE = MINUTE  # the time in which a new run needs no allocation yet
 ACTIVE = ("healthy", "deploying")  # the states of a run that is in progress

@@ -13,24 +13,17 @@ from functools import cached_property
 from typing import Any
 
 from snapkit._internal.display.text import counted, listed
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import NIL, decoded, read
+from snapkit._internal.model.jobs import Job, JobGroup
+from snapkit._internal.model.nodes import Node
+from snapkit._internal.model.scheduling import Eval, Metric
+from snapkit._internal.model.volumes import CsiVolume, HostVolume
 from snapkit.analysis.health.constraints import Constraint, constraints_of, is_in_datacenter, is_in_pool, resolve, unmet
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.implicit_constraints import requirement
 from snapkit.analysis.health.node_requirements import lacking
 from snapkit.analysis.health.reasons import name_or_count, reason
-from snapkit.analysis.health.records import (
-    NIL,
-    Alloc,
-    CsiVolume,
-    Eval,
-    HostVolume,
-    Job,
-    JobGroup,
-    Metric,
-    Node,
-    decoded,
-    read,
-)
 from snapkit.analysis.health.resources import CORES, CPU, DISK, MEMORY, UNITS, UNLIMITED, Resources, capacity
 from snapkit.snapshot import Snapshot
 
@@ -99,8 +92,8 @@ class Placement:
         pool, datacenters = job.NodePool, tuple(job.Datacenters or ("*",))
         if (pool, datacenters) not in self._candidates:
             nodes = [node for node in self._nodes if is_in_pool(job, node) and is_in_datacenter(job, node)]
-            ineligible = [node for node in nodes if not node.is_eligible]
-            self._candidates[pool, datacenters] = [node for node in nodes if node.is_eligible], ineligible
+            ineligible = [node for node in nodes if not node.is_ready]
+            self._candidates[pool, datacenters] = [node for node in nodes if node.is_ready], ineligible
         return self._candidates[pool, datacenters]
 
     def _why_none_eligible(self, job: Job, ineligible: Sequence[Node]) -> str:
@@ -159,7 +152,7 @@ class Placement:
 
     def _allocation_limit(self, job: Job, group: JobGroup) -> tuple[str, str]:
         """Return the summary and the detail for the nodes that have as many allocations as they allow."""
-        eligible = [node for node in self._allowed_nodes(job, group) if node.is_eligible]
+        eligible = [node for node in self._allowed_nodes(job, group) if node.is_ready]
         full = [node for node in eligible if 0 < node.NodeMaxAllocs <= len(self._resources.holders(node))]
         if not full:  # an allocation has ended since the evaluation
             return "a node reached its limit of allocations (node_max_allocs)", ""
@@ -181,7 +174,7 @@ class Placement:
         eligible, _ = self._nodes_for(job)
         if not asked or not eligible:
             return summary, ""
-        nodes = [node for node in self._allowed_nodes(job, group) if node.is_eligible]
+        nodes = [node for node in self._allowed_nodes(job, group) if node.is_ready]
         if group.volumes:
             nodes = [node for node in nodes if not lacking(group, node)]
         needs = " and ".join(f"{ask[resource]:,} {UNITS[resource]}" for resource in asked)
@@ -213,7 +206,7 @@ class Placement:
                     return meaning.format(*match.groups())
         # The scheduler skips ineligible nodes. If one of them is feasible, the constraints are not the cause.
         allowed = self._allowed_nodes(job, group)
-        unavailable = [node for node in allowed if not node.is_eligible and not lacking(group, node)]
+        unavailable = [node for node in allowed if not node.is_ready and not lacking(group, node)]
         return why_ineligible(unavailable) if unavailable else ""
 
     def _why_unequipped(self, job: Job, group: JobGroup) -> str:
@@ -321,7 +314,7 @@ def _lacking_everywhere(group: JobGroup, nodes: Sequence[Node]) -> str:
 
 def why_ineligible(nodes: Sequence[Node]) -> str:
     names = name_or_count([node.Name for node in nodes], "node")
-    if all(node.is_unreachable for node in nodes):
+    if all(node.is_unresponsive for node in nodes):
         return f"{names} {'is' if len(nodes) == 1 else 'are'} unreachable"
     if all(node.is_draining for node in nodes):
         return f"{names} {'is' if len(nodes) == 1 else 'are'} draining"

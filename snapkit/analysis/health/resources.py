@@ -13,16 +13,20 @@ from typing import Any
 
 import msgspec
 
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job, JobGroup
+from snapkit._internal.model.nodes import Node
+from snapkit._internal.model.reservations import peak
+from snapkit._internal.model.tasks import Lifecycle
 from snapkit._internal.schema.codec import Buffer
-from snapkit.analysis.health.records import Alloc, Job, JobGroup, Node, decoded
-from snapkit.analysis.health.specs import Lifecycle
-from snapkit.snapshot.reservations import ENDED, PHASES, phases_of
 
 #: The resources, as messages name them. The others are `port 80`, `device nvidia/gpu` and `volume data`.
 MEMORY, CPU, CORES, DISK, ALLOCATIONS = "memory", "CPU", "CPU cores", "disk space", "allocation slots"
 PORT, DEVICE = "port", "device"
 UNITS = {MEMORY: "MB", CPU: "MHz", CORES: "cores", DISK: "MB"}
 UNLIMITED = 2**63
+_LEAF: Any = int | str | list[int]
 _PATHS = {MEMORY: ("Memory", "MemoryMB"), CPU: ("Cpu", "CpuShares"), DISK: ("Disk", "DiskMB")}
 
 
@@ -76,34 +80,22 @@ class Resources:
     def _holders(self) -> Mapping[str, list[Alloc]]:
         holders = defaultdict(list)
         for alloc in self._allocs:
-            if alloc.ClientStatus not in ENDED:
+            if not alloc.is_client_terminal:
                 holders[alloc.NodeID].append(alloc)
         return holders
 
     def _allocated(self, alloc: Alloc, resource: str) -> int:
         allocated = alloc.allocated
         if resource == DISK:
-            return allocated.Shared.DiskMB if allocated.Shared else 0
-        lifecycles = allocated.TaskLifecycles or {}
-        exclusive = 0  # reserved cores are never shared between phases
-        shared = []
-        for name, task in allocated.tasks.items():
-            if resource == MEMORY:
-                shared.append((lifecycles.get(name), task.Memory.MemoryMB))
-            elif task.Cpu.ReservedCores:
-                exclusive += len(task.Cpu.ReservedCores) if resource == CORES else task.Cpu.CpuShares
-            elif resource == CPU:
-                shared.append((lifecycles.get(name), task.Cpu.CpuShares))
-        return exclusive + self._peak(shared)
+            return allocated.shared.DiskMB
+        if resource == MEMORY:
+            return allocated.comparable_memory(counts_poststart=self._counts_poststart)
+        if resource == CPU:
+            return allocated.comparable_cpu(counts_poststart=self._counts_poststart)
+        return sum(len(task.Cpu.ReservedCores or ()) for task in allocated.tasks.values())
 
     def _peak(self, amounts: Iterable[tuple[Lifecycle | None, int]]) -> int:
-        """Return the total of the largest phase, from the lifecycle and the amount of each task."""
-        totals = dict.fromkeys(PHASES, 0)
-        for lifecycle, amount in amounts:
-            hook, is_sidecar = (lifecycle.Hook, lifecycle.Sidecar) if lifecycle else ("", False)
-            for phase in phases_of(hook, is_sidecar=is_sidecar, counts_poststart=self._counts_poststart):
-                totals[phase] += amount
-        return max(totals.values())
+        return peak(amounts, counts_poststart=self._counts_poststart)
 
 
 def capacity(node: Node, resource: str) -> int:
@@ -149,7 +141,7 @@ def _field(packed: Buffer, *path: str) -> Any:
     name, *rest = path
     if name not in value:
         return None
-    return _field(value[name], *rest) if rest else decoded(value[name], int | str | list[int])
+    return _field(value[name], *rest) if rest else decoded(value[name], _LEAF)
 
 
 def _number(packed: Buffer, *path: str) -> int:

@@ -9,11 +9,11 @@ import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
+from snapkit._internal.model.allocations import Alloc, TaskEvent, TaskRun
 from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.health.exit_reasons import last_failure, quoted, restarts, root_cause, unplanned_events
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.reasons import clock_time, reason
-from snapkit.analysis.health.records import Alloc, TaskEvent, TaskRun
 
 SLOW = 5 * MINUTE  # the time that a task's setup step may take
 LOOP = 3  # restarts after which a task is in a crash loop. Fewer can have a transient cause

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.schema.codec import Buffer, as_list, number_field, text, text_field
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit._internal.time_units import HOUR, SECOND
@@ -49,7 +50,6 @@ FIELDS = {
 }  # fmt: skip
 ACTIVE_DEPLOYMENT = (b"running", b"paused", b"blocked", b"unblocking", b"initializing", b"pending")
 
-JobKey: TypeAlias = tuple[str, str]
 Row: TypeAlias = dict[str, Any]  # the unpacked `FIELDS` of a record
 
 

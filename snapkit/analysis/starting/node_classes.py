@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from snapkit._internal.model.jobs import Job
+from snapkit._internal.model.nodes import Node
 from snapkit.analysis.health.constraints import Constraint, is_in_datacenter, is_in_pool, resolve
-from snapkit.analysis.health.records import Job, Node
 
 
 class NodeClasses:

@@ -14,6 +14,10 @@ from typing import NamedTuple
 
 import msgspec
 
+from snapkit._internal.model.decoding import NIL, decoded
+from snapkit._internal.model.jobs import Job, JobGroup
+from snapkit._internal.model.nodes import Node
+from snapkit._internal.model.tasks import Task
 from snapkit._internal.schema.codec import Buffer, pack
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.task_reads import (
@@ -28,9 +32,7 @@ from snapkit.analysis.access.task_reads import (
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import Constraint, resolve
 from snapkit.analysis.health.feasibility import Check, Feasibility, Need
-from snapkit.analysis.health.records import NIL, Job, JobGroup, Node, decoded
 from snapkit.analysis.health.resources import CORES, PORT, UNITS, capacity, is_reserved
-from snapkit.analysis.health.specs import Task
 from snapkit.analysis.starting.node_classes import NodeClasses
 from snapkit.analysis.starting.per_alloc import has_own_host_volumes, single_allocation
 

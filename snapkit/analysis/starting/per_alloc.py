@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
-from snapkit.analysis.health.records import JobGroup, decoded
-from snapkit.analysis.health.specs import VolumeRequest
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import JobGroup
+from snapkit._internal.model.tasks import VolumeRequest
 
 
 def has_own_host_volumes(group: JobGroup) -> bool:

@@ -10,13 +10,15 @@ from typing import TYPE_CHECKING, NamedTuple
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.text import counted
 from snapkit._internal.memory import gc_paused
+from snapkit._internal.model.decoding import decoded, read
+from snapkit._internal.model.jobs import Job, JobGroup, JobKey, Periodic
+from snapkit._internal.model.nodes import Node
 from snapkit.analysis.health.cluster_health import ClusterHealth
-from snapkit.analysis.health.cluster_state import ClusterState, JobKey
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import is_in_datacenter, is_in_pool
 from snapkit.analysis.health.desired_allocations import live_slot
 from snapkit.analysis.health.job_states import NOT_FINE
 from snapkit.analysis.health.periodic_jobs import is_parent
-from snapkit.analysis.health.records import Job, JobGroup, Node, Periodic, decoded, read
 from snapkit.analysis.starting.obstacles import Obstacle, ObstacleKind, StartCheck
 from snapkit.archive import Source
 from snapkit.archive.copy_marks import describe_copy

@@ -10,13 +10,13 @@ from itertools import pairwise
 from typing import Any
 from urllib.parse import unquote_plus
 
+from snapkit._internal.model.statuses import CLIENT_TERMINAL
 from snapkit._internal.schema.codec import decompress_payload
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, Stub, check_uuid, query_meta, route
 from snapkit.emulator.api.lists import Selection, full_list, in_namespaces, namespace_filter, paginate, select_page
 from snapkit.emulator.api.table import Row
 from snapkit.emulator.go import TRUE, zero_struct
 from snapkit.emulator.job_diff import diff_jobs
-from snapkit.snapshot.reservations import ENDED
 
 #: The fields of a job in a list, beside `JobSummary`.
 JOB_STUB = (
@@ -273,7 +273,7 @@ def alloc_stub(request: Request) -> Stub:
 def is_terminal(alloc: Object) -> bool:
     """Whether an allocation is terminal: it has ended, or its desired status is stop or evict."""
     must_stop = alloc.get("DesiredStatus") in ("stop", "evict")
-    return must_stop or alloc.get("ClientStatus") in ENDED
+    return must_stop or alloc.get("ClientStatus") in CLIENT_TERMINAL
 
 
 @route("/allocation/{id}")

@@ -11,13 +11,13 @@ import base64
 import uuid
 from collections.abc import Collection
 
+from snapkit._internal.model.statuses import CLIENT_TERMINAL
 from snapkit._internal.schema.codec import compress_payload
 from snapkit._internal.time_units import SECOND
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, authorize, check_uuid, route
 from snapkit.emulator.api.jobs import is_periodic_or_parameterized, tagged_version
 from snapkit.emulator.api.write_jobs import count_children, job_status, put_evaluation, put_job, register_canonical
 from snapkit.emulator.go import multierror
-from snapkit.snapshot.reservations import ENDED
 
 # -- deletions
 
@@ -74,7 +74,7 @@ def delete_namespace(api: Api, request: Request) -> Response:
         raise ApiError(500, "can not delete default namespace")
     jobs = api.objects("jobs", ["Status"], Namespace=name)
     allocs = api.objects("allocs", ["ClientStatus"], Namespace=name)
-    unfinished = (alloc for alloc in allocs if alloc["ClientStatus"] not in ENDED)
+    unfinished = (alloc for alloc in allocs if alloc["ClientStatus"] not in CLIENT_TERMINAL)
     _reject_if_in_use(
         api,
         f'namespace "{name}"',

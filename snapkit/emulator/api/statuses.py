@@ -10,6 +10,7 @@ from functools import partial
 from operator import itemgetter
 from typing import NamedTuple
 
+from snapkit._internal.model.jobs import JobKey
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, route
 from snapkit.emulator.api.jobs import is_periodic_or_parameterized
 from snapkit.emulator.api.lists import Page, in_namespaces, take_page
@@ -35,7 +36,6 @@ _DEPLOYMENT_PATHS = (
 _ORDER = ("ModifyIndex", "Namespace", "ID")
 
 #: The namespace and ID of a job.
-JobKey = tuple[str, str]
 
 
 @route("/jobs/statuses", "GET", "POST", bodiless=True)

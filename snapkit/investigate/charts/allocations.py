@@ -9,10 +9,11 @@ import pandas as pd
 
 from snapkit._internal.display.text import counted
 from snapkit._internal.display.theme import tone_of
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import Job
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
 from snapkit.analysis.health.periodic_jobs import is_parent
-from snapkit.analysis.health.records import Job, read
 from snapkit.archive import Source
 from snapkit.errors import SnapshotError
 from snapkit.investigate.charts.canvas import CHIP, GAP, LABEL, LEFT, PAINT, POINT, RIGHT, ROW, SMALL, Canvas, Key

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.text import counted
+from snapkit._internal.model.jobs import JobKey
 from snapkit.analysis.health.cluster_health import ClusterHealth, rank
-from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.job_states import NOT_FINE
 from snapkit.investigate.charts.node_columns import Column, node_columns
 

@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from snapkit._internal.display.text import counted
 from snapkit._internal.display.theme import tone_of
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.jobs import JobKey
 from snapkit.analysis.health.cluster_health import ClusterHealth, rank
-from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
-from snapkit.analysis.health.records import Alloc
 
 MAX_UNHEALTHY = 40  # jobs that all get a row, whatever the limit
 #: An allocation's client status -> the tone of its cell. Completed allocations have none.

@@ -16,11 +16,11 @@ import pandas as pd
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.frames import TIME, own_frame, typed_frame
 from snapkit._internal.display.theme import tone_of
+from snapkit._internal.model.allocations import Alloc, TaskRun
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.health.cluster_health import ClusterHealth, NodeHealth, Workload, ranked
-from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.job_states import STATES, JobHealth
-from snapkit.analysis.health.records import Alloc, TaskRun
 from snapkit.analysis.health.tasks import failure
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot, opens_snapshots

@@ -22,6 +22,7 @@ from snapkit._internal.display.html import AMBER, RED, plain_line, render
 from snapkit._internal.display.text import aligned, counted, duration_text, listed
 from snapkit._internal.display.theme import SIZES, text_colour, tone_of
 from snapkit._internal.formats import OVERVIEW_SCHEMA
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.schema.types import format_version_range
 from snapkit._internal.shortening import shorten
 from snapkit.analysis.access.acl import ANONYMOUS
@@ -29,7 +30,6 @@ from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.access.possible_actors import PossibleActor, possible_actors, possible_anonymous
 from snapkit.analysis.access.scopes import MANAGEMENT, SECRET_READS, explain, required_right
 from snapkit.analysis.health.cluster_health import ClusterHealth, headline, ranked
-from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
 from snapkit.analysis.health.tasks import exit_code
 from snapkit.analysis.starting.working_jobs import jobs_at_risk, risk_headline

@@ -14,14 +14,14 @@ from typing import NamedTuple
 from snapkit._internal.display.incident_picture import Axis, Column, State, short_job_name
 from snapkit._internal.display.text import key_text
 from snapkit._internal.display.theme import tone_of
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import Job, JobKey
 from snapkit._internal.progress import phase
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.health.cluster_health import ClusterHealth, ranked
-from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.job_states import JobHealth
-from snapkit.analysis.health.records import Job, read
 from snapkit.analysis.log import Log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import has_tokens

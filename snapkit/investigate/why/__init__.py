@@ -15,10 +15,10 @@ from difflib import get_close_matches
 from functools import partial
 
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.parameters import as_text, normalize_arguments
 from snapkit._internal.progress import phase
 from snapkit.analysis.actions import frame_of
-from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.log import LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import Key

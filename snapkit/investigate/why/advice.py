@@ -140,7 +140,7 @@ def _undo_departure(outage: Outage, action: Action) -> NextStep:
     node = outage.evidence.nodes.get(action.key[0]) if action.key else None
     if node is None:
         return _status_step(outage)
-    if node.is_unreachable or node.is_eligible:
+    if node.is_unresponsive or node.is_ready:
         return node_step(node)
     was_restarted = node.drain_message == _OWN_DRAIN and not node.is_draining
     if action.action == Verb.DRAINED and node.drain_message and not was_restarted:

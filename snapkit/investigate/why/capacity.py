@@ -8,11 +8,13 @@ from functools import cached_property
 from itertools import pairwise
 from typing import NamedTuple
 
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import decoded, read
+from snapkit._internal.model.jobs import Job, JobGroup, JobKey
+from snapkit._internal.model.nodes import Node
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
-from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.constraints import constraints_of, is_in_datacenter, is_in_pool
-from snapkit.analysis.health.records import Alloc, Job, JobGroup, Node, decoded, read
 from snapkit.analysis.health.resources import PORT, UNLIMITED, capacity
 from snapkit.investigate.why.nodes import EVACUATIONS
 from snapkit.investigate.why.outage import Outage
@@ -52,7 +54,7 @@ class Capacity:
         if node.ID in self._holders:
             return self._holders[node.ID]
         holders = self._holders[node.ID] = []
-        for alloc in () if node.is_unreachable else self._resources.holders(node):
+        for alloc in () if node.is_unresponsive else self._resources.holders(node):
             # A new version replaces the old allocations, and gets their resources. A canary runs beside them.
             is_outdated = (alloc.Namespace, alloc.JobID) == self._job.key and alloc.version != self._job.version
             if not is_outdated or self._outage.update.Canary:

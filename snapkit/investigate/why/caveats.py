@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.model.jobs import Job
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import time_text
 from snapkit.analysis.health.drains import blocking_jobs, describe_drain
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.reasons import clock_time
-from snapkit.analysis.health.records import Job
 from snapkit.analysis.health.tasks import failure_of
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.outage import Outage

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from snapkit._internal.model.allocations import Alloc, TaskRun
+from snapkit._internal.model.decoding import nanoseconds
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pack
 from snapkit._internal.schema.credentials import mask_credentials
@@ -13,7 +15,6 @@ from snapkit.analysis.actions import time_text
 from snapkit.analysis.health.desired_allocations import current_deployment
 from snapkit.analysis.health.exit_reasons import MAX_EVENTS
 from snapkit.analysis.health.faults import Kind
-from snapkit.analysis.health.records import Alloc, TaskRun, nanoseconds
 from snapkit.investigate.why.inputs import InputComparison
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import SKEW, Outage
@@ -65,7 +66,7 @@ def _replacement_step(outage: Outage, alloc: Alloc, purpose: str) -> NextStep | 
     """Return the step that replaces an allocation. None if something suggests that no replacement would start."""
     node = outage.evidence.nodes.get(alloc.NodeID)
     is_current = alloc.is_live and alloc.version == outage.spec.version
-    if outage.spec.Type != "service" or not is_current or node is None or not node.is_eligible:
+    if outage.spec.Type != "service" or not is_current or node is None or not node.is_ready:
         return None
     if _is_held_back(outage):
         return None

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 
+from snapkit._internal.model.nodes import Node
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.node_requirements import HEALTHY_DRIVER, HOST_VOLUME
-from snapkit.analysis.health.records import Node
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import reads_templates
 from snapkit.investigate.why.nodes import NodeChange, differing, node_step, properties
@@ -73,7 +73,7 @@ class HostComparison:
             ids = list(outage.now.allocs.values())
         if not ids:
             for node in self._history.current.values():
-                if node.is_eligible and not outage.nodes.isdisjoint(self._history.lineage(node)):
+                if node.is_ready and not outage.nodes.isdisjoint(self._history.lineage(node)):
                     ids.append(node.ID)
         return list(filter(None, map(self._history.node, dict.fromkeys(ids))))
 

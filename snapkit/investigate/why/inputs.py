@@ -15,6 +15,9 @@ from typing import NamedTuple
 
 import msgspec
 
+from snapkit._internal.model.decoding import NIL, decoded
+from snapkit._internal.model.jobs import Job
+from snapkit._internal.model.variables import Variable
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import Buffer
 from snapkit.analysis.access.task_reads import (
@@ -29,7 +32,6 @@ from snapkit.analysis.access.task_reads import (
 )
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.faults import Kind
-from snapkit.analysis.health.records import NIL, Job, Variable, decoded
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import paths_in, reads_templates
 from snapkit.investigate.why.observations import Attempt, TaskKey

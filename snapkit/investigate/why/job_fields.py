@@ -10,9 +10,10 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import islice, pairwise
 
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job
 from snapkit._internal.schema.codec import maps, pack, unpack
 from snapkit.analysis.health.faults import Kind
-from snapkit.analysis.health.records import Job, decoded
 from snapkit.analysis.records.changed_fields import changes_of, split_path
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.investigate.why.fault_facts import HEALTH_FIELDS, FaultFacts, facts_of

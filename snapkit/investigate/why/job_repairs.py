@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from snapkit._internal.display.text import key_text
+from snapkit._internal.model.jobs import Job
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit.analysis.health.records import Job
 from snapkit.analysis.health.reverts import Revert, choose_revert, stored_versions
 from snapkit.investigate.why.outage import MARGIN, Outage
 from snapkit.investigate.why.readiness import missing_node, missing_variable

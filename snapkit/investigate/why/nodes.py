@@ -14,12 +14,14 @@ from itertools import product
 from typing import NamedTuple
 
 from snapkit._internal.display.text import counted, listed
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job
+from snapkit._internal.model.nodes import Node
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.constraints import constraints_of
 from snapkit.analysis.health.node_requirements import HEALTHY_DRIVER, HOST_NETWORK, HOST_VOLUME, WRITABLE
-from snapkit.analysis.health.records import Job, Node, decoded
 from snapkit.analysis.health.resources import CPU, MEMORY, UNLIMITED, capacity
 from snapkit.investigate.why.series import SnapshotSeries
 from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
@@ -83,7 +85,7 @@ class NodeHistory:
     def departure(self, node_id: str) -> Action | None:
         """Return the action since which a node has been unavailable, or None."""
         node = self.current.get(node_id)
-        if node is not None and node.is_eligible:
+        if node is not None and node.is_ready:
             return None
         actions: list[Action] = []
         for action in self.actions(node_id):
@@ -165,7 +167,7 @@ class NodeHistory:
             changes_group, _ = _distance(was, now)
             while old_kinds[was] and new_kinds[now]:
                 node = old_kinds[was][-1]
-                is_gone = node.ID in self.removed or node.is_unreachable
+                is_gone = node.ID in self.removed or node.is_unresponsive
                 if changes_group and not (any_group and is_gone):
                     break
                 pairs[old_kinds[was].pop().ID] = new_kinds[now].pop()

@@ -6,15 +6,17 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from snapkit._internal.model.allocations import Alloc, TaskRun
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job, JobKey, JobVersion
 from snapkit.analysis.health.cluster_health import ClusterHealth
-from snapkit.analysis.health.cluster_state import ClusterState, JobKey
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.desired_allocations import slots
 from snapkit.analysis.health.drains import was_moved_by_drain
 from snapkit.analysis.health.exit_reasons import unplanned_events
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.job_states import JobHealth
 from snapkit.analysis.health.periodic_jobs import is_parent
-from snapkit.analysis.health.records import Alloc, Job, JobVersion, TaskRun, decoded
 from snapkit.analysis.health.tasks import task_fault
 from snapkit.snapshot import Snapshot
 
@@ -166,7 +168,7 @@ def _unplaced(evidence: ClusterState, job: Job) -> dict[str, int]:
                 missing += slot.state != "failed"  # it had a node, and was garbage-collected
             elif not slot.works:
                 node = evidence.nodes.get(slot.alloc.NodeID)
-                missing += node is None or node.is_unreachable or _was_displaced(evidence, slot.alloc)
+                missing += node is None or node.is_unresponsive or _was_displaced(evidence, slot.alloc)
         if missing or any(group.Name in each.failed for each in blocked):
             unplaced[group.Name] = max(missing, 1)
     return unplaced

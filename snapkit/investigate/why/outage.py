@@ -7,13 +7,13 @@ from functools import cached_property
 
 import msgspec
 
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job, JobKey
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import Action
-from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.periodic_jobs import is_parent
-from snapkit.analysis.health.records import Job, decoded
 from snapkit.analysis.records.packed import Key
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import replaces_allocations

@@ -12,12 +12,15 @@ from functools import cached_property
 from typing import NamedTuple
 
 from snapkit._internal.display.text import key_text
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job, JobGroup
+from snapkit._internal.model.nodes import Node
+from snapkit._internal.model.volumes import HostVolume
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.constraints import constraints_of
 from snapkit.analysis.health.feasibility import Check
 from snapkit.analysis.health.node_requirements import HOST_VOLUME, WRITABLE
-from snapkit.analysis.health.records import HostVolume, Job, JobGroup, Node, decoded
 from snapkit.analysis.health.resources import capacity
 from snapkit.investigate.why.capacity import Taker
 from snapkit.investigate.why.job_fields import PLACEMENT, paths_in, replaces_allocations
@@ -120,7 +123,7 @@ class PlacementComparison:
     @cached_property
     def _has_free_node(self) -> bool:
         """Whether a node passes all the checks that are repeated here."""
-        nodes = (node for node in self._history.current.values() if node.is_eligible and node.ID not in self._served)
+        nodes = (node for node in self._history.current.values() if node.is_ready and node.ID not in self._served)
         return any(next(self._obstacles.of(self._job, node), None) is None for node in nodes)
 
     def departures(self) -> Iterator[SuspectChange]:
@@ -130,7 +133,7 @@ class PlacementComparison:
             ever.update(seen.allocs.values())
         occupied = {node.ID for node in self._obstacles.occupied} | set(self._outage.now.allocs.values())
         for node in self._history.current.values():
-            if node.is_eligible and node.ID not in occupied and not ever.isdisjoint(self._history.lineage(node)):
+            if node.is_ready and node.ID not in occupied and not ever.isdisjoint(self._history.lineage(node)):
                 for suspect in self._blame(node, self._outage.baseline) or ():
                     yield suspect.at_best(Rank.FITS)
 
@@ -200,7 +203,7 @@ class PlacementComparison:
             if node.ID in self._served or node.ID in history.replacements or is_long_gone:
                 continue
             suspects = self._blame(node, since)
-            is_available = node.is_eligible and node.ID in history.current
+            is_available = node.is_ready and node.ID in history.current
             if suspects is None or not (is_available or (departure and departure.latest_index > since)):
                 continue
             is_own_node = not outage.nodes.isdisjoint(history.lineage(node))

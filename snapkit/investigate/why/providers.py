@@ -8,10 +8,10 @@ from functools import partial
 from typing import NamedTuple
 
 from snapkit._internal.display.text import key_text
+from snapkit._internal.model.jobs import Job, JobGroup, JobKey
+from snapkit._internal.model.volumes import CsiVolume
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.access.task_reads import services_read, tasks_of
-from snapkit.analysis.health.cluster_state import JobKey
-from snapkit.analysis.health.records import CsiVolume, Job, JobGroup
 from snapkit.investigate.why.inputs import may_explain
 from snapkit.investigate.why.job_fields import paths_in
 from snapkit.investigate.why.observations import Attempt, observe
@@ -113,7 +113,7 @@ class ProviderComparison:
         outage = self._outage
         own_nodes = [node for node in outage.evidence.nodes.values() if node.ID in outage.nodes]
         nodes = own_nodes or outage.evidence.nodes.values()
-        is_on_a_node = any(node.is_eligible and node.has_healthy_plugin(plugin) for node in nodes)
+        is_on_a_node = any(node.is_ready and node.has_healthy_plugin(plugin) for node in nodes)
         for key in self._jobs(partial(_runs_plugin, plugin)):
             runs_in_part = observe(outage.series.latest, key).has_healthy_allocation
             if runs_in_part and is_on_a_node:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from snapkit._internal.model.jobs import Job
 from snapkit.analysis.access.task_reads import variables_read
-from snapkit.analysis.health.records import Job
 from snapkit.analysis.starting.obstacles import StartCheck
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.scheduler_checks import Obstacles
@@ -22,7 +22,7 @@ def start_obstacle(outage: Outage, job: Job) -> str:
 
 def missing_node(outage: Outage, job: Job) -> str:
     """Return a sentence if a task group of a version fits on no node, else "". Starting it could preempt other jobs."""
-    nodes = [node for node in outage.evidence.nodes.values() if node.is_eligible]
+    nodes = [node for node in outage.evidence.nodes.values() if node.is_ready]
     # As for any new version, its own allocations that are still stopping don't count.
     restarted = msgspec.structs.replace(job, Version=-1)
     for group in job.TaskGroups or ():

@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import Job
 from snapkit._internal.procedures import BRING_KEYS
 from snapkit.analysis.access.task_reads import variables_read
 from snapkit.analysis.actions import Action
-from snapkit.analysis.health.records import Job, read
 from snapkit.archive.copy_marks import kind_of_copy
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.readiness import missing_node

@@ -9,9 +9,11 @@ from collections.abc import Iterator
 from functools import cached_property
 from typing import NamedTuple
 
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job, JobGroup
+from snapkit._internal.model.nodes import Node
 from snapkit.analysis.health.constraints import Constraint, resolve
 from snapkit.analysis.health.feasibility import Check, Feasibility
-from snapkit.analysis.health.records import Job, JobGroup, Node, decoded
 from snapkit.investigate.why.capacity import Capacity
 from snapkit.investigate.why.outage import Outage
 
@@ -63,7 +65,7 @@ class Obstacles:
         for alloc in self._evidence.allocs_of.get(self._job.key, ()):
             node = self._evidence.nodes.get(alloc.NodeID)
             is_current = alloc.is_live and alloc.TaskGroup == self._group.Name and alloc.version == self._job.version
-            if is_current and node is not None and not node.is_unreachable:
+            if is_current and node is not None and not node.is_unresponsive:
                 nodes.append(node)
         return nodes
 

@@ -8,13 +8,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
+from snapkit._internal.model.decoding import decoded, read
+from snapkit._internal.model.jobs import Job, JobKey, Periodic
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action, ActionTimes, Describer, mask_of, names_of_tokens
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.health.cluster_health import ClusterHealth
-from snapkit.analysis.health.cluster_state import JobKey
-from snapkit.analysis.health.records import Job, Periodic, decoded, read
 from snapkit.analysis.records.packed import Key
 from snapkit.investigate.why.observations import Observation, observe_jobs
 from snapkit.snapshot import Snapshot

@@ -8,12 +8,13 @@ from itertools import takewhile
 
 import msgspec
 
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.access.task_reads import tasks_of
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.periodic_jobs import is_parent
-from snapkit.analysis.health.records import Job, decoded
 from snapkit.investigate.why.job_fields import is_in
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import is_off

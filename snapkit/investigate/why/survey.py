@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from snapkit._internal.display.text import aligned, counted, key_text
 from snapkit._internal.display.theme import tone_of
+from snapkit._internal.model.jobs import JobKey
 from snapkit.analysis.health.cluster_health import ClusterHealth, ranked
-from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.job_states import NOT_FINE
 from snapkit.errors import SnapshotError
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections import Counter
 
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.model.jobs import JobKey
 from snapkit.client.client import Client
 from snapkit.restore.clients.client_probe import wait_for_connections
-from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
 from snapkit.restore.clients.stubs import Stub

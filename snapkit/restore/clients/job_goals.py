@@ -7,10 +7,12 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple, TypeAlias
 
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import Job, JobKey
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.desired_allocations import slots
 from snapkit.analysis.health.periodic_jobs import is_parent
-from snapkit.analysis.health.records import Alloc, Job, read
 from snapkit.client.upload_result import last_writes
 from snapkit.restore.planning.deployments import unfinished_deployments
 from snapkit.snapshot import Snapshot
@@ -18,7 +20,6 @@ from snapkit.snapshot import Snapshot
 #: The job types that are restarted by default. A batch job that has finished since would run a second time.
 LONG_RUNNING_TYPES = ("service", "system")
 
-JobKey: TypeAlias = tuple[str, str]
 Place: TypeAlias = tuple[str, str]  # a task group and a node. The node is empty if it may be any
 
 

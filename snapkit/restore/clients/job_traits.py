@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote
 
+from snapkit._internal.model.jobs import JobKey
 from snapkit.analysis.records.packed import json_of
 from snapkit.client.client import Client
-from snapkit.restore.clients.job_goals import JobKey
 from snapkit.snapshot import Snapshot
 
 Record = Mapping[str, Any]  # with Nomad's field names, from a snapshot or from the API

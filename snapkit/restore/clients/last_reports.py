@@ -6,7 +6,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from snapkit.analysis.health.records import Alloc, Node, read
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.nodes import Node
 from snapkit.restore.clients.job_goals import last_event_time
 from snapkit.snapshot import Snapshot
 

@@ -15,12 +15,12 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from urllib.parse import quote
 
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.procedures import RESTART_AGENT
 from snapkit.client.client import Client
 from snapkit.restore.clients.client_probe import accepts_allocations
 from snapkit.restore.clients.dead_allocations import DeadAllocation, read_dead_allocations
 from snapkit.restore.clients.displaced_ports import displacing_allocations, replace_displaced
-from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import live_traits
 from snapkit.restore.clients.running_jobs import Allocation, OperatorStep, Workloads
 from snapkit.restore.messages import (

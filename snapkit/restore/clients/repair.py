@@ -9,12 +9,12 @@ from dataclasses import dataclass, field, replace
 from typing import TypeAlias
 
 from snapkit._internal.display.text import key_text
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.progress import phase
 from snapkit.client.client import Client
 from snapkit.client.polling import poll
 from snapkit.restore.clients import dead_allocations
 from snapkit.restore.clients.dead_addresses import KeptAddress, dead_addresses, delete_addresses
-from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import JobTraits, live_traits
 from snapkit.restore.clients.running_jobs import Allocation, JobWatch, State, Workloads
 from snapkit.restore.clients.singleton_wait import NewerTasks

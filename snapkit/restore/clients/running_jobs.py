@@ -13,10 +13,11 @@ from typing import Literal, NamedTuple, TypeAlias
 from urllib.parse import quote
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.progress import phase
 from snapkit.client.client import Client
 from snapkit.restore.clients import stubs
-from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, Goals, JobCount, JobGoal, JobKey
+from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, Goals, JobCount, JobGoal
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.liveness import Liveness, Observation, observe
 from snapkit.restore.clients.stubs import StaticPort, Stub, job_of

@@ -23,6 +23,7 @@ from typing import Literal, NamedTuple, TypeAlias
 
 from snapkit._internal.display.dates import format_clock
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.progress import phase
 from snapkit.client.agent_profile import goroutine_profile
 from snapkit.client.client import Client
@@ -30,7 +31,6 @@ from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.served import is_served_snapshot
 from snapkit.restore.clients.client_probe import wait_for_connections
 from snapkit.restore.clients.dead_allocations import is_system
-from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.stubs import Stub
 from snapkit.restore.node_requests import for_each_node, with_short_timeout

@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
-from snapkit.analysis.health.records import Alloc
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.model.reservations import PHASES, phases_of
 from snapkit.client.client import Client
-from snapkit.restore.clients.job_goals import JobKey
-from snapkit.snapshot.reservations import PHASES, phases_of
 
 Stub: TypeAlias = Mapping[str, Any]  # an object as a list of the API has it
 

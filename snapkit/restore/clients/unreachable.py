@@ -7,11 +7,13 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from snapkit._internal.display.text import key_text, listed
-from snapkit.analysis.health.records import Alloc, Job, Node, decoded, read
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import decoded, read
+from snapkit._internal.model.jobs import Job, JobKey
+from snapkit._internal.model.nodes import Node
 from snapkit.client.client import Client
 from snapkit.findings import Finding
 from snapkit.restore.clients.client_probe import wait_for_connections
-from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.messages import CHECKS
 from snapkit.snapshot import Snapshot
 

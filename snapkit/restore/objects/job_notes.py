@@ -8,11 +8,12 @@ from dataclasses import replace
 from functools import cache, partial
 
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job
 from snapkit._internal.schema.codec import Mask, pack
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.access.task_reads import variables_read
-from snapkit.analysis.health.records import Job, decoded
 from snapkit.client.client import Client
 from snapkit.errors import RecordError
 from snapkit.restore.objects.api_objects import ApiObject, Object, as_record

@@ -15,9 +15,10 @@ import shlex
 from collections.abc import Iterable, Iterator
 
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.remedies import remedy
-from snapkit.analysis.health.records import Alloc, read
-from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.operator_steps import drain_caveat, restart_step
 from snapkit.restore.clients.running_jobs import Allocation, OperatorStep, Workloads

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from snapkit._internal.display.text import counted
-from snapkit.analysis.health.records import Job, read
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import Job, JobKey
 from snapkit.findings import CLIENT_ASLEEP
-from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.repair import jobs_with
 from snapkit.restore.clients.running_jobs import Allocation, Workloads

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from snapkit.analysis.health.records import Alloc, decoded
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import decoded
 
 
 class _Disconnect(msgspec.Struct, gc=False):

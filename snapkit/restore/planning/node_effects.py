@@ -15,8 +15,10 @@ from typing import NamedTuple
 import msgspec
 
 from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job, JobGroup, JobKey
 from snapkit.analysis.health.cluster_state import ClusterState
-from snapkit.analysis.health.records import Alloc, Job, JobGroup, decoded
 from snapkit.findings import Finding
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.deployments import unfinished_deployments
@@ -37,8 +39,6 @@ from snapkit.snapshot import Snapshot
 
 DATA_LOST = "preflight.data-lost"
 MAX_LISTED = 20  # names in one sentence
-
-JobKey = tuple[str, str]
 
 
 class _Disk(msgspec.Struct, gc=False):

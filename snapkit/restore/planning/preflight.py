@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Unpack
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, duration_text
+from snapkit._internal.model.jobs import Periodic
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.progress import phase
 from snapkit._internal.raftlog.continuity import RAISED_INDEX
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.periodic_jobs import next_run
-from snapkit.analysis.health.records import Periodic
 from snapkit.archive import RereadableSource, Source
 from snapkit.client.client import Client
 from snapkit.client.upload_result import last_writes

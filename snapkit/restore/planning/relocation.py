@@ -11,9 +11,12 @@ from itertools import chain
 
 from msgspec.structs import replace
 
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job, JobGroup
+from snapkit._internal.model.nodes import Node, NodeEvent
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import Constraint, constraints_of, resolve
-from snapkit.analysis.health.records import Alloc, Job, JobGroup, Node, NodeEvent, decoded
 from snapkit.analysis.starting.obstacles import StartCheck
 from snapkit.analysis.starting.per_alloc import has_own_host_volumes, single_allocation
 from snapkit.restore.planning.disconnects import JobPolicy, has_disconnect_timeout
@@ -67,7 +70,7 @@ class Relocator:
         # The restored state decides. A client that it lacks registers again, by default as eligible.
         saved = self._restored.nodes.get(node.ID)
         is_excluded = saved is not None and (saved.SchedulingEligibility == "ineligible" or saved.is_draining)
-        return not is_excluded and not node.is_unreachable
+        return not is_excluded and not node.is_unresponsive
 
     def by_job(self) -> dict[tuple[str, str], tuple[Relocation, ...]]:
         """Return what happens to each affected job. Servers without any client, as in a drill, place nothing."""

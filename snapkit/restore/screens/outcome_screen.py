@@ -7,11 +7,11 @@ from dataclasses import replace
 
 from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import counted, listed
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.procedures import RESTART_AGENT
 from snapkit.errors import as_sentence
 from snapkit.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, NODE_BLOCKED, Finding, by_kind
 from snapkit.restore.clients.job_findings import JOB_UNKNOWN, STILL_RESERVED
-from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.messages import DELETE_THE_COPIES, FOLLOW_STEPS, SWAP_TOKENS
 from snapkit.restore.outcome.result import Outcome, findings_to_read

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from snapkit._internal.display.text import listed
-from snapkit.restore.clients.job_goals import JobKey
+from snapkit._internal.model.jobs import JobKey
 from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.screens.outcome_layout import JobRow, short_names
 from snapkit.restore.screens.step_list import StepList

@@ -22,7 +22,7 @@ def stranded_jobs(live: Snapshot, restored: Snapshot, before: Snapshot, silent: 
     listed_nodes = ClusterState(live).nodes
     is_pending = any(node in listed_nodes for node in silent)  # The operator may have purged them since.
     nodes = ClusterState(before).nodes | listed_nodes  # A new client may not have registered again yet.
-    connected = [node for node in nodes.values() if node.ID not in silent and not node.is_unreachable]
+    connected = [node for node in nodes.values() if node.ID not in silent and not node.is_unresponsive]
     relocator = Relocator(ClusterState(restored), connected)
     by_job = relocator.by_job()
     if not by_job:

@@ -22,6 +22,7 @@ from urllib.parse import quote
 from snapkit._compat.modules import with_moved_names
 from snapkit._internal.display.dates import format_iso, format_time
 from snapkit._internal.display.text import counted, key_text
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy
 from snapkit.client.client import Client
@@ -34,7 +35,7 @@ from snapkit.errors import SnapshotError, as_sentence
 from snapkit.findings import CLIENT_IGNORES, JOB_DATA, JOB_DOWN, JOB_FAILED, JOB_LOST, SEVERITIES, Finding, Report
 from snapkit.restore.clients.client_probe import Probed, wait_for_connections
 from snapkit.restore.clients.job_findings import job_findings
-from snapkit.restore.clients.job_goals import Goals, JobKey
+from snapkit.restore.clients.job_goals import Goals
 from snapkit.restore.clients.last_reports import ClientWork, last_reports
 from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.running_jobs import JobWatch, Workloads

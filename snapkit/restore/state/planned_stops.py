@@ -6,9 +6,9 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import TypeAlias
 
-from snapkit.analysis.health.records import Job, decoded
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job, JobKey
 from snapkit.analysis.records.packed import index_of, json_of
-from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.planning.plan import Plan
 from snapkit.snapshot import Snapshot
 

@@ -13,9 +13,10 @@ from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from functools import cached_property
 
-from snapkit.analysis.health.records import Alloc, read
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import JobKey
 from snapkit.analysis.records.packed import json_of
-from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.clients.stop_times import UNKNOWN_VERSION, queue_time, stop_time
 from snapkit.restore.journal import JournalEntry, newest_restore

@@ -9,12 +9,12 @@ from dataclasses import replace
 from typing import Literal, NamedTuple, TypeAlias
 
 from snapkit._internal.display.text import key_text
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.remedies import remedy
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.client.client import Client
 from snapkit.findings import JOB_DATA, Finding, Severity
 from snapkit.restore.clients.dead_allocations import is_system
-from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.messages import CHECKS, RUNS_WITHOUT_DATA
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk

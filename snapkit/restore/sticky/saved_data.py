@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterator
 from itertools import dropwhile
 
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.model.jobs import JobKey
 from snapkit.findings import JOB_DATA, Finding
-from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.running_jobs import Allocation, Workloads

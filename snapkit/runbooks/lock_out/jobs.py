@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import Job, JobKey
 from snapkit.analysis.health.cluster_health import ClusterHealth
-from snapkit.analysis.health.cluster_state import JobKey
 from snapkit.analysis.health.desired_allocations import live_slot
 from snapkit.analysis.health.periodic_jobs import is_parent
-from snapkit.analysis.health.records import Job, read
 from snapkit.analysis.starting.working_jobs import jobs_at_risk
 from snapkit.snapshot import Snapshot
 
@@ -54,7 +54,7 @@ def down_jobs(ran: Mapping[JobKey, set[str]], live: ClusterHealth) -> list[DownJ
 
 def restart_obstacles(live: ClusterHealth) -> dict[JobKey, str]:
     """Return why each job that works now would not start again."""
-    usable = [node for node in live.evidence.nodes.values() if node.Status == "ready" and node.is_eligible]
+    usable = [node for node in live.evidence.nodes.values() if node.Status == "ready" and node.is_ready]
     obstacles = {}
     if len(usable) < len(live.evidence.nodes):
         for job in jobs_at_risk(live, nodes=usable):

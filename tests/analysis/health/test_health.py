@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 import snapkit
+from snapkit._internal.model.jobs import Periodic
 from snapkit._internal.schema.credentials import MASKED
 from snapkit.analysis.health.periodic_jobs import next_run
 from snapkit.analysis.health.reasons import MAX_WORDS
-from snapkit.analysis.health.records import Periodic
 from snapkit.investigate.overview.health_tables import failures
 from tests.support import samples
 

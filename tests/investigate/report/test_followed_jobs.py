@@ -3,8 +3,9 @@
 import pytest
 
 import snapkit
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import Job
 from snapkit.analysis.health.cluster_health import ClusterHealth
-from snapkit.analysis.health.records import Job, read
 from snapkit.investigate.report import facts
 from snapkit.investigate.triage.result import Triage
 from tests.conftest import path_of

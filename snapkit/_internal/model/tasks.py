@@ -1,10 +1,31 @@
-"""The parts of a job specification that say what its tasks need. All fields have Nomad's names."""
+"""The parts of a job specification that say what its tasks need."""
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
+
+from snapkit._internal.model.decoding import NIL
+
+
+class ConstraintSpec(
+    msgspec.Struct, frozen=True, gc=False, rename={"left": "LTarget", "operand": "Operand", "right": "RTarget"}
+):
+    """A condition that nodes have to meet, such as `${meta.gpu}`, `=` and `h200`."""
+
+    left: str = ""
+    operand: str = "="
+    right: str = ""
+
+    @property
+    def distinct_limit(self) -> int:
+        """How many allocations it allows on each host, or for each value of a property. 0: it sets no limit."""
+        if self.operand == "distinct_hosts":
+            return 0 if self.right.lower() in ("false", "f", "0") else 1
+        if self.operand == "distinct_property":
+            return int(self.right) if self.right.isdecimal() and len(self.right) < 10 else 1
+        return 0
 
 
 class Port(msgspec.Struct, gc=False):
@@ -12,12 +33,14 @@ class Port(msgspec.Struct, gc=False):
     HostNetwork: str = ""
     HostIP: str = ""  # only in an allocation
     IgnoreCollision: bool = False  # whether it may be in use already, or reserved by the node
+    Label: str = ""
 
 
 class Network(msgspec.Struct, gc=False):
     Mode: str = ""
     ReservedPorts: list[Port] | None = None
     DynamicPorts: list[Port] | None = None
+    IP: str = ""  # only in an allocation
 
     @property
     def ports(self) -> list[int]:
@@ -123,7 +146,7 @@ class Task(msgspec.Struct, gc=False):
     Name: str = ""
     Driver: str = ""
     Kind: str = ""
-    Constraints: msgspec.Raw = msgspec.Raw(b"\xc0")
+    Constraints: Annotated[msgspec.Raw, list[ConstraintSpec]] = NIL
     Resources: TaskResources | None = None
     Lifecycle: Lifecycle | None = None
     Templates: list[Template] | None = None
@@ -131,6 +154,9 @@ class Task(msgspec.Struct, gc=False):
     Services: list[Service] | None = None
     Identity: WorkloadIdentity | None = None
     CSIPluginConfig: CsiPlugin | None = None
+    Leader: bool = False
+    KillTimeout: int = 0
+    ShutdownDelay: int = 0
 
     @property
     def hook(self) -> str:

@@ -1,0 +1,50 @@
+"""Responses of the API that are not records of the state."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from snapkit._internal.model.scheduling import Metric
+from snapkit._internal.model.services import Registration
+
+
+class WriteResponse(msgspec.Struct, gc=False):
+    """The response to a write that creates an evaluation."""
+
+    EvalID: str = ""
+
+
+class JobPlan(msgspec.Struct, gc=False):
+    FailedTGAllocs: dict[str, Metric | None] | None = None
+
+
+class JobVersions(msgspec.Struct, gc=False):
+    Versions: list[dict[str, Any]] | None = None  # whole, because any field can tell two versions apart
+
+
+class NamespaceServices(msgspec.Struct, gc=False):
+    """The names of the services in a namespace."""
+
+    Namespace: str = ""
+    Services: list[Registration] | None = None
+
+
+class Statistics(msgspec.Struct, gc=False):
+    """A client's last measurement of its host, or of an allocation."""
+
+    Timestamp: int = 0
+    Tasks: dict[str, Any] | None = None
+
+
+class CheckStatus(msgspec.Struct, gc=False):
+    """The last result of one of Nomad's service checks."""
+
+    Check: str = ""
+    Mode: str = ""
+    Status: str = ""
+
+
+class AllocFile(msgspec.Struct, gc=False):
+    Name: str = ""
