@@ -23,7 +23,7 @@ from typing import IO, Any, NamedTuple
 
 import msgspec
 
-from snapkit._internal.schema.codec import parse_duration
+from snapkit._internal.schema.codec import MSGSPEC_ERRORS, is_utf8_error, parse_duration
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.access.authority import Identity, TokenExpiredError, TokenNotFoundError
 from snapkit.archive import Source, age_encryption, describe
@@ -349,9 +349,9 @@ def parse_body(body: bytes, required: bool) -> dict[str, Any]:
         return {}
     try:
         document = msgspec.json.decode(body)
-    except (UnicodeDecodeError, RecursionError) as error:
-        raise ApiError(400, "the body is not JSON, or is nested too deeply") from error
-    except msgspec.DecodeError as error:
+    except MSGSPEC_ERRORS as error:
+        if is_utf8_error(error) or isinstance(error, RecursionError):
+            raise ApiError(400, "the body is not JSON, or is nested too deeply") from error
         message = "unexpected EOF"
         if position := re.search(r"\(byte (\d+)\)", str(error)):
             # msgspec counts the first trailing character as read, and can stop at the end of the body.
