@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
+from snapkit._internal.nomad_releases import KNOWN_SERIES
 from snapkit._internal.schema.types import releases
 from snapkit.archive import Limits, Progress, Source
 from snapkit.archive.age_encryption import Identity
@@ -21,7 +22,7 @@ from snapkit.checks.registry import LEVELS
 from snapkit.checks.source_pass import OnRecords
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
-from snapkit.snapshot.release import KNOWN, parse
+from snapkit.snapshot.release import parse
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,7 +79,7 @@ def parse_target(target: str | None) -> tuple[tuple[int, ...] | None, bool]:
             f"The target {target!r:.40} is not a Nomad release.", "", "Use a release such as 1.6.2 or 2.0.5+ent."
         )
     version = parse(match[1])
-    if version[:2] not in KNOWN:
+    if version[:2] not in KNOWN_SERIES:
         message = f"This version of snapkit does not know Nomad {match[1]}, so it can't predict the restore"
         newest = releases()[-1]
         raise SnapshotError(message, advice=f"Specify a release up to {newest.rpartition('.')[0]}, such as {newest}")

@@ -24,6 +24,7 @@ from typing import Any, Self
 from snapkit._compat import with_old_attributes
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.files import closed_on_error
+from snapkit._internal.nomad_releases import EMULATED_RELEASE
 from snapkit._internal.parameters import check_arguments, normalize_arguments
 from snapkit._internal.progress import paused
 from snapkit.archive import age_encryption
@@ -42,7 +43,6 @@ with requires("A served snapshot", "starlette", "uvicorn"):
 
 __all__ = ["NO_FAULTS", "Faults", "ServedCluster", "require_consent", "serve"]
 
-DEFAULT_VERSION = "2.0.5"  # the Nomad release that a served cluster claims to be
 ANONYMOUS_WARNING = (
     "Requests without a token are allowed, subject to the snapshot's own ACLs. "
     "Anyone who can connect may be able to read its secrets."
@@ -79,7 +79,7 @@ class ServedCluster(Site):
         keystore: str | os.PathLike[str] | None = None,
         identity: age_encryption.Identity | None = None,
         now: datetime | None = None,
-        version: str = DEFAULT_VERSION,
+        version: str = EMULATED_RELEASE,
         region: str = "global",
         faults: Faults = NO_FAULTS,
         tls_cert: str | os.PathLike[str] | None = None,

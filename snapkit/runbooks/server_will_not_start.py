@@ -17,6 +17,7 @@ from snapkit._internal.bundled import shared
 from snapkit._internal.display.server_status import RaftPeer, ServerStatus
 from snapkit._internal.display.text import counted
 from snapkit._internal.files import read_errors
+from snapkit._internal.nomad_releases import KNOWN_SERIES
 from snapkit._internal.parameters import as_list, as_path, as_text
 from snapkit._internal.procedures import BRING_KEYS, INSTALL_DIRECTORY, REJOIN, RESTART_AGENT, START_EMPTY_SERVER
 from snapkit._internal.procedures.procedure import UNKNOWN_SERVER_DIRECTORY
@@ -40,7 +41,7 @@ from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.verdict import Detail, Table, Verdict, numbered
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.keyring import keyring_of
-from snapkit.snapshot.release import KNOWN, parse
+from snapkit.snapshot.release import parse
 
 #: A pattern in Nomad's output -> its cause.
 CAUSES = {
@@ -204,7 +205,7 @@ class ServerWillNotStart(Runbook):
         """Return the release of the Nomad binary, if there is one that snapkit knows."""
         with suppress(SnapshotError):
             match = None if self.practice else re.search(r"v(\d+\.\d+\.\d+)(\+ent)?", read_version(find_nomad()))
-            if match and parse(match[1])[:2] in KNOWN:
+            if match and parse(match[1])[:2] in KNOWN_SERIES:
                 return match[0].removeprefix("v")
         return None
 

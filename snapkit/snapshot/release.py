@@ -10,9 +10,6 @@ from typing import Any
 from snapkit._internal.schema.codec import items_of
 from snapkit._internal.schema.types import BY_BYTE, OMIT_EMPTY, TIME_TABLE, TIME_TABLE_UNTIL, Type, fields, releases
 
-#: The minor releases of Nomad whose record types are in the schema: up to 0.12, 1.0 to 1.11, and 2.0.
-KNOWN = {*((0, minor) for minor in range(1, 13)), *((1, minor) for minor in range(12)), (2, 0)}
-
 
 def version_range(types: Iterable[int], samples: Iterable[tuple[Any, Type]]) -> str:
     """Return the Nomad releases that can have written a snapshot, as a version specifier such as `>1.8.4,<1.10.5`.

@@ -8,7 +8,7 @@ Source: removeAlloc in Nomad's client/client.go.
 | ------------------------------------------------ | ----------------------------------------- |
 | has not accepted a probe                         | indefinitely                              |
 | shows such a goroutine                           | yes                                       |
-| shows none, and has a release from 1.3 to 2.0    | no                                        |
+| shows none, and has a known release              | no                                        |
 | has another release, or refuses to show them     | until the time from `stop_times.py` is up |
 """
 
@@ -24,6 +24,7 @@ from typing import Literal, NamedTuple, TypeAlias
 from snapkit._internal.display.dates import format_clock
 from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.nomad_releases import NEWEST_FOR_GOROUTINE_CHECK, OLDEST_FOR_GOROUTINE_CHECK
 from snapkit._internal.progress import phase
 from snapkit.client.agent_profile import goroutine_profile
 from snapkit.client.client import Client
@@ -37,9 +38,7 @@ from snapkit.restore.node_requests import for_each_node, with_short_timeout
 from snapkit.restore.options import Tell
 from snapkit.restore.planning.preflight_inputs import release
 
-#: The names below are internal to Nomad. Before you add a series, compare its removeAlloc and client/gc.go with these.
-OLDEST_SERIES = (1, 3)
-NEWEST_SERIES = (2, 0)
+#: These names are internal to Nomad. `_internal/nomad_releases.py` has the releases that are known to use them.
 COLLECTOR = b"(*AllocGarbageCollector).Run"
 COLLECTING = b"(*AllocGarbageCollector).destroyAllocRunner"
 MIN_STOP_TIMEOUT = 120.0  # seconds to wait in one call, unless the option `timeout` is longer
@@ -218,7 +217,7 @@ class NewerTasks:
 
     def _is_trusted(self, node: str) -> bool:
         version = self._nodes.get(node, {}).get("Version") or ""
-        return OLDEST_SERIES <= release(version)[:2] <= NEWEST_SERIES
+        return OLDEST_FOR_GOROUTINE_CHECK <= release(version)[:2] <= NEWEST_FOR_GOROUTINE_CHECK
 
     @cached_property
     def _nodes(self) -> dict[str, Stub]:

@@ -14,6 +14,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.nomad_releases import NEWEST_FOR_RAISED_INDEX
 from snapkit._internal.progress import phase
 from snapkit._internal.raftlog.continuity import MIN_RAISE
 from snapkit._internal.remedies import remedy
@@ -32,7 +33,6 @@ from snapkit.restore.state.safety_save import unused_path
 from snapkit.restore.state.session import REPLICATION_TIMEOUT, RestoreSession
 from snapkit.snapshot import Snapshot, open_snapshot
 
-NEWEST_TESTED = (2, 0)  # the newest series of Nomad on which raising the index was tested
 SIDE_EFFECTS = (
     "Nomad says that archives are not designed to be modified, and does not support this. The Raft index jumps to "
     "about 10^12 for good, and `nomad operator raft logs` hangs on a log with that gap. A periodic job may be launched "
@@ -49,9 +49,10 @@ def refusal(plan: Plan, journal: Journal | None = None) -> str:
     if not any(name == "allocs" and restored for name, _, restored in plan.counts):
         return "The backup has no allocations. With a raised index, the clients would stop all their tasks."
     newest = _newest_series(plan.live["servers"])
-    if not newest or newest > NEWEST_TESTED:
+    if not newest or newest > NEWEST_FOR_RAISED_INDEX:
         running = f"run {_series_text(newest)}" if newest else "do not report their release"
-        return f"Raising the index is tested up to Nomad {_series_text(NEWEST_TESTED)}, and the servers {running}."
+        tested = _series_text(NEWEST_FOR_RAISED_INDEX)
+        return f"Raising the index is tested up to Nomad {tested}, and the servers {running}."
     if journal is not None and journal.last(JournalStep.RAISE_INDEX, "done"):
         return "The index has already been raised."
     return ""

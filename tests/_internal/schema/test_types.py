@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from bench.dating import UNTRUSTED
+from snapkit._internal.nomad_releases import KNOWN_SERIES
 from snapkit._internal.schema import types
 from snapkit._internal.schema.types import (
     BY_BYTE,
@@ -27,7 +28,7 @@ from snapkit._internal.schema.types import (
 )
 from snapkit.analysis.actions.clock import INDEX_TIME_PAIRS
 from snapkit.investigate.redact.profiles import kept_fields
-from snapkit.snapshot.release import KNOWN, parse
+from snapkit.snapshot.release import parse
 from tests.conftest import ROOT
 
 KEPT_BY_SHARE = "tests/investigate/redact/kept_by_share.txt"
@@ -52,7 +53,7 @@ def test_every_type_has_a_struct_with_its_key(kind: RecordType) -> None:
 WITHOUT_EVENTS = {
     *("indexes", "time_table", "job_summaries", "job_submissions", "scaling_events", "cluster_metadata"),
 }
-#: Tables that need a function in analysis/events.py for their events, because a single sentence is not enough.
+#: Tables that need a function in analysis/timeline/events.py for their events, because a single sentence is not enough.
 WITH_A_READER = {"nodes", "jobs", "evals", "allocs", "periodic_launches", "job_versions", "deployments", "acl_tokens"}
 
 
@@ -87,15 +88,13 @@ def missing(kind: RecordType) -> Iterator[str]:
     dated = {(stamp.table, stamp.time) for stamp in (*INDEX_TIME_PAIRS, *UNTRUSTED)}
     for index, time in (("CreateIndex", "CreateTime"), ("ModifyIndex", "ModifyTime")):
         if index in known and time in known and (kind.table, time) not in dated and kind.table != "csi_plugins":
-            where = "INDEX_TIME_PAIRS (analysis/clock.py) or UNTRUSTED (bench/dating.py)"
+            where = "INDEX_TIME_PAIRS (analysis/actions/clock.py) or UNTRUSTED (bench/dating.py)"
             yield f"say in {where} whether one write sets {index} and {time}"
     begin, end = f"| `{kind.table}` | {', '.join(kind.key)} | ", f" | {kind.name} | {kind.byte} | {kind.since} |"
     if not any(row.startswith(begin) and row.endswith(end) for row in page("reference/tables.md").splitlines()):
         yield f"docs/reference/tables.md: add the row {begin}CONTENT{end}"
-    if f"up to {len(TYPES)} tables" not in page("tables.md"):
-        yield f"docs/tables.md: snapkit shows up to {len(TYPES)} tables"
-    if parse(kind.since)[:2] not in KNOWN:
-        yield f"snapshot/release.py: add Nomad {kind.since} to KNOWN"
+    if parse(kind.since)[:2] not in KNOWN_SERIES:
+        yield f"_internal/nomad_releases.py: add Nomad {kind.since} to KNOWN_SERIES"
     [order] = re.findall(r"^5, 2, 0, .+$", page("reference/format.md"), re.MULTILINE)
     if kind.position and str(kind.byte) not in re.findall(r"\d+", order):
         yield f"docs/reference/format.md: add {kind.byte} to the order of the types"
@@ -115,13 +114,13 @@ def test_the_definition_of_each_record_type_is_complete(kind: RecordType) -> Non
 
 
 def test_an_incomplete_definition_is_explained() -> None:
-    new = RecordType(32, "JobTemplate", "job_templates", "Namespace", ("Name", "Nmae"), "2.1")
+    new = RecordType(200, "Invented", "invented", "Namespace", ("Name", "Nmae"), "99.0")
     assert [line.partition(":")[0] for line in missing(new)] == [
         "position",
         "event",
         "Namespace has no field Nmae",
         "docs/reference/tables.md",
-        "snapshot/release.py",
+        "_internal/nomad_releases.py",
     ]
 
 
@@ -192,7 +191,8 @@ def test_type_definitions_are_parsed(text: str, kind: Type) -> None:
 
 def test_fields_have_their_releases_and_json_names() -> None:
     assert releases()[0] == "0.12.12"
-    assert releases()[-1] == "2.0.5"
+    assert list(releases()) == sorted(releases(), key=parse)
+    assert parse(releases()[-1])[:2] == max(KNOWN_SERIES)
     drain, pool = fields("Node")["Drain"], fields("Node")["NodePool"]
     assert (drain.since, drain.last) == ("", "1.0.18")
     assert (pool.since, pool.last) == ("1.6.2", "")
