@@ -14,13 +14,13 @@ from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.parameters import as_flag, as_list
 from snapkit._internal.shortening import shorten
+from snapkit.client.typed_reads import list_allocations
 from snapkit.client.upload_result import last_writes
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.findings import Finding
 from snapkit.restore.clients.job_goals import Goals
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.running_jobs import JobWatch, Workloads
-from snapkit.restore.clients.stubs import list_allocations
 from snapkit.restore.objects.selection import TABLES, TableAndKey, finished_jobs, is_pattern, matching, parse
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.recover import RecoverError, Recovery, recover
@@ -312,7 +312,7 @@ class RecoverObjects(Runbook):
             text = "No service or system job was selected that ran at the time of the backup."
             return self.ok(text, outcome="It was not checked whether any job runs.")
         skipped = set(jobs["Target"][jobs["Action"] == "skip"])
-        reported = {each["ID"] for each in list_allocations(self.client)}  # Without a restore, Nomad's status is true.
+        reported = {each.ID for each in list_allocations(self.client)}  # Without a restore, Nomad's status is true.
         watch = JobWatch(self.client, goals, LastReports(running=reported))
         should_run = watch.read(expected).counts
         stopped = [key_text(job) for job in expected if job in skipped and job not in should_run]
