@@ -10,16 +10,15 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
-from snapkit._internal.display.html import escaped, page, plain_line
-from snapkit._internal.display.html import table as html_table
-from snapkit._internal.display.text import counted, listed
+from snapkit._internal.display.html import page, plain_line
+from snapkit._internal.display.text import counted
 from snapkit._internal.memory import gc_paused
 from snapkit._internal.schema.types import BY_TABLE, table_name
 from snapkit.cli.app import app
 from snapkit.cli.inputs import matching, opened, opened_all, opened_log, require_free
 from snapkit.cli.options import FILE, Identity, Json, Output, Overwrite, RaftLog, Reveal, Tables, argument, option
 from snapkit.cli.output import echo, json_text, note, output_format, print_prose, write_document
-from snapkit.cli.tables import draw_actions, show_frame
+from snapkit.cli.tables import show_frame
 from snapkit.errors import SnapshotError
 
 if TYPE_CHECKING:
@@ -28,8 +27,6 @@ if TYPE_CHECKING:
     from snapkit.diff.history import ActionTable
     from snapkit.diff.result import Changes
     from snapkit.snapshot import Snapshot
-
-MAX_DIFFERENT = 10  # names of objects after "Different now:"
 
 
 @app.subcommand(
@@ -89,10 +86,10 @@ def diff(
         done = None
         if has_actions:
             raft_log = stack.enter_context(opened_log(log, snapshots))
-            actions = find_actions_between(snapshots, raft_log, reveal=reveal)
             if only_actions:
-                _show_actions(changes, actions, snapshots, raft_log)
+                _show_actions(changes, snapshots, raft_log)
                 raise typer.Exit(1 if changes.managed_objects else 0)
+            actions = find_actions_between(snapshots, raft_log, reveal=reveal)
             done = _action_table(actions, table, snapshots, raft_log, reveal)
         _note_unused(snapshots, log, has_actions)
         document = "" if summary else _document(changes, done, fmt)
@@ -195,54 +192,34 @@ def _document(changes: Changes, done: ActionTable | None, fmt: str) -> str:
         return changes.to_text()
     parts = [changes._html(None)]
     if done is not None and done.lines:
-        rows = [[escaped(text) for text in line] for line in done.lines]
-        parts += ["<h2>Actions</h2>", html_table(rows, ("When (UTC)", "Token", "What"))]
+        parts += ["<h2>Actions</h2>", done._brief_html(range(len(done.lines)))]
     return page("snapkit diff", parts)
 
 
-def _show_actions(changes: Changes, done: list[Action], snapshots: list[Snapshot], log: Log | None) -> None:
+def _show_actions(changes: Changes, snapshots: list[Snapshot], log: Log | None) -> None:
     """Print the default output: the verdict, then the user actions."""
-    different = changes.managed_objects
-    newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
-    between: list[Action] = []
-    later: list[Action] = []
-    for action in done:
-        is_later = newest.meta.index is not None and action.latest_index > newest.meta.index
-        (later if is_later else between).append(action)
-    verdict = _count_of_actions(between)
-    if verdict and not different:
-        verdict = f"the same jobs, nodes, permissions and variables, after {verdict}"
-    verdict = verdict or "no user actions found"
-    if later_count := _count_of_actions(later):
-        verdict += f". After {newest.meta.source}, the Raft log has {later_count}"
-    print_prose(f"{plain_line(f'{changes.a.source} to {changes.b.source}: {verdict}')}\n")
+    from snapkit.diff.action_screen import ActionScreen
+
+    screen = ActionScreen(changes, snapshots, log)
+    lines = list(screen.verdict())
     for finding in changes.finding_list:
         if finding.check == "compare.order":  # its advice is about the changed objects
-            advice = "The actions are listed as they happened. In the counts below, additions were removals."
+            advice = 'The changes are listed as they happened, but "added" and "removed" are swapped in the totals.'
             finding = replace(finding, advice=f"{advice} Pass the earlier snapshot first.")
         if finding.severity != "note" or not finding.place:  # the actions cover the notes about objects
-            print_prose(f"{plain_line(str(finding))}\n")
-    draw_actions(between, snapshots, log)
-    touched = {(action.table, action.key) for action in between}
-    if different and {(item.kind.table, item.key) for item in different} != touched:
-        echo(f"Different now: {listed([*map(changes.title_of, different)], MAX_DIFFERENT)}")
-    elif between and not different:
+            lines.append(str(finding))
+    lines += [*screen.sections(screen.between), "", *screen.surprises(), screen.totals()]
+    if len(changes):
+        lines.append("To list them, add --all.")
+    if screen.has_masked_values:
+        lines.append("Values that may be secret are not shown. To see them, add --reveal.")
+    if screen.between and not changes.managed_objects:
         files = shlex.join(snapshot.meta.source for snapshot in snapshots)
-        echo(f"To assess these actions: snapkit triage {files}")
-    echo(f"{changes.headline}{' (--all lists them)' if len(changes) else ''}")
-    if later and log is not None:
-        echo("", plain_line(f"After {newest.meta.source}, from the Raft log to index {log.last:,}:"))
-        draw_actions(later, snapshots, log)
-
-
-def _count_of_actions(actions: list[Action]) -> str:
-    """Return `3 actions by users`, with those that Nomad may have done apart; "" if there are none."""
-    from snapkit.analysis.actions.summaries import is_by_nomad
-
-    by_users = [action for action in actions if not is_by_nomad(action)]
-    unclear = sum(action.is_unclear for action in by_users)
-    counts = {"by users": len(by_users) - unclear, "by users or Nomad itself": unclear}
-    return " and ".join(f"{counted(count, 'action')} {actor}" for actor, count in counts.items() if count)
+        lines.append(f"To assess these changes: snapkit triage {files}")
+    if screen.later and log is not None:
+        lines += ["", f"After {screen.newest}, from the Raft log to index {log.last:,}:"]
+        lines += screen.sections(screen.later)
+    print_prose("".join(f"{plain_line(line)}\n" for line in lines))
 
 
 @app.subcommand(
@@ -276,7 +253,7 @@ def history(
     if json_:
         show_frame(versions.to_frame(), True, 0)
     else:
-        print_prose(f"{versions.to_text()}{counted(len(versions.frame), 'version')}\n")
+        print_prose(f"{versions.to_text()}\n{counted(len(versions.frame), 'action')}. Times are UTC.\n")
         table = table_name(object_.partition("/")[0])
         if len(snapshots) > 1 and BY_TABLE[table].api_path:
             echo(f"To recover the version in one of these files: snapkit recover FILE {shlex.quote(object_)}")

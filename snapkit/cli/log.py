@@ -8,13 +8,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.details import on_lines, on_one_line
 from snapkit._internal.display.text import counted, told_apart
 from snapkit._internal.progress import paused
 from snapkit.cli.app import app
 from snapkit.cli.inputs import end_of, moment_of, note_gaps, note_missing, require_free
 from snapkit.cli.options import Json, Limit, Output, Overwrite, Reveal, argument, one_namespace, option
 from snapkit.cli.output import cell, echo, note, print_json, print_prose, print_result
-from snapkit.cli.tables import count_summary, draw, row_limit, show_frame
+from snapkit.cli.tables import count_summary, draw, row_limit, show_frame, with_details
 from snapkit.errors import SnapshotError
 
 if TYPE_CHECKING:
@@ -89,11 +90,12 @@ def log(
         if entry is not None:
             print_json(opened.get(entry, reveal=reveal))
             return
-        rows = opened.entries if all_ else opened.writes
-        _note_missing(rows, token or (), namespace)
         quiet = json_ or output is not None
+        lay_out = on_one_line if quiet else on_lines
+        rows = opened._frame(people=not all_, lay_out=lay_out)
+        _note_missing(rows, token or (), namespace)
         if not quiet:
-            echo(_coverage(opened))
+            echo(_coverage(opened, rows if all_ else opened.entries))
         _show(select(rows, **conditions), opened.tokens, limit, output, overwrite, json_)
         if not quiet:
             print_prose(f"{LIMITS}\n")
@@ -101,7 +103,7 @@ def log(
             with paused():
                 time.sleep(FOLLOW_SECONDS)
             last, opened = opened.last, opened.newer()
-            rows = opened.entries if all_ else opened.writes
+            rows = opened._frame(people=not all_, lay_out=lay_out)
             rows = select(rows[rows.index > last], **conditions)  # the index is the Raft index
             if len(rows):
                 _show(rows, opened.tokens, 0, None, False, json_)
@@ -119,8 +121,8 @@ def _note_missing(writes: pd.DataFrame, tokens: Sequence[str], namespace: str | 
         note_missing("write in the namespace", namespace, {each for each in namespaces(writes) if each})
 
 
-def _coverage(opened: Log) -> str:
-    times = opened.entries["Time"].dropna()
+def _coverage(opened: Log, entries: pd.DataFrame) -> str:
+    times = entries["Time"].dropna()
     period = ""
     if len(times):
         period = f", from {format_time(times.min())} to {format_time(times.max())} UTC"
@@ -166,7 +168,8 @@ def _show(
         show_frame(rows, True, limit)
         return
     shown = rows[: row_limit(limit) or None]
-    names, lines = told_apart(names), []
+    names = told_apart(names)
+    lines: list[list[str]] = []
     for index, row in zip(shown.index, shown.to_dict("records"), strict=True):
         when = ""
         if row["Time"] == row["Time"]:  # an unknown time (NaT) does not equal itself
@@ -174,7 +177,10 @@ def _show(
         who = names.get(row["Accessor"]) or row["Author"]
         if row.get("By") == "server":  # only --all has this column
             who = "(server)"
-        mark = " (recovered)" if row.get("Recovered") else ""
-        lines.append((when, str(index), cell(who), cell(f"{row['Summary']}{mark}")))
+        what = row.get("Description") or cell(row["Summary"])  # An audit log stores only the Summary.
+        first, *details = with_details((when, str(index), who, what), 3)
+        if row.get("Recovered"):
+            first[3] += " (recovered)"
+        lines += [first, *details]
     draw(("When (UTC)", "Entry", "Who", "What"), lines, right=(1,))
     echo(count_summary(len(rows), "write", len(shown)))

@@ -9,7 +9,7 @@ import json
 import os
 import re
 import sys
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from textwrap import wrap
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
@@ -21,9 +21,6 @@ from snapkit.cli.output import cell, echo, print_json, print_text, width
 if TYPE_CHECKING:
     import pandas as pd
 
-    from snapkit.analysis.actions import Action
-    from snapkit.analysis.log import Log
-    from snapkit.snapshot import Snapshot
 
 GAP = 2  # characters between two columns
 
@@ -182,6 +179,7 @@ def _lines_for_terminal(names: Sequence[str], rows: list[Sequence[str]], right: 
     """Return the lines of a table that fits the terminal, because Rich wraps long cells."""
     from rich import box
     from rich.console import Console
+    from rich.padding import Padding
     from rich.table import Table
 
     table = Table(box=None, pad_edge=False, padding=(0, GAP - 1, 0, 0), show_header=any(names))
@@ -190,7 +188,8 @@ def _lines_for_terminal(names: Sequence[str], rows: list[Sequence[str]], right: 
     for i, name in enumerate(names):
         table.add_column(name, justify="right" if i in right else "left", overflow="fold")
     for row in rows:
-        table.add_row(*row)
+        # An indented cell keeps its indentation when it is wrapped.
+        table.add_row(*(Padding.indent(text[2:], 2) if text.startswith("  ") else text for text in row))
     # On a dumb terminal, rich ignores a width without a height.
     # No styles: `print_text()` would replace their escape characters.
     console = Console(width=width(), height=24, color_system=None, highlight=False, markup=False)
@@ -209,17 +208,9 @@ def _lines_for_pipe(names: Sequence[str], rows: list[Sequence[str]], right: Coll
     return ["", header, f" {'─' * (cell_len(header) - 1)}", *lines, ""]
 
 
-def draw_actions(actions: Sequence[Action], snapshots: Sequence[Snapshot], log: Log | None = None) -> None:
-    """Print user actions with their time and token. Permission changes come first."""
-    from snapkit.analysis.actions import ActionTimes, describe_actions, names_of_tokens
-
-    tokens = names_of_tokens(snapshots, log)
-    times = ActionTimes(snapshots)
-    parts = {
-        "Permission changes": [action for action in actions if action.changes_permissions],
-        "Other actions": [action for action in actions if not action.changes_permissions],
-    }
-    for title, rows in parts.items():
-        if rows:
-            described = describe_actions(rows, tokens, times)
-            draw(("When (UTC)", "Token", title), ([*map(cell, row)] for row in described))
+def with_details(cells: Sequence[str], column: int) -> Iterator[list[str]]:
+    """Yield a row, and one more for each further line that `on_lines()` put into the cell at a position."""
+    first, *details = cells[column].split("\n")
+    yield [cell(first if position == column else text) for position, text in enumerate(cells)]
+    for detail in details:
+        yield [cell(detail) if position == column else "" for position in range(len(cells))]

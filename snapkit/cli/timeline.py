@@ -8,12 +8,12 @@ from pathlib import Path
 from textwrap import wrap
 from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 
-from snapkit._internal.display.text import counted
+from snapkit._internal.display.text import counted, told_apart
 from snapkit.cli.app import app
 from snapkit.cli.inputs import end_of, moment_of, note_missing, opened_all, opened_log, require_free
 from snapkit.cli.options import FILE, Identity, Json, Limit, Output, Overwrite, RaftLog, Tables, argument, option
 from snapkit.cli.output import cell, echo, note, print_result, width
-from snapkit.cli.tables import count_summary, draw, row_limit, show_frame
+from snapkit.cli.tables import count_summary, draw, row_limit, show_frame, with_details
 from snapkit.errors import SnapshotError, as_sentence, suggest
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ def timeline(
         if only_actions and not any(filters):
             _show_all_actions(snapshots, raft_log, row_limit(limit))
             return
-        events = _events(snapshots, raft_log, filters, only_actions)
+        events = _events(snapshots, raft_log, filters, only_actions, is_for_screen=output is None and not json_)
     if output is not None:
         _write(events.head(limit or len(events)), output, format_, overwrite, json_)
     elif json_:
@@ -92,17 +92,21 @@ def timeline(
         _show(events, row_limit(limit))
 
 
-def _events(snapshots: Sequence[Snapshot], log: Log | None, filters: Filters, only_actions: bool) -> pd.DataFrame:
+def _events(
+    snapshots: Sequence[Snapshot], log: Log | None, filters: Filters, only_actions: bool, *, is_for_screen: bool
+) -> pd.DataFrame:
     """Return the events that match all filters, and print a note for each filter that matches nothing."""
     from snapkit._internal.progress import phase
+    from snapkit.analysis.actions import ActionText
     from snapkit.analysis.actions.clock import Clock
     from snapkit.analysis.records.names import names_in
     from snapkit.analysis.timeline import dated_events, select
     from snapkit.snapshot.ids import keys_named
 
     clock = Clock.of(*snapshots)
+    lay_out = ActionText.__str__ if is_for_screen else ActionText.one_line
     with phase("Building the timeline"):
-        events = dated_events(snapshots, log=log, only_actions=only_actions, clock=clock)
+        events = dated_events(snapshots, log=log, only_actions=only_actions, clock=clock, lay_out=lay_out)
     if not only_actions and clock.note:
         note(clock.note)
     ids: list[str] = []
@@ -149,11 +153,19 @@ def _write(events: pd.DataFrame, output: Path, fmt: str | None, overwrite: bool,
 
 def _show_all_actions(snapshots: Sequence[Snapshot], log: Log | None, limit: int) -> None:
     """Print the actions without a DataFrame, because importing pandas takes longer than the rest."""
-    from snapkit.analysis.actions import ActionTimes, describe_actions, find_actions, names_of_tokens
+    from snapkit.analysis.actions import ActionFormatter, ActionTimes, author_of, names_of_tokens
+    from snapkit.analysis.actions.ledger import ledger
+    from snapkit.analysis.records.one_cluster import require_one_cluster
 
-    actions = find_actions(snapshots, log)
-    rows = describe_actions(actions[: limit or None], names_of_tokens(snapshots, log), ActionTimes(snapshots))
-    _draw_actions(list(rows), len(actions))
+    require_one_cluster(snapshots, log)
+    actions = ledger(snapshots, log)
+    shown = actions[: limit or None]
+    tokens = told_apart(names_of_tokens(snapshots, log))
+    formatter = ActionFormatter(snapshots, tokens)
+    rows = []
+    for action, when in zip(shown, ActionTimes(snapshots).describe(shown), strict=True):
+        rows.append((when, author_of(action, tokens), str(formatter.format(action))))
+    _draw_actions(rows, len(actions))
 
 
 def _show_actions(events: pd.DataFrame, limit: int) -> None:
@@ -164,41 +176,44 @@ def _show_actions(events: pd.DataFrame, limit: int) -> None:
     rows = []
     for event in events[: limit or None].to_dict("records"):
         window = (None if pd.isna(event[name]) else event[name].value for name in ("TimeEarliest", "TimeLatest"))
-        rows.append((time_text(*window), event["Author"], event["Summary"]))
+        rows.append((time_text(*window), event["Author"], event["Description"]))
     _draw_actions(rows, len(events))
 
 
 def _draw_actions(rows: Sequence[tuple[str, str, str]], total: int) -> None:
     if rows:
-        draw(("When (UTC)", "Token", "Action"), ([*map(cell, row)] for row in rows))
+        draw(("When (UTC)", "Token", "Action"), (line for row in rows for line in with_details(row, 2)))
     echo(f"{count_summary(total, 'action', len(rows))}; --all includes system events")
 
 
 def _show(events: pd.DataFrame, limit: int) -> None:
     shown = events[: limit or None]
     narrow = sys.stdout.isatty() and width() < NARROW
-    rows = []
+    rows: list[list[str]] = []
     for event in shown.to_dict("records"):
         index = str(event["Index"] or "")
-        when, what = _when(event), cell(_what(event))
+        when, what = _when(event), _what(event)
         if narrow:
             echo(f"{when}  {event['Kind']}{f'  index {index}' if index else ''}")
             indent = " " * 4
-            echo(*wrap(what, max(width(), 20), initial_indent=indent, subsequent_indent=indent))
+            for line in what.splitlines():
+                echo(*wrap(line, max(width(), 20), initial_indent=indent, subsequent_indent=indent))
         else:
-            rows.append((when, event["Kind"], what, index))
+            rows += with_details((when, event["Kind"], what, index), 2)
     draw(("When (UTC)", "Kind", "What", "Index"), rows, right=(3,))
     echo(count_summary(len(events), "event", len(shown)))
 
 
 def _what(event: Mapping[Any, Any]) -> str:
-    """Return the message of an event. For an action, add what the list of actions says."""
-    if not isinstance(event["Summary"], str):
-        return str(event["Message"])
-    action = f"{event['Author']}: {event['Summary']}"
-    if event["Message"].lower() == event["Summary"].lower():
-        return action
-    return f"{event['Message']} [{action}]"
+    """Return the message of an event. For an action, return what the list of actions says, on several lines."""
+    from snapkit.snapshot.ids import RUN
+
+    if not isinstance(event["Description"], str):
+        return cell(str(event["Message"]))
+    lines = [event["Description"], f"  Author: {cell(event['Author'])}"]
+    if RUN.search(str(event["Job"])):  # The action names only the parent job.
+        lines.append(f"  Run: {cell(event['Job'])}")
+    return "\n".join(lines)
 
 
 def _when(event: Mapping[Any, Any]) -> str:

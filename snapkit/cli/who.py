@@ -6,12 +6,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from snapkit._internal.display.details import on_lines
 from snapkit._internal.display.text import told_apart
 from snapkit.cli.app import app
 from snapkit.cli.inputs import moment_of, note_namespace, opened_pair
 from snapkit.cli.options import File, Identity, Json, Limit, Now, one_namespace, option
-from snapkit.cli.output import echo, note
-from snapkit.cli.tables import show_frame
+from snapkit.cli.output import echo, note, print_prose
+from snapkit.cli.tables import count_summary, row_limit, show_frame
 from snapkit.errors import SnapshotError
 
 if TYPE_CHECKING:
@@ -100,7 +101,9 @@ def who(
             show_rights(snapshot, subjects[0], moment, json_, limit)
         else:
             every = library.subjects(snapshot, now=moment)
-            _show(every, every.drop(columns="Rights"), json_, limit)  # the same as the column May
+            short = every.drop(columns="Rights")  # the same as the column May
+            short.loc[(short["May"] == "") & (short["Problem"] == ""), "May"] = "nothing"
+            _show(every, short, json_, limit)
 
 
 def in_order(a: Snapshot, b: Snapshot) -> tuple[Snapshot, Snapshot]:
@@ -116,43 +119,39 @@ def show_rights(
     snapshot: Snapshot, subject: tuple[str, str], now: datetime | None, json_: bool, limit: int | None = 0
 ) -> None:
     """Print the permissions of a subject, which is a kind such as `token`, and an ID."""
-    from snapkit.analysis.access.who import folded, rights
+    from snapkit.analysis.access.who import folded, rights, with_words
 
     granted = rights(snapshot, *subject, now=now)
-    short = folded(granted)
-    _show(granted, short.assign(May=[*map(_in_words, short["Scope"], short["Capability"])]), json_, limit)
-
-
-def _in_words(scope: str, capabilities: str) -> str:
-    from snapkit.analysis.access.scopes import explain
-
-    return ", ".join(dict.fromkeys(explain(scope, capability) for capability in capabilities.split(", ")))
+    if granted.empty and not json_:
+        name = "requests without a token" if subject[0] == "anonymous" else " ".join(subject)
+        echo(f"The snapshot's ACL rules grant nothing to {name}.")
+        return
+    _show(granted, folded(with_words(granted)), json_, limit)
 
 
 def show_changes(
     earlier: Snapshot, later: Snapshot, subjects: list[tuple[str, str]], json_: bool, limit: int | None = 0
 ) -> None:
     """Print how permissions changed. If they did, exit with 1."""
+    from snapkit.analysis.access.holder_changes import holder_changes
     from snapkit.analysis.access.who import rights_changes
     from snapkit.analysis.actions import names_of_tokens
 
-    changes = rights_changes(earlier, later, subjects or None, fold=not json_)
-    names = told_apart(names_of_tokens((earlier, later)))
-    subjects_shown = [names.get(id_, name) for id_, name in zip(changes["ID"], changes["Subject"], strict=True)]
-    _show(changes, _as_permissions(changes.assign(Subject=subjects_shown)), json_, limit)
-    if len(changes):
+    if json_:
+        rows = rights_changes(earlier, later, subjects or None)
+        show_frame(rows, True, limit)
+        raise typer.Exit(1 if len(rows) else 0)
+    changes = holder_changes(earlier, later, subjects or None, told_apart(names_of_tokens((earlier, later))))
+    shown = changes[: row_limit(limit) or None]
+    print_prose("".join(f"{on_lines(change.sentence, change.details)}\n\n" for change in shown))
+    period = f"between {earlier.meta.source} and {later.meta.source}"
+    if changes:
+        echo(f"Permissions {period}: {count_summary(len(changes), 'change', len(shown))}")
+    else:
+        whose = f" of {' '.join(subjects[0]).strip()}" if subjects else ""
+        echo(f"No permissions{whose} differ {period}.")
+    if any(change.has_rows for change in changes):
         raise typer.Exit(1)
-
-
-def _as_permissions(changes: pd.DataFrame) -> pd.DataFrame:
-    """Return the changes with scope, name and capability as one permission, such as `namespace shop: write`."""
-    resources = [
-        f"{scope} {name}".strip() for scope, name in zip(changes["Scope"], changes["Name"].fillna(""), strict=True)
-    ]
-    permissions = [
-        f"{resource}: {capability}" for resource, capability in zip(resources, changes["Capability"], strict=True)
-    ]
-    return changes[["Change", "Kind", "Subject"]].assign(Permission=permissions, Policy=changes["Policy"])
 
 
 def _show_could(frame: pd.DataFrame, json_: bool, limit: int | None) -> None:
@@ -163,7 +162,10 @@ def _show_could(frame: pd.DataFrame, json_: bool, limit: int | None) -> None:
         Where=where, Valid=frame["Valid"], Expires=frame["ExpirationTime"].dt.floor("s")
     )
     all_yes = [column for column in ("Could", "Valid") if set(short[column]) == {"yes"}]
-    _show(frame, short.drop(columns=all_yes), json_, limit)
+    if json_ or len(frame):
+        _show(frame, short.drop(columns=all_yes), json_, limit)
+    else:
+        echo("No token, workload or login with this permission was found.")
     if not json_:
         echo("This lists permissions, not actions. To see which tokens were used, add --did.")
 
@@ -180,11 +182,15 @@ def _show_did(frame: pd.DataFrame, tokens: Mapping[str, str], json_: bool, limit
     certain = ["yes" if certain else "probably" for certain in frame["Certain"]]
     short = frame[["Did"]].assign(Object=objects, Token=names, Certain=certain)
     short.insert(0, "Time", frame["Time"].dt.floor("s"))
-    _show(frame, short, json_, limit)
+    if json_ or len(frame):
+        _show(frame, short, json_, limit)
+    elif tokens:
+        echo("The snapshot records no use of a token.")
     if json_:
         return
     if tokens:
-        echo("Snapshots record the token for these two actions only. For others, see `snapkit log`")
+        echo("A snapshot records the token only for job registrations and node drains.")
+        echo("For other actions, read a server's Raft log with `snapkit log`.")
     else:
         echo("The snapshot has no ACL tokens. Without ACLs, Nomad does not record who sent a request.")
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import cache
@@ -12,19 +12,33 @@ from typing import Any
 
 import pandas as pd
 
-from snapkit._internal.display.frame_layout import with_layout
+from snapkit._internal.display.details import details_html
 from snapkit._internal.display.frames import own_frame
 from snapkit._internal.display.html import escaped, plain_line, table
+from snapkit._internal.display.text import told_apart
 from snapkit._internal.parameters import normalize_arguments, require_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import Mask
 from snapkit._internal.schema.types import BY_TABLE, table_name
-from snapkit.analysis.actions import ActionTimes, describe_actions, find_actions, frame_of, mask_of, names_of_tokens
+from snapkit._internal.shortening import shorten
+from snapkit.analysis.actions import (
+    ActionFormatter,
+    ActionTimes,
+    Describer,
+    author_phrase,
+    describe_actions,
+    find_actions,
+    frame_of,
+    mask_of,
+    names_of_tokens,
+)
 from snapkit.analysis.actions.jobs import SCHEDULED
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
+from snapkit.analysis.actions.listing import with_descriptions
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.restores import restorations
 from snapkit.analysis.actions.selection import ALL, Selection
+from snapkit.analysis.actions.times import time_phrase
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
 from snapkit.analysis.records.names import names_in
@@ -70,7 +84,8 @@ def history(name: str, *snapshots: Snapshots, log: LogSource | None = None, reve
             raise SnapshotError("history() needs a snapshot or a log.")
         log = enter_log(stack, log, opened)
         actions = _actions_on(name, opened, log)
-        versions = ActionTable(list(_condense(actions)), opened, log, reveal)
+        describer = Describer(opened or all_snapshots(opened, log), reveal=False)
+        versions = ActionTable(list(_condense(actions, describer)), opened, log, reveal)
         versions.to_frame()  # caches all changes: variables can't be decrypted after the snapshots are closed
         return versions
 
@@ -97,14 +112,18 @@ class ActionTable:
     def __init__(
         self, actions: Sequence[Action], snapshots: Sequence[Snapshot], log: Log | None = None, reveal: bool = False
     ) -> None:
-        tokens, times = names_of_tokens(snapshots, log), ActionTimes(snapshots or all_snapshots(snapshots, log))
-        self.frame = frame_of(actions, tokens, times)
+        states = snapshots or all_snapshots(snapshots, log)
+        tokens, times = names_of_tokens(snapshots, log), ActionTimes(states)
+        self._tokens = told_apart(tokens)
+        self._windows = times.windows(actions)
+        self._texts = list(map(ActionFormatter(states, self._tokens, reveal).format, actions))
+        self.frame = with_descriptions(frame_of(actions, tokens, times), self._texts)
         self.lines = list(describe_actions(actions, tokens, times))
         self._actions = actions
         self._files = sorted((snapshot.meta.index or 0, snapshot.meta.source) for snapshot in snapshots)
         self._changes: dict[int, list[dict[str, Any]]] = {}
         self._variables = VariableReader(all_snapshots(snapshots, log))
-        self._mask = mask_of(snapshots or all_snapshots(snapshots, log), reveal)
+        self._mask = mask_of(states, reveal)
 
     def changes(self, place: int) -> list[dict[str, Any]]:
         """Return each field that an action changed: Path, Change, Before, After, and Diff for multi-line text."""
@@ -124,27 +143,39 @@ class ActionTable:
         positions = range(len(self._actions))
         earlier, later = ([shown(self.files(position)[side]) for position in positions] for side in (0, 1))
         changes = pd.Series([self.changes(position) for position in positions], index=self.frame.index, dtype="object")
-        frame = own_frame(self.frame.assign(Earlier=earlier, Later=later, Changes=changes))
-        return with_layout(frame, ("Time", "Author", "Summary"))
+        frame = self.frame.drop(columns="Description").assign(Earlier=earlier, Later=later, Changes=changes)
+        return with_descriptions(own_frame(frame), self._texts)
 
     def to_text(self) -> str:
-        """Return each action, and below it the snapshots around it and the fields that it changed."""
-        lines = []
-        for position, line in enumerate(self.lines):
-            lines.append(plain_line("  ".join(line)))
+        """Return each action, and below it what it changed, its time and author, and the snapshots around it."""
+        blocks = []
+        for position, (action, text) in enumerate(zip(self._actions, self._texts, strict=True)):
+            origin = f"{time_phrase(*self._windows[position])}, {author_phrase(action, self._tokens)}"
             if between := _between(*self.files(position)):
-                lines.append(plain_line(f"    {between}"))
+                origin += f" ({between})"
+            lines = [plain_line(text.sentence)]
+            lines += [plain_line(f"    {line}") for line in (origin, *text.insights, *text.notes)]
             lines += grouped_lines(self.changes(position))
-        return "".join(f"{line}\n" for line in lines)
+            blocks.append("".join(f"{line}\n" for line in lines))
+        return "\n".join(blocks)
 
     __repr__ = to_text
 
     def _repr_html_(self) -> str:
         rows = []
-        for position, (when, token, summary) in enumerate(self.lines):
-            fields = grouped_html(self.changes(position))
+        for position, ((when, token, _), text) in enumerate(zip(self.lines, self._texts, strict=True)):
             files = f"<div><small>{escaped(_between(*self.files(position)))}</small></div>"
-            rows.append([escaped(when), escaped(token), f"{escaped(summary)}{files}{fields}"])
+            details = details_html((*text.insights, *text.notes)) + grouped_html(self.changes(position))
+            rows.append([escaped(when), escaped(token), f"{escaped(text.sentence)}{files}{details}"])
+        return table(rows, ("When (UTC)", "Token", "What"))
+
+    def _brief_html(self, positions: Iterable[int]) -> str:
+        """Return some actions as a table, with their details in place of the raw fields."""
+        rows = []
+        for position in positions:
+            when, token, _ = self.lines[position]
+            text = self._texts[position]
+            rows.append([escaped(when), escaped(token), escaped(shorten(text.sentence)) + details_html(text.details)])
         return table(rows, ("When (UTC)", "Token", "What"))
 
     def results(self, place: int, changes: Changes) -> list[ChangedObject]:
@@ -218,7 +249,8 @@ def _actions_by_key(table: str, key: Key, snapshots: Sequence[Snapshot], log: Lo
     with_runs = selection
     if table == "jobs":  # A log can have actions on a single run, such as its stop.
         with_runs = Selection(table, cache(lambda job: bool(job) and (str(job[0]), job_of_run(str(job[1]))) == key))
-    actions = find_actions(snapshots, log, routine=True, selection=with_runs)
+    require_one_cluster(snapshots, log)
+    actions = ledger(snapshots, log, routine=True, selection=with_runs)
     actions += restorations(all_snapshots(snapshots, log), table, selection)
     return sorted(actions, key=lambda action: action.latest_index)
 
@@ -230,19 +262,19 @@ def _names_with_actions(snapshots: Sequence[Snapshot], log: Log | None, selectio
     return sorted({"/".join((action.table, *map(str, action.key))) for action in actions if action.key})
 
 
-def _condense(actions: Sequence[Action]) -> Iterator[Action]:
-    """Yield actions without the details that their changes repeat. Merge consecutive scheduled runs."""
+def _condense(actions: Sequence[Action], describer: Describer) -> Iterator[Action]:
+    """Yield described actions, without the fields of jobs, which `changes()` has. Merge consecutive scheduled runs."""
     for action, group in groupby(actions, key=lambda each: each.action):
         consecutive = list(group)
         are_scheduled = all(each.is_scheduled for each in consecutive)
         if are_scheduled and len(consecutive) > 1:
-            yield replace(consecutive[-1], detail=f"{len(consecutive):,} runs {SCHEDULED}, the last one at this time")
-        elif action == Verb.DISPATCHED:
-            yield from (replace(each, detail="") for each in consecutive)
-        elif action == Verb.REGISTERED:  # of `version 4, image 1.4.2 → 1.5.0`, keep the version
-            yield from (replace(each, detail=each.detail.partition(",")[0]) for each in consecutive)
-        else:
+            detail = f"{len(consecutive):,} runs {SCHEDULED}, the last one at this time"
+            note = f"This is the last of {len(consecutive):,} scheduled runs."
+            yield replace(consecutive[-1], detail=detail, note=note)
+        elif action in (Verb.DISPATCHED, Verb.REGISTERED):
             yield from consecutive
+        else:
+            yield from map(describer.describe, consecutive)
 
 
 def _changes(action: Action, variables: VariableReader, mask: Mask) -> Iterator[dict[str, Any]]:

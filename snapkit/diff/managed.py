@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable
 
+from snapkit._internal.schema.codec import Mask
+from snapkit.analysis.access.permission_changes import compare_policies
 from snapkit.analysis.records.changed_fields import user_changes
 from snapkit.diff.changed_object import ChangedObject
 
@@ -23,6 +25,14 @@ def main_paths(item: ChangedObject) -> list[str]:
     if item.kind.table == "nodes" or not paths:  # a node went down, or a job died
         paths.insert(0, "Status")
     return paths
+
+
+def permission_lines(item: ChangedObject, mask: Mask) -> list[str]:
+    """Return what a changed policy now allows and no longer allows. Empty for other objects."""
+    if item.kind.table != "acl_policies" or item.before is None or item.after is None:
+        return []
+    change = compare_policies(bytes(item.before), bytes(item.after))
+    return change.lines(mask) if change else []
 
 
 def has_new_ciphertext(item: ChangedObject) -> bool:

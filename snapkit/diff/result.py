@@ -27,7 +27,7 @@ from snapkit._internal.shortening import shorten
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.diff.changed_object import ChangedObject
-from snapkit.diff.managed import by_table, has_new_ciphertext, main_paths
+from snapkit.diff.managed import by_table, has_new_ciphertext, main_paths, permission_lines
 from snapkit.errors import NotInSnapshotError
 from snapkit.findings import Finding, findings_frame
 from snapkit.snapshot import Meta
@@ -262,11 +262,15 @@ class Changes:
     @property
     def headline(self) -> str:
         """The counts, such as `3 added, 1 removed, 2 changed; 17 routine updates hidden`."""
-        counts = Counter(item.change for item in self._objects)
-        shown = ", ".join(f"{counts[name]:,} {name}" for name in ("added", "removed", "changed") if counts[name])
+        shown = ", ".join(f"{count:,} {change}" for change, count in self._counts().items())
         hidden = len(self._all) - len(self._objects)
         more = f"; {counted(hidden, 'routine update')} hidden" if hidden else ""
         return (shown or "no differences") + more
+
+    def _counts(self) -> dict[str, int]:
+        """Return how many objects were added, removed and changed, without zeros."""
+        counts = Counter(item.change for item in self._objects)
+        return {name: counts[name] for name in ("added", "removed", "changed") if counts[name]}
 
     def to_json(self) -> dict[str, Any]:
         """Return all changes as plain data for `json.dump()`. The key `schema` is `snapkit.changes/1`."""
@@ -338,7 +342,8 @@ class Changes:
         ranks = {path: rank for rank, path in enumerate(main_paths(item))}
         rows = [row for row in self._readable_rows(item, with_noise=False) if row["Path"] in ranks]
         rows.sort(key=lambda row: ranks[row["Path"]])
-        fields = [field_html(row) for row in rows]
+        fields = [f"<div>{escaped(line)}</div>" for line in permission_lines(item, self._mask)]
+        fields += [field_html(row) for row in rows]
         if has_new_ciphertext(item):
             fields.insert(0, "<div>Its encrypted items differ. See <code>snapkit.history()</code>.</div>")
         return item.change, item.kind.table, short_value(name), fields

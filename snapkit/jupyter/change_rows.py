@@ -71,6 +71,7 @@ class ActionRows(ChangeRows):
         categories = ["permissions" if name in ACL_TABLES else noun(name) for name, _ in self.objects]
         lines = [actions.lines[action] for action in self._positions]
         frame = pd.DataFrame(lines, columns=["When (UTC)", "Token", "What"], dtype=STR)
+        frame["What"] = ordered["Description"].array
         frame["About"] = pd.array(categories, dtype=STR)
         self.frame = frame[
             ["About", "What", "When (UTC)", "Token"]
@@ -78,10 +79,11 @@ class ActionRows(ChangeRows):
 
     def detail(self, position: int) -> str:
         action = self._positions[position]
-        when, token, what = self._actions.lines[action]
-        parts = [
-            f"<p><b>{escaped(shorten(what))}</b><br><small>{escaped(when)} UTC, token: {escaped(token)}</small></p>"
-        ]
+        when, token, _ = self._actions.lines[action]
+        text = self._actions._texts[action]
+        origin = f"<small>{escaped(when)} UTC, token: {escaped(token)}</small>"
+        parts = [f"<p><b>{escaped(shorten(text.sentence))}</b><br>{origin}</p>"]
+        parts += [f"<p>{escaped(shorten(line))}</p>" for line in (*text.insights, *text.notes)]
         parts.append(_fields(pd.DataFrame(self._actions.changes(action))))
         if results := self._actions.results(action, self._changes):
             cells = [[label(o.kind.table), _change_label(o.change), _object_label(o.key)] for o in results[:MAX_ROWS]]
@@ -96,17 +98,18 @@ class ActionRows(ChangeRows):
 
     def mark(self, position: int) -> tuple[str, dict[str, str]]:
         action = self._positions[position]
-        when, token, what = self._actions.lines[action]
+        when, token, _ = self._actions.lines[action]
+        text = self._actions._texts[action]
         facts = {"Time (UTC)": when, "Token": token}
         if not self._changes.revealed:  # no secrets in a case file
             facts |= changed_fields(self._actions, action)
-        return what, facts
+            if details := (*text.insights, *text.notes):
+                facts["Details"] = "\n".join(details)
+        return text.sentence, facts
 
     def to_html(self, positions: list[int]) -> str:
-        names = ["When (UTC)", "Token", "What"]
-        lines = self.frame.iloc[positions][names].to_numpy().tolist()
-        rows = [[escaped(shorten(text)) for text in line] for line in lines[:MAX_STATIC]]  # longer than a grid cell
-        return table(rows, names) + omitted_rows_note(len(lines), MAX_STATIC)
+        actions = [self._positions[position] for position in positions[:MAX_STATIC]]
+        return self._actions._brief_html(actions) + omitted_rows_note(len(positions), MAX_STATIC)
 
 
 class ObjectRows(ChangeRows):

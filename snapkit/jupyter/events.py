@@ -7,7 +7,6 @@ lack keyboard zoom.
 
 from __future__ import annotations
 
-import re
 from base64 import b64encode
 from collections.abc import Iterable, Sequence
 from functools import cached_property
@@ -226,7 +225,9 @@ class TimelineBrowser(Browser):
         self.grid.select(position)
         self._send_view()
         event = self._events.iloc[position]
-        facts = _facts(event, ("Kind", "Table", "Key", "Namespace", "Job", "Node", "Index"))
+        facts = _facts(event, ("Kind", "Table", "Key", "Namespace", "Job", "Node", "Index", "Description"))
+        if facts.get("Description") == event["Message"]:
+            del facts["Description"]
         shown = render("facts.html", pairs=[(name, shorten(text, MAX_LENGTH)) for name, text in facts.items()])
         first, last = (pd.Timestamp(end, unit="us") for end in self._times.span(position))
         when = time_element(first.floor("s"))
@@ -395,11 +396,11 @@ def _tokens(events: pd.DataFrame) -> pd.Series[Any]:
 
 
 def _names(events: pd.DataFrame) -> dict[Any, str]:
-    """Return the names of the tokens and nodes that the events are about, by ID. Only the messages have them."""
-    rows = events[events["Table"].isin(["acl_tokens", "nodes"])]
-    name = re.compile(r"(?:ACL token|Node) (.+) \([^()]*\)[ :]")  # as in `Node client0 (65e4f3e5): Node registered`
-    matches = zip(rows["Key"], map(name.match, rows["Message"]), strict=True)
-    return {key[0]: match[1] for key, match in matches if key and match}
+    """Return the names of the tokens and nodes that the events are about, by ID."""
+    if "Name" not in events:  # a stored timeline, or a selection of columns
+        return {}
+    rows = events[events["Name"].fillna("") != ""]
+    return {key[0]: name for key, name in zip(rows["Key"], rows["Name"], strict=True) if key}
 
 
 def _when(events: pd.DataFrame) -> pd.Series[Any]:

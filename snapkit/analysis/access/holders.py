@@ -208,7 +208,7 @@ class Holders:
         for rule in self._records("acl_binding_rules"):
             kind, name = field_of(rule, "BindType", str), field_of(rule, "BindName", str)
             policies: dict[str, list[str]] = {}
-            doubts, note = [], "anyone who logs in with it"
+            doubts, note = [], "anyone who logs in with this auth method"
             if "${" in name:  # for example the user's team
                 doubts = [f"the name of the {kind} depends on the login ({name})"]
             elif kind == "policy":
@@ -217,7 +217,7 @@ class Holders:
                 ids = (id for id, role in self.roles.items() if role.get("Name") == name)
                 policies = self._policies_of_role(next(ids, ""))
             if selector := field_of(rule, "Selector", str):
-                note += f" and matches {selector}"
+                note += f" and matches the selector {selector}"
             created = create_times.get(rule.get("ID"))
             yield Holder(
                 Subject("login", str(rule.get("ID", ""))),

@@ -89,12 +89,13 @@ def compare_acls(before: Acl, after: Acl) -> PermissionChange:
 def compare_policies(before: bytes | None, after: bytes | None) -> PermissionChange | None:
     """Compare two packed policies. A missing one allows nothing. Return None if the rules of one can't be parsed."""
     try:
-        return _compare_rules(_rules_of(before), _rules_of(after))
+        return _compare_rules(rules_of(before), rules_of(after))
     except SnapshotError:
         return None
 
 
-def _rules_of(policy: bytes | None) -> str:
+def rules_of(policy: bytes | None) -> str:
+    """Return the text of a packed policy's rules."""
     return "" if policy is None else text_field(pick(policy, {"Rules": None}).get(b"Rules"))
 
 

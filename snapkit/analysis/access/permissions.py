@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from snapkit.analysis.access.acl import Acl, split_name
 from snapkit.analysis.access.holders import DIRECT, Holder, Holders, field_of, is_role
 from snapkit.analysis.access.names import Names
+from snapkit.analysis.access.permission_changes import compare_acls
 from snapkit.analysis.access.rules import Rules, RulesError, parse_rules
 from snapkit.analysis.access.scopes import (
     MANAGEMENT,
@@ -22,7 +23,6 @@ from snapkit.analysis.access.scopes import (
     UNKNOWN,
     RequiredPermission,
     explain,
-    explain_acl,
     summarize_acl,
 )
 from snapkit.errors import RecordError
@@ -132,6 +132,10 @@ class Access:
         """Return the policies of a holder that have a rule, and grant at least one of some capabilities in it."""
         return [name for name in holder.policies if any(self.acl([name]).has(scope, rule, c) for c in capabilities)]
 
+    def existing_names(self, scope: str) -> Sequence[str]:
+        """Return the namespaces, node pools or host volumes of the snapshot. Other scopes have no names."""
+        return self._names.existing(scope)
+
     def missing_name(self, permission: Permission) -> str:
         """Return a note if the namespace, node pool or host volume of a permission does not exist, else ""."""
         scope = "namespace" if permission.scope == "variable" else permission.scope
@@ -224,7 +228,10 @@ def _granted_alternative(required: RequiredPermission, capabilities: set[str]) -
 
 
 def _describe(acl: Acl) -> tuple[str, str]:
-    return "; ".join(summarize_acl(acl)), "; ".join(explain_acl(acl))
+    everything = compare_acls(Acl(), acl)
+    phrases = [grant.describe(None) for grant in everything.gained]  # The rules were masked when they were read.
+    phrases += [f"not access {denial.objects(None)}" for denial in everything.denials]
+    return "; ".join(summarize_acl(acl)), "; ".join(phrases)
 
 
 def _through(sources: Sequence[str]) -> str:

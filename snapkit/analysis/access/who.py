@@ -10,11 +10,12 @@ permission.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Sequence
 from contextlib import ExitStack, suppress
 from datetime import datetime
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import pandas as pd
 
@@ -23,10 +24,21 @@ from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.parameters import normalize_arguments, require_text
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.access.acl import ANONYMOUS
+from snapkit.analysis.access.capability_words import activities, joined_phrases
 from snapkit.analysis.access.holders import Holder, Subject
 from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.access.possible_actors import PossibleActor, possible_actors, possible_actors_between, token_uses
-from snapkit.analysis.access.scopes import RequiredPermission, is_capability, listed, required_right, short
+from snapkit.analysis.access.scopes import (
+    MANAGEMENT,
+    SCOPES,
+    UNKNOWN,
+    RequiredPermission,
+    explain,
+    is_capability,
+    listed,
+    required_right,
+    short,
+)
 from snapkit.analysis.access.submitters import with_submitters
 from snapkit.archive import Source
 from snapkit.errors import NotInSnapshotError, SnapshotError
@@ -148,18 +160,14 @@ def rights_changes(
         SnapshotError: Several subjects have that name.
     """
     sides = Access(before, None), Access(after, None)
-    if subjects is None:
-        compared = dict.fromkeys(subject for side in sides for subject in side.holders.subjects())
-    else:
-        compared = dict.fromkeys(match for subject in subjects for match in _in_either(sides, *subject))
     columns = ("Change", "Scope", "Name", "Path", "Capability", "Policy")
-    changes: dict[Any, list[tuple[Any, ...]]] = {}  # subjects with the same policies and roles have the same ones
+    changes: dict[Any, Sequence[tuple[Any, ...]]] = {}  # subjects with the same policies and roles have the same ones
     rows = []
-    for subject in compared:
+    for subject in compared_subjects(sides, subjects):
         holders = [side.holders.find(subject) for side in sides]
-        policies = tuple(each and (each.management, tuple(each.policies), tuple(each.lost)) for each in holders)
+        policies = tuple(map(policies_of, holders))
         if policies not in changes:
-            changes[policies] = _differences(sides, *holders)
+            changes[policies] = right_differences(sides, *holders)
             if fold and changes[policies]:
                 frame = folded(typed_frame(columns, changes[policies]))
                 changes[policies] = list(frame.itertuples(index=False, name=None))
@@ -172,7 +180,30 @@ def rights_changes(
     )
 
 
-def _differences(sides: Sequence[Access], old: Holder | None, new: Holder | None) -> list[tuple[Any, ...]]:
+class RightChange(NamedTuple):
+    """A row of `rights_changes()`, without its subject."""
+
+    change: str
+    scope: str
+    name: str
+    path: str
+    capability: str
+    policies: str
+
+
+def compared_subjects(sides: Sequence[Access], subjects: Iterable[tuple[str, str]] | None) -> list[Subject]:
+    """Return the subjects with some kinds and IDs in two snapshots, by default all."""
+    if subjects is None:
+        return list(dict.fromkeys(subject for side in sides for subject in side.holders.subjects()))
+    return list(dict.fromkeys(match for subject in subjects for match in _in_either(sides, *subject)))
+
+
+def policies_of(holder: Holder | None) -> Hashable:
+    """Return what decides the permissions of a holder within its snapshot."""
+    return None if holder is None else (holder.management, tuple(holder.policies), tuple(holder.lost))
+
+
+def right_differences(sides: Sequence[Access], old: Holder | None, new: Holder | None) -> list[RightChange]:
     """Return each permission that a subject has in one of two snapshots only."""
     before, after = sides
     if old is not None and new is not None and before.permission_inputs(old) == after.permission_inputs(new):
@@ -180,12 +211,14 @@ def _differences(sides: Sequence[Access], old: Holder | None, new: Holder | None
     old_permissions = {} if old is None else before.permissions_by_key(old)
     new_permissions = {} if new is None else after.permissions_by_key(new)
     removed = [
-        ("removed", *key, ", ".join(policies))
+        RightChange("removed", *key, ", ".join(policies))
         for key, policies in old_permissions.items()
         if key not in new_permissions
     ]
     return removed + [
-        ("added", *key, ", ".join(policies)) for key, policies in new_permissions.items() if key not in old_permissions
+        RightChange("added", *key, ", ".join(policies))
+        for key, policies in new_permissions.items()
+        if key not in old_permissions
     ]
 
 
@@ -196,6 +229,24 @@ def _in_either(sides: Sequence[Access], kind: str, id: str = "") -> list[Subject
         with suppress(NotInSnapshotError):
             matches.append(side.holders.named(kind, id).subject)
     return matches or [sides[-1].holders.named(kind, id).subject]  # this raises the error again
+
+
+def with_words(frame: pd.DataFrame) -> pd.DataFrame:
+    """Return the result of `rights()` with the column May: the capabilities that `folded()` joins, in words."""
+    groups = list(frame.drop(columns="Capability").itertuples(index=False, name=None))
+    capabilities = defaultdict(set)
+    for group, capability in zip(groups, frame["Capability"], strict=True):
+        capabilities[group].add(capability)
+    words = {group: _in_words(group[0], granted) for group, granted in capabilities.items()}
+    return frame.assign(May=[words[group] for group in groups])
+
+
+def _in_words(scope: str, capabilities: set[str]) -> str:
+    if scope == MANAGEMENT:
+        return explain(MANAGEMENT, "all")
+    if scope not in SCOPES:  # a policy or a role with a problem
+        return UNKNOWN if UNKNOWN in capabilities else ""
+    return joined_phrases(activities(scope, capabilities, f"{scope.replace('_', ' ')}s"))
 
 
 def folded(frame: pd.DataFrame) -> pd.DataFrame:

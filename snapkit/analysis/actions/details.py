@@ -10,8 +10,9 @@ from dataclasses import replace
 
 from snapkit._internal.display.text import counted
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit._internal.schema.codec import Mask, as_list, pick, text_field, unpack
+from snapkit._internal.schema.codec import Mask, as_list, text_field, unpack
 from snapkit._internal.schema.credentials import mask_credentials
+from snapkit.analysis.access.acl_lines import attached_workload
 from snapkit.analysis.access.scopes import MANAGEMENT, explain, explain_acl
 from snapkit.analysis.actions.objects import Action, capabilities_of
 from snapkit.analysis.actions.variable_items import ItemChange, Resemblance, VariableItems, resemblance
@@ -133,20 +134,6 @@ def _describe_policy(action: Action) -> str:
             return f"{allows} (before: attached to {attached_workload(action.before) or 'no job'})"
         return "same rights as before"
     return f"{allows} (before: {capabilities_of(action.before, explain_acl) or 'nothing'})"
-
-
-def attached_workload(policy: bytes | None) -> str:
-    """Return the workloads that a policy is attached to, such as `job shop/web`; empty if there are none."""
-    job_acl = pick(policy, {"JobACL": None}).get(b"JobACL") if policy else None
-    if not isinstance(job_acl, dict):
-        return ""
-    namespace, job, group, task = (
-        text_field(job_acl.get(name)) for name in (b"Namespace", b"JobID", b"Group", b"Task")
-    )
-    if not job:
-        return f"all jobs in namespace {namespace}" if namespace else ""
-    parts = [f"job {namespace}/{job}", group and f"group {group}", task and f"task {task}"]
-    return ", ".join(filter(None, parts))
 
 
 def _describe_token(packed: bytes) -> str:

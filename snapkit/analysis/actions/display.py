@@ -9,12 +9,13 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from snapkit._internal.display.text import capitalized
+from snapkit._internal.display.details import on_lines, on_one_line
+from snapkit._internal.display.text import capitalized, key_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import NIL, is_list, is_map, pick, split_list, split_map, text_field
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.shortening import shorten_middle
-from snapkit.analysis.actions.acl_lines import COVERED_FIELDS, holder_lines, policy_lines, policy_notes
+from snapkit.analysis.access.acl_lines import COVERED_FIELDS, acl_lines, policy_notes
 from snapkit.analysis.actions.details import DESCRIBED, mask_of, rewrites_same_permissions
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.sentences import action_clause, object_name, range_of_versions
@@ -44,6 +45,7 @@ class ActionText:
     changes: tuple[str, ...] = ()  # one line for each changed field, permission or item
     notes: tuple[str, ...] = ()  # sentences with reasons, doubts and the author's message
     has_masked_values: bool = False  # whether revealing secrets would add values to the changes
+    insights: tuple[str, ...] = ()  # the changes that a list of the raw fields does not show, such as permissions
 
     @property
     def details(self) -> tuple[str, ...]:
@@ -51,7 +53,11 @@ class ActionText:
 
     def __str__(self) -> str:
         """Return the sentence, and below it the indented details."""
-        return "\n  ".join((self.sentence, *self.details))
+        return on_lines(self.sentence, self.details)
+
+    def one_line(self) -> str:
+        """Return the text for the column Description."""
+        return on_one_line(self.sentence, self.details)
 
 
 class ActionFormatter:
@@ -77,7 +83,7 @@ class ActionFormatter:
             note = "The content is the same as before, but may have been different in between."
             return replace(text, notes=(*text.notes, note))
         if action.table in COVERED_FIELDS:
-            text = self._with_permissions(text, action)
+            text = self._with_permissions(text, action, action.after)
         return self._with_fields(text, action, first)
 
     def _notes(self, action: Action) -> Iterator[str]:
@@ -109,15 +115,12 @@ class ActionFormatter:
         lines = change_lines(fields, self._mask, name_tasks=name_tasks)
         return replace(text, changes=(*text.changes, *inputs, *lines), has_masked_values=is_masked)
 
-    def _with_permissions(self, text: ActionText, action: Action) -> ActionText:
-        if action.table == "acl_policies":
-            lines = policy_lines(action, self._mask)
-            notes = [mask_credentials(note, self._mask) for note in policy_notes(action)]
-        else:
-            lines = holder_lines(action, object_name(action, self._tokens), self._role_names)
-            notes = []
-        changes = tuple(mask_credentials(line, self._mask) for line in lines)
-        return replace(text, changes=changes, notes=(*notes, *text.notes))
+    def _with_permissions(self, text: ActionText, action: Action, after: bytes) -> ActionText:
+        name = object_name(action, self._tokens)
+        lines = tuple(acl_lines(action.table, action.before, after, name, self._role_names, self._mask))
+        notes = policy_notes(key_text(action.key), action.before, after) if action.table == "acl_policies" else ()
+        masked_notes = [mask_credentials(note, self._mask) for note in notes]
+        return replace(text, changes=lines, notes=(*masked_notes, *text.notes), insights=lines)
 
     @cached_property
     def _role_names(self) -> Mapping[str, str]:
@@ -153,21 +156,31 @@ class ActionFormatter:
         if items is None:
             reason = "a KMS wraps the root key" if self._items.needs_kms(action) else "the root key is missing"
             return replace(text, notes=(*text.notes, f"The items of the variable are unknown, because {reason}."))
-        lines = tuple(self._item_line(action, item) for item in items)
-        return replace(text, changes=lines, has_masked_values=bool(lines) and self._mask is not None)
+        lines, insights = [], []
+        for item in items:
+            label = f'item "{mask_credentials(item.name, self._mask)}"'
+            remark = self._remark(action, item)
+            lines.append(_item_line(label, item, remark, is_revealed=self._mask is None))
+            if remark:
+                insights.append(_item_line(label, item, remark, is_revealed=False))
+        is_masked = bool(lines) and self._mask is not None
+        return replace(text, changes=tuple(lines), has_masked_values=is_masked, insights=tuple(insights))
 
-    def _item_line(self, action: Action, item: ItemChange) -> str:
-        label = f'item "{mask_credentials(item.name, self._mask)}"'
-        is_revealed = self._mask is None
-        if item.before is None:
-            return f"{label} added: {item.after}" if is_revealed else f"{label} added"
-        if item.after is None:
-            return f"{label} removed (was {item.before})" if is_revealed else f"{label} removed"
-        if is_revealed:
-            return f"{label}: {item.before} → {item.after}"
+    def _remark(self, action: Action, item: ItemChange) -> str:
+        """Return what is unusual about the new value of an item, to follow the word `changed`."""
+        if item.before is None or item.after is None:
+            return ""
         if source := self._items.earlier_source(action, item):
-            return f"{label} changed back to its value in {source}"
-        return f"{label} changed{_EXTENTS[resemblance(item.before, item.after)]}"
+            return f" back to its value in {source}"
+        return _EXTENTS[resemblance(item.before, item.after)]
+
+
+def _item_line(label: str, item: ItemChange, remark: str, *, is_revealed: bool) -> str:
+    if item.before is None:
+        return f"{label} added: {item.after}" if is_revealed else f"{label} added"
+    if item.after is None:
+        return f"{label} removed (was {item.before})" if is_revealed else f"{label} removed"
+    return f"{label}: {item.before} → {item.after}" if is_revealed else f"{label} changed{remark}"
 
 
 def _has_later_content(action: Action) -> bool:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING
 
+from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.frames import TIME, typed_frame
+from snapkit._internal.display.text import told_apart
 from snapkit._internal.parameters import normalize_arguments
 from snapkit.analysis.actions.details import Describer
+from snapkit.analysis.actions.display import ActionFormatter, ActionText
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.selection import ALL, Selection
@@ -38,7 +41,8 @@ def actions(*snapshots: Snapshots, log: LogSource | None = None, reveal: bool = 
         subject), Accessor (str), Index (UInt64; without a log, that of a deletion or of a changed node is the highest
         possible one), Rights (boolean; whether it changed permissions), Consequences (Int64; how many evaluations and
         allocations followed from it), Author (str; the token's name, `task of shop/deployer`, `node c1`, `Nomad` or
-        `unknown`). In order of time.
+        `unknown`), Description (str; a whole sentence and all details, for people: its wording may change). In order
+        of time.
 
         `itertuples()` calls the row's number `Index` too, and renames this column. Use `itertuples(index=False)`.
 
@@ -48,11 +52,20 @@ def actions(*snapshots: Snapshots, log: LogSource | None = None, reveal: bool = 
     with ExitStack() as stack:
         opened = enter_series(stack, snapshots)
         log = enter_log(stack, log, opened)
-        return frame_of(find_actions(opened, log, reveal=reveal), names_of_tokens(opened, log), ActionTimes(opened))
+        found, tokens = find_actions(opened, log, reveal=reveal), names_of_tokens(opened, log)
+        formatter = ActionFormatter(opened or all_snapshots(opened, log), told_apart(tokens), reveal)
+        return with_descriptions(frame_of(found, tokens, ActionTimes(opened)), map(formatter.format, found))
+
+
+def with_descriptions(frame: pd.DataFrame, texts: Iterable[ActionText]) -> pd.DataFrame:
+    """Return a frame of actions with the last column Description, which its display shows in place of Summary."""
+    described = frame.assign(Description=[text.one_line() for text in texts])
+    described["Description"] = described["Description"].astype(frame["Summary"].dtype)
+    return with_layout(described, ("Time", "Author", "Description"))
 
 
 def frame_of(actions: Sequence[Action], tokens: Mapping[str, str], times: ActionTimes) -> pd.DataFrame:
-    """Return actions as `actions()` does."""
+    """Return actions as `actions()` does, without Description."""
     columns = {
         "Time": TIME, "TimeEarliest": TIME, "TimeLatest": TIME, "Token": "str", "Action": "str", "Table": "str",
         "Key": "object", "Summary": "str", "Accessor": "str", "Index": "UInt64", "Rights": "boolean",

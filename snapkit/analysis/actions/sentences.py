@@ -9,6 +9,7 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pick
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.summaries import is_by_nomad, name_of
+from snapkit.analysis.records.field_labels import kind_of
 from snapkit.analysis.records.packed import index_of
 
 #: The clauses that are not `OBJECT was VERB`.
@@ -59,7 +60,7 @@ def object_name(action: Action, tokens: Mapping[str, str]) -> str:
     """Return the kind and the name of an action's object: `job shop/web`, `token "ci"`."""
     if action.table == "acl_tokens" and action.key:
         return _token(key_text(action.key), tokens)
-    return name_of(action, tokens)
+    return name_of(action, tokens, kind_of(action.table))
 
 
 def author_phrase(action: Action, tokens: Mapping[str, str]) -> str:

@@ -1,4 +1,4 @@
-"""Describes an action in one sentence, and names its object and its author."""
+"""Builds the frozen text of an action for programs and rules: its `Summary`, `Name` and `Author`."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ def summary(action: Action, tokens: Mapping[str, str]) -> str:
     return sentence
 
 
-def name_of(action: Action, tokens: Mapping[str, str]) -> str:
-    """Return the display name of the object of an action: `policy anonymous`, `job shop/web`."""
+def name_of(action: Action, tokens: Mapping[str, str], kind: str = "") -> str:
+    """Return the name of an action's object: `policy anonymous`, `job shop/web`. `kind` replaces the noun."""
     key = key_text(action.key)
     if not action.key:
         if action.table == "scheduler_config":
@@ -56,7 +56,7 @@ def name_of(action: Action, tokens: Mapping[str, str]) -> str:
         return f"token {tokens.get(key) or key[:8]}"
     record = action.after or action.before or NIL
     name = pick(record, {"Name": None}).get(b"Name") if is_map(record[0]) else None
-    return str(Excerpt(f"{noun(action.table)} {{}}", text_field(name) or key, public=True))
+    return str(Excerpt(f"{kind or noun(action.table)} {{}}", text_field(name) or key, public=True))
 
 
 def describe_actions(

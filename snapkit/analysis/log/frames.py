@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.parameters import as_text, is_number_of
 from snapkit._internal.schema.types import TYPES
@@ -15,19 +16,24 @@ if TYPE_CHECKING:
     import pandas as pd
 
 
-def frame_of(writes: Iterator[LogWrite]) -> pd.DataFrame:
+def frame_of(writes: Iterator[LogWrite], describe: Callable[[LogWrite], str]) -> pd.DataFrame:
     columns = {
         "Index": "UInt64", "Time": TIME, "Token": "str", "Accessor": "str", "Action": "str", "Table": "str",
         "Key": "object", "Summary": "str", "By": "str", "Type": "str", "Recovered": "boolean", "Author": "str",
     }  # fmt: skip
     rows = []
-    for entry, author, type_, write, _, summary in writes:
+    descriptions = []
+    for row in writes:
+        entry, author, write = row.entry, row.author, row.write
+        descriptions.append(describe(row))
         token = author if author.kind == "token" else UNKNOWN
         rows.append(
-            (entry.index, entry.time, token.name, token.id, str(write.action), write.table, write.key, summary,
-             author.kind, type_, entry.recovered, name_of_author(author))
+            (entry.index, entry.time, token.name, token.id, str(write.action), write.table, write.key, row.summary,
+             author.kind, row.type, entry.recovered, name_of_author(author))
         )  # fmt: skip
-    return typed_frame(columns, rows, main=("Time", "Author", "Summary")).set_index("Index")
+    frame = typed_frame(columns, rows).assign(Description=descriptions)  # It follows KeyText.
+    frame["Description"] = frame["Description"].astype(frame["Summary"].dtype)
+    return with_layout(frame, ("Time", "Author", "Description")).set_index("Index")
 
 
 def select(

@@ -19,6 +19,7 @@ class LogWrite(NamedTuple):
     write: ObjectWrite  # the object and the action
     before: bytes | None = None  # the previous version of the object, packed; None if unknown or if there was none
     summary: str = ""  # a sentence without its subject, such as `registered shop/web, version 4`
+    is_by_user: bool = False
 
     def __repr__(self) -> str:
         return plain_line(f"<LogWrite {self.entry.index}: {self.summary or self.type}>")

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, overload
 
+from snapkit._internal.display.details import on_one_line
 from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
@@ -25,7 +26,7 @@ from snapkit.analysis.log.authors import SERVER, UNKNOWN, Authors, is_user_write
 from snapkit.analysis.log.frames import frame_of, is_token
 from snapkit.analysis.log.log_write import LogWrite
 from snapkit.analysis.log.outcomes import OutcomeEvidence
-from snapkit.analysis.log.summaries import describe_write
+from snapkit.analysis.log.summaries import describe_write, write_text
 from snapkit.analysis.log.versions import DELETIONS, ObjectVersions, ObjectWrite, objects_of, request_json
 from snapkit.analysis.records.names import names_in
 from snapkit.analysis.records.one_cluster import require_one_cluster
@@ -225,11 +226,11 @@ class Log:
             - Action (str): a verb, such as `registered`; `tried to write` if the write had no effect.
             - Table (str), Key (object; a tuple): the object.
             - Summary (str): a sentence without its subject.
+            - Description (str; the last column): the same with all details, for people. Its wording may change.
             - Recovered (boolean): whether the entry was deleted from the log.
             - Author (str): the token's name, `task of shop/deployer`, `node c1` or `unknown`.
         """
-        frame = frame_of(self.rows(people=True)).drop(columns=["By", "Type"])
-        return with_layout(frame, ("Time", "Author", "Summary"))
+        return self._frame(people=True)
 
     @cached_property
     def entries(self) -> pd.DataFrame:
@@ -239,7 +240,14 @@ class Log:
             The columns of `writes`, and By (str; `token`, `task`, `node`, `server` or `unknown`) and Type (str; Nomad's
             name of the request).
         """
-        return frame_of(self.rows(people=False))
+        return self._frame(people=False)
+
+    def _frame(self, *, people: bool, lay_out: Callable[[str, Sequence[str]], str] = on_one_line) -> pd.DataFrame:
+        """Return `writes` or `entries`. `lay_out` makes the Description of a sentence and its details."""
+        frame = frame_of(self.rows(people), lambda row: lay_out(*write_text(row, self._authors, self._mask)))
+        if people:
+            return with_layout(frame.drop(columns=["By", "Type"]), ("Time", "Author", "Description"))
+        return frame
 
     def _of_object(self, table: str, key: tuple[Any, ...]) -> list[LogWrite]:
         """Return the writes of one object, given by its key, name or ID prefix."""
@@ -408,7 +416,7 @@ class Log:
                 summary = describe_write(write, compared, self._authors, self._mask)
                 if entry.index in self._authors.scaled_versions:
                     summary += " (part of the scaling that follows)"
-                yield LogWrite(entry, author, command_type(request), write, before, summary)
+                yield LogWrite(entry, author, command_type(request), write, before, summary, by_user)
 
     def to_frame(self) -> pd.DataFrame:
         """Return `writes`."""

@@ -1,16 +1,24 @@
-"""Describes a write in the Raft log in one sentence."""
+"""Describes a write in the Raft log in one sentence.
+
+Audit logs store the text of `describe_write()`, so it is frozen. `write_text()` builds what people read.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Phrase, Verb, with_object
 from snapkit._internal.schema.codec import EMPTY_MAP, Mask, pick, text_field
 from snapkit._internal.schema.credentials import mask_credentials
+from snapkit.analysis.access.acl_lines import COVERED_FIELDS, acl_lines, policy_notes
 from snapkit.analysis.log.authors import Authors
-from snapkit.analysis.log.versions import ObjectWrite
-from snapkit.analysis.records.changed_fields import describe_changes, noun
+from snapkit.analysis.log.log_write import LogWrite
+from snapkit.analysis.log.versions import ObjectWrite, requested_scaling
+from snapkit.analysis.records.changed_fields import changes_of, describe_changes, noun
+from snapkit.analysis.records.field_labels import change_lines, kind_of
+from snapkit.errors import SnapshotError
 from snapkit.snapshot.ids import UUID
 
 MAX_MESSAGE_LENGTH = 61  # characters of the message of a scaling event
@@ -41,8 +49,59 @@ def describe_write(write: ObjectWrite, before: bytes | None, authors: Authors, m
     return sentence
 
 
+def write_text(row: LogWrite, authors: Authors, mask: Mask) -> tuple[str, list[str]]:
+    """Return what the author did, such as `registered version 4 of job shop/web`, and the lines with its details."""
+    write = row.write
+    if not row.is_by_user or not write.table:
+        return row.summary, []
+    name = _display_name(row, authors)
+    sentence = mask_credentials(with_object(_ATTEMPTS.get(write.attempt, write.action), name), mask)
+    details = [] if write.verdict.outcome == "rejected" else _changes(row, name, authors, mask)
+    if write.message is not None:
+        is_tag = row.type == "JobVersionTagRequestType"
+        details.append(replace(write.message, words='Tag: "{}"' if is_tag else 'Message: "{}"').shown(mask))
+    if write.verdict.outcome != "accepted":
+        details.append(f"Result: {write.verdict.reason}")
+    if row.entry.index in authors.scaled_versions:
+        details.append("This version is part of the scaling that follows.")
+    return sentence, details
+
+
+def _display_name(row: LogWrite, authors: Authors) -> str:
+    write = row.write
+    name = _bare_name(write, row.before, authors)
+    if write.table == "acl_tokens":
+        return f'token "{name}"'
+    name = f"{kind_of(write.table)} {name}".strip()
+    if row.type == "ScalingEventRegisterRequestType":
+        group, count = requested_scaling(write.request)
+        return f"group {group} of {name}" if count is None else f"group {group} of {name} to {count}"
+    return name if write.version is None else f"version {write.version} of {name}"
+
+
+def _changes(row: LogWrite, name: str, authors: Authors, mask: Mask) -> list[str]:
+    table, before, after = row.write.table, row.before, row.write.record
+    if after is None:
+        return []
+    covered = COVERED_FIELDS.get(table, ())
+    try:
+        lines = acl_lines(table, before, after, name, authors.names.get("acl_roles", {}), mask) if covered else []
+        fields = () if before is None else changes_of(table, before, after)
+        lines += change_lines((field for field in fields if not field.path.startswith(covered)), mask)
+        if table == "acl_policies":
+            lines += [mask_credentials(note, mask) for note in policy_notes(key_text(row.write.key), before, after)]
+    except SnapshotError:
+        return ["The changes can't be read, because the request is damaged."]
+    return lines
+
+
 def _name(write: ObjectWrite, before: bytes | None, authors: Authors) -> str:
     """Return the display name of an object: `node client1`, or `node 1b2c3d4e` if its name is unknown."""
+    name = _bare_name(write, before, authors)
+    return name if write.table == "jobs" else f"{noun(write.table)} {name}".strip()
+
+
+def _bare_name(write: ObjectWrite, before: bytes | None, authors: Authors) -> str:
     key = key_text(write.key)
     if write.table == "jobs":
         return key
@@ -50,6 +109,4 @@ def _name(write: ObjectWrite, before: bytes | None, authors: Authors) -> str:
     if write.key and UUID.fullmatch(str(write.key[-1])):
         fields = pick(write.record or before or EMPTY_MAP, {"Name": None})
         name = text_field(fields.get(b"Name")) or authors.names.get(write.table, {}).get(key) or key
-    if UUID.fullmatch(name):
-        name = name[:8]
-    return f"{noun(write.table)} {name}".strip()
+    return name[:8] if UUID.fullmatch(name) else name

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from snapkit._internal.schema.codec import EMPTY_MAP, NIL, Mask, go_duration, is_map, unpack
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.records.changed_fields import around_first_difference
+from snapkit.analysis.records.changed_fields import noun as noun_of
 from snapkit.analysis.records.field_diff import FieldChange, differences
 
 #: The lists and maps whose items have names -> the noun for an item.
@@ -53,6 +54,11 @@ class _Field(NamedTuple):
     label: str
     group: str = ""
     task: str = ""
+
+
+def kind_of(table: str) -> str:
+    """Return the noun for an object of a table, without Nomad's abbreviations."""
+    return {"allocs": "allocation", "evals": "evaluation"}.get(table) or noun_of(table)
 
 
 def field_label(path: str, *, name_tasks: bool = False) -> str:

@@ -7,7 +7,7 @@ as for a write that only the Raft log has, the action gets an event of its own.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from msgspec.structs import replace
@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pick, text_field
 from snapkit._internal.schema.types import BY_TABLE
-from snapkit.analysis.actions import Describer, summary
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.timeline.events import Event
 from snapkit.snapshot.ids import job_of_run
@@ -40,7 +39,7 @@ _VERSIONS = ("job.submitted", "job.version", "job.stopped")
 
 
 def with_actions(events: Sequence[Event], actions: Sequence[Action]) -> list[Event]:
-    """Return the events, with one for each action. Pass those that are shown to `described()`."""
+    """Return the events, with one for each action."""
     merged = list(events)
     tables = {action.table for action in actions}
     unclaimed: dict[tuple[Any, ...], list[int]] = defaultdict(list)  # the positions of the events of each object
@@ -62,17 +61,6 @@ def with_actions(events: Sequence[Event], actions: Sequence[Action]) -> list[Eve
         else:
             merged.append(event)
     return merged
-
-
-def described(event: Event, describer: Describer, tokens: Mapping[str, str]) -> Event:
-    """Return an event with the text of its action. `tokens` has the name of each token by its AccessorID."""
-    if event.action is None:
-        return event
-    action = describer.describe(event.action)
-    if event.subject:
-        return replace(event, action=action)
-    verb, _, rest = summary(action, tokens).partition(" ")
-    return replace(event, action=action, subject=verb.capitalize(), predicate=rest)
 
 
 def _object_of(event: Event) -> tuple[str, tuple[Any, ...]]:
@@ -99,7 +87,7 @@ def _shows(event: Event, action: Action) -> bool:
 
 
 def _own_event(action: Action) -> Event:
-    """Return the event of an action that no record shows. It has no text yet."""
+    """Return the event of an action that no record shows. Its only text is that of the action."""
     kind = _KINDS.get(action.action, "{}.changed")
     if action.table == "jobs" and action.action == Verb.REGISTERED:
         kind = "job.submitted" if action.version == 0 else "job.version"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
@@ -15,12 +15,14 @@ from snapkit._internal.display.frames import own_frame
 from snapkit._internal.display.text import told_apart
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.progress import with_progress
-from snapkit.analysis.actions import Action, Describer, author_of, names_of_tokens, summary
+from snapkit._internal.schema.codec import pick, text_field
+from snapkit._internal.schema.credentials import mask_credentials
+from snapkit.analysis.actions import Action, ActionFormatter, ActionText, Describer, author_of, names_of_tokens, summary
 from snapkit.analysis.actions.clock import NAT, Clock, times
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
-from snapkit.analysis.timeline.action_events import described, with_actions
+from snapkit.analysis.timeline.action_events import with_actions
 from snapkit.analysis.timeline.events import Event, events_of
 from snapkit.archive import Progress
 from snapkit.errors import SnapshotError
@@ -73,6 +75,8 @@ def timeline(
           events, like the next two columns.
         - Author (str): the name of the token, `task of shop/deployer`, `node c1`, `Nomad` or `unknown`.
         - Object (str): the object of the action as `history()` takes it, such as `jobs/shop/web`.
+        - Description (str): for an action, a whole sentence and all details, as in `actions()`.
+        - Name (str): the name of the token or the node that the event is about.
 
     Raises:
         SnapshotError: There is no source, one can't be opened or read, or they are from different clusters.
@@ -93,27 +97,61 @@ def dated_events(
     only_actions: bool = False,
     clock: Clock | None = None,
     progress: Progress | None = None,
+    lay_out: Callable[[ActionText], str] = ActionText.one_line,
 ) -> pd.DataFrame:
     """Return the timeline of open snapshots.
 
     With `max_messages`, only that many rows at the end have a Message and a Summary. With `only_actions`, it has only
     the rows of `actions()`, in their order, which is much faster. These have the table and the key of their object.
+    `lay_out` returns the Description of an action.
     """
     ordered = sorted(snapshots, key=lambda each: (each.meta.index or 0, getattr(each.meta.created, "value", 0)))
     require_one_cluster(ordered, log)
     events = [] if only_actions else events_of(ordered, progress)
     events = with_actions(events, ledger(ordered, log, routine=not only_actions))
-    describer = Describer(ordered or all_snapshots(ordered, log), reveal=False)
-    tokens = names_of_tokens(ordered, log)
-    return _date(events, clock or Clock.of(*ordered), max_messages, describer, tokens, in_order=only_actions)
+    texts = _Texts(ordered, log, lay_out)
+    return _date(events, clock or Clock.of(*ordered), max_messages, texts, in_order=only_actions)
+
+
+class _Texts:
+    """Builds the text columns of events."""
+
+    def __init__(self, snapshots: Sequence[Snapshot], log: Log | None, lay_out: Callable[[ActionText], str]) -> None:
+        states = snapshots or all_snapshots(snapshots, log)
+        tokens = names_of_tokens(snapshots, log)
+        self.authors = told_apart(tokens)
+        self._names = {"acl_tokens": tokens, "nodes": _names_of_nodes(snapshots)}
+        self._describer = Describer(states, reveal=False)
+        self._formatter = ActionFormatter(states, self.authors)
+        self._lay_out = lay_out
+
+    def of(self, event: Event) -> tuple[str, str | None, str | None]:
+        """Return the Message, the Summary and the Description of an event."""
+        if event.action is None:
+            return event.message, None, None
+        description = self._lay_out(self._formatter.format(event.action))
+        message = event.message if event.subject else description
+        return message, summary(self._describer.describe(event.action), self.authors), description
+
+    def name(self, event: Event) -> str | None:
+        names = self._names.get(event.table)
+        return names.get(event.key[0]) if names and event.key else None
+
+
+def _names_of_nodes(snapshots: Sequence[Snapshot]) -> dict[str, str]:
+    names = {}
+    for snapshot in reversed(snapshots):
+        for (id_,), record in snapshot.records("nodes").items():
+            if id_ not in names:
+                names[id_] = mask_credentials(text_field(pick(record, {"Name": None}).get(b"Name")), snapshot.mask)
+    return names
 
 
 def _date(
     events: Sequence[Event],
     clock: Clock,
     max_messages: int | None,
-    describer: Describer,
-    tokens: Mapping[str, str],
+    texts: _Texts,
     *,
     in_order: bool = False,
 ) -> pd.DataFrame:
@@ -134,15 +172,12 @@ def _date(
     order = np.lexsort((until, np.where(exact, timestamps, last_known)))
     if in_order:
         order = np.arange(len(events))
-    authors = told_apart(tokens)
     actions = [event.action for event in events]
     messages: list[str | None] = [None] * len(events)
     summaries: list[str | None] = [None] * len(events)
+    descriptions: list[str | None] = [None] * len(events)
     for position in order[::-1][:max_messages].tolist():
-        shown = described(events[position], describer, tokens)
-        messages[position] = shown.message
-        if shown.action is not None:
-            summaries[position] = summary(shown.action, authors)
+        messages[position], summaries[position], descriptions[position] = texts.of(events[position])
     frame = pd.DataFrame(
         {
             "Time": times(timestamps),
@@ -162,8 +197,10 @@ def _date(
     frame = own_frame(frame).assign(  # These columns follow KeyText, which `own_frame()` appends.
         Action=pd.array([action and action.action.value for action in actions], dtype=STR),
         Summary=pd.array(summaries, dtype=STR),
-        Author=pd.array([action and author_of(action, authors) for action in actions], dtype=STR),
+        Author=pd.array([action and author_of(action, texts.authors) for action in actions], dtype=STR),
         Object=pd.array([action and _object_path(action) for action in actions], dtype=STR),
+        Description=pd.array(descriptions, dtype=STR),
+        Name=pd.array([texts.name(event) for event in events], dtype=STR),
     )
     frame = frame.iloc[order].reset_index(drop=True)
     return with_layout(frame, ("Time", "Message"), ("Kind", "Job", "Node", "Author"))

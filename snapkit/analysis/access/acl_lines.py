@@ -1,4 +1,7 @@
-"""Displays what an action changed in a policy, a token or a role."""
+"""Displays what a write changed in a policy, a token or a role.
+
+`before` and `after` are packed records. Without `before`, the lines say what the record has.
+"""
 
 from __future__ import annotations
 
@@ -6,10 +9,9 @@ from collections.abc import Iterator, Mapping
 
 from snapkit._internal.display.text import joined
 from snapkit._internal.schema.codec import EMPTY_MAP, Mask, as_list, maps, pick, text_field
+from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.acl import ANONYMOUS
-from snapkit.analysis.access.permission_changes import compare_policies
-from snapkit.analysis.actions.details import attached_workload
-from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.access.permission_changes import compare_policies, rules_of
 
 #: The fields that these lines cover, by table.
 COVERED_FIELDS = {
@@ -20,44 +22,69 @@ COVERED_FIELDS = {
 _LINKS = dict.fromkeys(COVERED_FIELDS["acl_tokens"])
 
 
-def policy_lines(action: Action, mask: Mask) -> Iterator[str]:
+def acl_lines(
+    table: str, before: bytes | None, after: bytes, name: str, roles: Mapping[str, str], mask: Mask
+) -> list[str]:
+    """Return the changes in `COVERED_FIELDS`. `name` is that of the object, and `roles` has the roles' names by ID."""
+    if table == "acl_policies":
+        lines = _policy_lines(before, after, mask)
+    else:
+        lines = _holder_lines(table, before, after, name, roles)
+    return [mask_credentials(line, mask) for line in lines]
+
+
+def attached_workload(policy: bytes | None) -> str:
+    """Return the workloads that a policy is attached to, such as `job shop/web`; empty if there are none."""
+    job_acl = pick(policy, {"JobACL": None}).get(b"JobACL") if policy else None
+    if not isinstance(job_acl, dict):
+        return ""
+    namespace, job, group, task = (
+        text_field(job_acl.get(name)) for name in (b"Namespace", b"JobID", b"Group", b"Task")
+    )
+    if not job:
+        return f"all jobs in namespace {namespace}" if namespace else ""
+    parts = [f"job {namespace}/{job}", group and f"group {group}", task and f"task {task}"]
+    return ", ".join(filter(None, parts))
+
+
+def _policy_lines(before: bytes | None, after: bytes, mask: Mask) -> Iterator[str]:
     """Yield what a written policy now allows and no longer allows, and how its workloads changed."""
-    change = None if action.before is None else compare_policies(action.before, action.after)
+    change = None if before is None else compare_policies(before, after)
     if change is None:
-        yield from _all_permissions(action, mask)
+        yield from _all_permissions(before, after, mask)
     elif change:
         yield from change.lines(mask)
-    elif any(field.path == "Rules" for field in action.changes):
+    elif rules_of(before) != rules_of(after):
         yield "The rules were edited, but the policy by itself allows the same as before."
-    was, now = attached_workload(action.before), attached_workload(action.after)
-    if action.before is None or was == now:
+    was, now = attached_workload(before), attached_workload(after)
+    if before is None or was == now:
         return
     if was:
         yield f"The policy is no longer attached to {was}."
     if now:
         yield f"The policy is now attached to {now}."
     if now and change is not None:  # All of it is new to this workload.
-        yield from _allowed(action.after, mask)
+        yield from _allowed(after, mask)
 
 
-def policy_notes(action: Action) -> Iterator[str]:
+def policy_notes(name: str, before: bytes | None, after: bytes) -> Iterator[str]:
     """Yield whom a policy applies to, apart from the tokens that have it."""
-    if action.key == (ANONYMOUS,):
+    if name == ANONYMOUS:
         yield "The policy applies to every request without a token."
-    workload = attached_workload(action.after)
-    if workload and (action.before is None or attached_workload(action.before) == workload):
+    workload = attached_workload(after)
+    if workload and (before is None or attached_workload(before) == workload):
         yield f"The policy applies to {workload}, and to any token that has the policy."
 
 
-def _all_permissions(action: Action, mask: Mask) -> Iterator[str]:
+def _all_permissions(before: bytes | None, after: bytes, mask: Mask) -> Iterator[str]:
     """Yield what a policy allows, if it can't be compared with an earlier version."""
-    permissions = compare_policies(None, action.after)
+    permissions = compare_policies(None, after)
     if permissions is None:
         yield "The rules can't be parsed, so the permissions are unknown."
         return
-    if action.before is not None:
+    if before is not None:
         yield "The earlier rules can't be parsed."
-    yield from _allowed(action.after, mask)
+    yield from _allowed(after, mask)
 
 
 def _allowed(policy: bytes | None, mask: Mask) -> list[str]:
@@ -68,15 +95,15 @@ def _allowed(policy: bytes | None, mask: Mask) -> list[str]:
     return lines + [f"Explicitly denied: {denial.objects(mask)}" for denial in permissions.denials]
 
 
-def holder_lines(action: Action, name: str, roles: Mapping[str, str]) -> Iterator[str]:
-    """Yield the policies and roles that a token or a role gained and lost. `roles` has their names by ID."""
-    was_management, old = _links(action.before, roles)
-    is_management, new = _links(action.after, roles)
-    if action.before is None:
+def _holder_lines(table: str, before: bytes | None, after: bytes, name: str, roles: Mapping[str, str]) -> Iterator[str]:
+    """Yield the policies and roles that a token or a role gained and lost."""
+    was_management, old = _links(before, roles)
+    is_management, new = _links(after, roles)
+    if before is None:
         if is_management:
             yield "This is a management token, which may do everything."
         else:
-            noun = "token" if action.table == "acl_tokens" else "role"
+            noun = "token" if table == "acl_tokens" else "role"
             links = [f"{kind} {link}" for (kind, _), link in new.items()]
             yield f"The {noun} has {joined(links) or 'no policy'}."
         return

@@ -1,0 +1,120 @@
+"""Says how the permissions of tokens, roles, policies and workloads differ between two snapshots."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from snapkit._internal.display.text import joined
+from snapkit.analysis.access.acl import ANONYMOUS, Acl
+from snapkit.analysis.access.holders import Holder
+from snapkit.analysis.access.permission_changes import PermissionChange, compare_acls
+from snapkit.analysis.access.permissions import Access
+from snapkit.analysis.access.who import RightChange, compared_subjects, policies_of, right_differences
+from snapkit.snapshot import Snapshot
+
+
+class HolderChange(NamedTuple):
+    """How the permissions of one subject changed."""
+
+    sentence: str
+    details: Sequence[str]
+    has_rows: bool  # whether `rights_changes()` lists it, which compares only existing names and the paths of rules
+
+
+def holder_changes(
+    before: Snapshot, after: Snapshot, subjects: Iterable[tuple[str, str]] | None, tokens: Mapping[str, str]
+) -> list[HolderChange]:
+    """Describe the changes of some subjects, as `rights_changes()` takes them. `tokens` has names by AccessorID."""
+    sides = Access(before, None), Access(after, None)
+    known: dict[Any, tuple[list[str], bool]] = {}  # subjects with the same policies and roles have the same changes
+    changes = []
+    for subject in compared_subjects(sides, subjects):
+        old, new = (side.holders.find(subject) for side in sides)
+        policies = policies_of(old), policies_of(new)
+        if policies not in known:
+            rows = right_differences(sides, old, new)
+            known[policies] = list(_details(sides, old, new, rows)), bool(rows)
+        details, has_rows = known[policies]
+        holder = new or old
+        if holder is None or not (details or has_rows):
+            continue
+        if subject.kind != "policy":
+            details = [*details, *_causes(sides, old, new)]
+        changes.append(HolderChange(_sentence(holder, old is None, new is None, tokens), details, has_rows))
+    return changes
+
+
+def _sentence(holder: Holder, is_new: bool, is_gone: bool, tokens: Mapping[str, str]) -> str:
+    kind, id_ = holder.subject
+    if kind == ANONYMOUS:
+        return "The permissions of requests without a token changed."
+    name = holder.name or id_
+    if kind == "token":
+        name = f'"{tokens[id_]}"' if id_ in tokens else id_[:8]
+    if kind in ("token", "role", "policy") and (is_new or is_gone):
+        return f"{kind.capitalize()} {name} was {'created' if is_new else 'deleted'}."
+    return f"The permissions of {kind} {name} changed."
+
+
+def _details(
+    sides: Sequence[Access], old: Holder | None, new: Holder | None, rows: Sequence[RightChange]
+) -> Iterator[str]:
+    before, after = sides
+    mask = after.snapshot.mask
+    was_management, is_management = (holder is not None and holder.management for holder in (old, new))
+    was = Acl() if old is None else before.acl(old.policies)
+    now = Acl() if new is None else after.acl(new.policies)
+    if is_management:
+        if not was_management:
+            yield "Now allowed: everything (management access)"
+        return
+    if was_management:
+        yield "No longer allowed: management access"
+        yield from (grant.line("Still allowed", mask) for grant in compare_acls(Acl(), now).gained)
+        return
+    unknown = [row for row in rows if row.scope in ("policy", "role")]
+    for row in unknown:
+        snapshot = after.snapshot if row.change == "added" else before.snapshot
+        yield f"The permissions are unknown in {snapshot.meta.source}, where {row.scope} {row.name} can't be read."
+    if unknown:
+        return
+    change = compare_acls(was, now)
+    yield from change.lines(mask)
+    covered = list(_covered_names(sides, rows, change))
+    yield from covered
+    if rows and not change and not covered:
+        yield "The rules differ, but allow the same actions."
+
+
+def _covered_names(sides: Sequence[Access], rows: Sequence[RightChange], change: PermissionChange) -> Iterator[str]:
+    """Yield the new and the deleted names, such as namespaces, for which the permissions are as they were."""
+    names: dict[tuple[str, bool], set[str]] = {}
+    for row in rows:
+        scope = "namespace" if row.scope == "variable" else row.scope
+        existed, exists = (row.name in side.existing_names(scope) for side in sides)
+        grants = (grant for grant in (*change.gained, *change.lost) if grant.scope == row.scope)
+        if existed != exists and not any(grant.applies_to(row.name, row.path) for grant in grants):
+            names.setdefault((scope, exists), set()).add(row.name)
+    for (scope, exists), found in names.items():
+        objects = f"{scope.replace('_', ' ')}{'s' if len(found) > 1 else ''} {joined(sorted(found))}"
+        yield f"A wildcard rule also covers the new {objects}." if exists else f"The cluster no longer has {objects}."
+
+
+def _causes(sides: Sequence[Access], old: Holder | None, new: Holder | None) -> Iterator[str]:
+    """Yield the policies that a subject gained or lost, and those whose rules changed."""
+    was, now = (_rules_of(side, holder) for side, holder in zip(sides, (old, new), strict=True))
+    groups = {
+        "gained": now.keys() - was.keys(),
+        "lost": was.keys() - now.keys(),
+        "changed": {name for name in was.keys() & now.keys() if was[name] != now[name]},
+    }
+    for verb, names in groups.items():
+        if names:
+            yield f"{'Policies' if len(names) > 1 else 'Policy'} {verb}: {', '.join(sorted(names))}"
+
+
+def _rules_of(access: Access, holder: Holder | None) -> dict[str, object]:
+    existing = access.holders.policies
+    names = () if holder is None else holder.policies
+    return {name: existing[name].get("Rules") for name in names if name in existing}

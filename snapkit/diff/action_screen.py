@@ -1,0 +1,158 @@
+"""Builds the default screen of `snapkit diff`: the actions between snapshots, and what they leave different."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from snapkit._internal.display.text import counted, joined, listed, told_apart
+from snapkit._internal.raftlog.verbs import Verb
+from snapkit.analysis.actions import (
+    ACL_TABLES,
+    Action,
+    ActionFormatter,
+    ActionTimes,
+    author_phrase,
+    names_of_tokens,
+    object_name,
+)
+from snapkit.analysis.actions.ledger import ledger
+from snapkit.analysis.actions.objects import USER_TABLES
+from snapkit.analysis.actions.summaries import is_by_nomad
+from snapkit.analysis.actions.times import time_phrase
+from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.diff.result import Changes
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.ids import RUN
+
+if TYPE_CHECKING:
+    from snapkit.analysis.log import Log
+
+MAX_NAMES = 10  # objects in a sentence
+_OTHERS = "Other objects"
+#: A table -> the heading of its actions, in the order of the screen.
+_HEADINGS = {
+    **dict.fromkeys(ACL_TABLES, "Permissions"),
+    **dict.fromkeys(("jobs", "allocs", "deployments"), "Jobs"),
+    "variables": "Variables",
+    "nodes": "Nodes",
+    "cluster_metadata": "Cluster",
+}
+#: The actions after which a reader expects the object to differ.
+_ALTERING = (
+    Verb.CREATED, Verb.CHANGED, Verb.DELETED, Verb.REGISTERED, Verb.SCALED, Verb.STOPPED, Verb.PURGED, Verb.ADDED,
+    Verb.DRAINED, Verb.MADE_ELIGIBLE, Verb.MADE_INELIGIBLE,
+)  # fmt: skip
+
+
+class ActionScreen:
+    """The parts of the screen, as lines. The snapshots must be open.
+
+    Attributes:
+        newest: The source of the newest snapshot.
+        between: The actions up to that snapshot.
+        later: The actions after it, which only a Raft log has.
+    """
+
+    def __init__(self, changes: Changes, snapshots: Sequence[Snapshot], log: Log | None) -> None:
+        require_one_cluster(snapshots, log)
+        actions = ledger(snapshots, log, between=True)
+        self._changes = changes
+        self._ends = snapshots[0], snapshots[-1]
+        self._tokens = told_apart(names_of_tokens(snapshots, log))
+        self._times = ActionTimes(snapshots)
+        formatter = ActionFormatter(snapshots, self._tokens, changes.revealed)
+        self._texts = {action: formatter.format(action) for action in actions}
+        newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0).meta
+        self.newest = newest.source
+        self.between: list[Action] = []
+        self.later: list[Action] = []
+        for action in actions:
+            is_later = newest.index is not None and action.latest_index > newest.index
+            (self.later if is_later else self.between).append(action)
+
+    @property
+    def has_masked_values(self) -> bool:
+        return any(text.has_masked_values for text in self._texts.values())
+
+    def verdict(self) -> Iterator[str]:
+        """Yield how many changes were made, and by whom."""
+        by_nomad = sum(map(is_by_nomad, self.between))
+        unclear = sum(action.is_unclear and not is_by_nomad(action) for action in self.between)
+        by_users = len(self.between) - by_nomad - unclear
+        period = f"between {self._changes.a.source} and {self._changes.b.source}"
+        zone = " Times are UTC." if self._texts else ""
+        if by_users:
+            yield f"Users made {counted(by_users, 'change')} {period}.{zone}"
+        elif unclear:
+            yield f"No change {period} was certainly made by a user.{zone}"
+        else:
+            yield f"No changes by users were found {period}.{zone}"
+        noun = "more change" if by_users else "change"
+        if unclear:
+            yield f"{counted(unclear, noun)} may have been made by a user or by Nomad itself."
+        if by_nomad:
+            yield f"Nomad itself made {counted(by_nomad, noun)}."
+        if self.between and not self._changes.managed_objects:
+            yield "Even so, both snapshots have the same jobs, nodes, permissions and variables."
+        if self.later:
+            yield f"The Raft log has {counted(len(self.later), 'change')} after {self.newest}, listed at the end."
+
+    def sections(self, actions: Sequence[Action]) -> Iterator[str]:
+        """Yield actions under a heading for each kind of object, permissions first."""
+        sections: dict[str, list[str]] = {heading: [] for heading in (*_HEADINGS.values(), _OTHERS)}
+        for action, window in zip(actions, self._times.windows(actions), strict=True):
+            lines = sections[_HEADINGS.get(action.table, _OTHERS)]
+            lines += str(self._texts[action]).splitlines()
+            lines.append(f"  {time_phrase(*window)}, {author_phrase(action, self._tokens)}")
+        for heading, lines in sections.items():
+            if lines:
+                yield from ("", heading)
+                yield from (f"  {line}" for line in lines)
+
+    def surprises(self) -> Iterator[str]:
+        """Yield where the two snapshots differ less or more than the actions suggest."""
+        different = {(item.kind.table, item.key): item for item in self._changes.managed_objects}
+        acted_on = {(action.table, action.key): action for action in self.between}
+        altered = {(action.table, action.key): action for action in self.between if _alters_object(action)}
+        undone = [action for place, action in altered.items() if place not in different]
+        unexplained = [self._changes.title_of(item) for place, item in different.items() if place not in acted_on]
+        if len(undone) > len(different) > 0 and not unexplained:  # as after a recovery
+            names = self._names([acted_on[place] for place in different])
+            yield f"After all these changes, the two snapshots differ only in {names}."
+        elif different:
+            if reverted := [action for action in undone if all(self._presence(action))]:
+                yield f"Despite these changes, both snapshots have the same settings for {self._names(reverted)}."
+            if transient := [action for action in undone if not any(self._presence(action))]:
+                first, last = (snapshot.meta.source for snapshot in self._ends)
+                yield f"Neither {first} nor {last} has {self._names(transient, 'or')}."
+        if unexplained:
+            yield f"No recorded action explains why the snapshots differ in {listed(unexplained, MAX_NAMES)}."
+
+    def totals(self) -> str:
+        """Return the number of all objects that differ."""
+        counts = list(self._changes._counts().items())
+        if not counts:
+            return "No object differs, apart from any routine updates such as heartbeats."
+        (change, count), *others = counts
+        first = f"{counted(count, 'object')} {'was' if count == 1 else 'were'} {change}"
+        parts = [first, *(f"{count:,} {change}" for change, count in others)]
+        return f"Including Nomad's own records, such as allocations, {joined(parts)}."
+
+    def _presence(self, action: Action) -> list[bool]:
+        return [action.key in snapshot.records(action.table) for snapshot in self._ends]
+
+    def _names(self, actions: Sequence[Action], conjunction: str = "and") -> str:
+        names = [object_name(action, self._tokens) for action in actions[:MAX_NAMES]]
+        if len(actions) > MAX_NAMES:
+            names.append(counted(len(actions) - MAX_NAMES, "other object"))
+        return joined(names, conjunction)
+
+
+def _alters_object(action: Action) -> bool:
+    """Whether an action alters an object of a kind that `Changes.managed` compares."""
+    if action.action not in _ALTERING or not action.key:
+        return False
+    if action.table == "jobs":
+        return not RUN.search(str(action.key[1]))
+    return action.table in (*USER_TABLES, "nodes")
