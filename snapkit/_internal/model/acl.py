@@ -24,6 +24,7 @@ class Token(msgspec.Struct, gc=False):
     Roles: list[AclLink] | None = None
     CreateIndex: int = 0
     ExpirationTime: msgspec.Raw = NIL
+    CreateTime: msgspec.Raw = NIL
 
     def __repr__(self) -> str:
         return f"<Token {self.AccessorID}>"  # without the secret
@@ -44,9 +45,14 @@ class Token(msgspec.Struct, gc=False):
 
 class Role(msgspec.Struct, gc=False):
     Policies: list[AclLink] | None = None
+    Name: str = ""
+
+    @property
+    def policy_names(self) -> set[str]:
+        return {link.Name for link in self.Policies or ()}
 
 
-class AttachedTasks(msgspec.Struct, gc=False):
+class AttachedTasks(msgspec.Struct, frozen=True, gc=False):
     """The tasks that a policy is attached to. An empty field matches all."""
 
     Namespace: str = ""
@@ -58,6 +64,24 @@ class AttachedTasks(msgspec.Struct, gc=False):
 class Policy(msgspec.Struct, gc=False):
     Rules: str = ""
     JobACL: AttachedTasks | None = None
+    Name: str = ""
+
+    @property
+    def workload(self) -> AttachedTasks:
+        """The tasks that it is attached to. For a policy of tokens, all fields are empty."""
+        return self.JobACL or AttachedTasks()
+
+    @property
+    def is_attached(self) -> bool:
+        """Whether it is attached to a workload."""
+        return self.workload != AttachedTasks()
+
+    def shares_a_job_with(self, other: Policy) -> bool:
+        """Whether both are attached to the same job. One without a job ID applies to its whole namespace."""
+        ours, theirs = self.workload, other.workload
+        if not ours.Namespace or ours.Namespace != theirs.Namespace:
+            return False
+        return not ours.JobID or not theirs.JobID or ours.JobID == theirs.JobID
 
 
 class AuthMethod(msgspec.Struct, gc=False):
@@ -68,3 +92,6 @@ class AuthMethod(msgspec.Struct, gc=False):
 class BindingRule(msgspec.Struct, gc=False):
     AuthMethod: str = ""
     BindType: str = ""
+    BindName: str = ""
+    Selector: str = ""
+    ID: str = ""
