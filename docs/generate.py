@@ -74,7 +74,7 @@ def rule_tables() -> str:
             example = text.replace("|", r"\|")
             lines.append(f"| `{rule.id}` | {rule.title} | {example} |")
     lines += ["", "## Indicators", "", "| ID | meaning |", "| --- | --- |"]
-    lines += [f"| `{id_}` | {meaning.format('…')} |" for id_, meaning in INDICATORS.items()]
+    lines += [f"| `{id_}` | {meaning.format(field='FIELD', value='VALUE')} |" for id_, meaning in INDICATORS.items()]
     return "\n".join(lines) + "\n"
 
 

@@ -30,7 +30,7 @@ def triage(
         Path | None, option("Use the rules in this directory or file instead of the built-in ones.", "DIR")
     ] = None,
     add_rules: Annotated[Path | None, option("Also use the rules in this directory or file.", "DIR")] = None,
-    all_: Annotated[bool, option("Show every finding in full, and list every action, also the routine ones.")] = False,
+    all_: Annotated[bool, option("Explain every finding, and list every action, also the routine ones.")] = False,
     reveal: Reveal = False,
     identity: Identity = None,
     json_: Json = False,
@@ -65,11 +65,11 @@ def triage(
                 f"The JSON has only the findings. Without --json, the list also has {counted(others, 'other action')}."
             )
     else:
-        print_prose(report.to_text(details=all_, hint="see --all"))
+        print_prose(report.to_text(details=all_, hint="add --all"))
         echo("", *jobs, f"For job health, run `snapkit {shlex.quote(newest.meta.source)}`.")
         if report.lacks_authors:
-            echo("Some authors are unknown. A server's Raft log records the token of each action: add --log DIR.")
+            echo("Some authors are unknown. A server's Raft log records the token of most actions: add --log DIR.")
         if report.lines and not reveal:
-            echo("--reveal shows the values that changed, secrets included.")
+            echo("To see the masked values, secrets included, add --reveal.")
     if not report.ok:
         raise typer.Exit(1)

@@ -1,16 +1,16 @@
-"""Writes the line "What to do" of the first screen: where to start, whom to ask, and which job to stop."""
+"""Writes the steps under "What to do" of the first screen: where to start, whom to ask, and which job to stop."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Container, Sequence
 
-from snapkit._internal.display.text import counted, listed
+from snapkit._internal.display.text import counted, joined, listed
 from snapkit._internal.shortening import shorten
 from snapkit.investigate.report.evidence_files import EvidenceFile
 from snapkit.investigate.report.facts import Incident, JobFacts
 from snapkit.investigate.report.flagged_jobs import flagged_jobs
-from snapkit.investigate.report.headline import MAX_CLAUSE, how_ended, named_jobs
+from snapkit.investigate.report.headline import how_ended, named_jobs
 from snapkit.investigate.report.later_lock_out import later_lock_out
 from snapkit.investigate.triage.display import MAX_OPEN
 from snapkit.investigate.triage.findings import TriageFinding
@@ -18,16 +18,16 @@ from snapkit.investigate.triage.questions import questions
 
 MIN_SHARING = 3  # jobs with one problem, which is then the place to start
 MAX_CAUSES = 3
+MAX_NAME = 100  # characters
 MAX_QUESTIONS = 2
 MAX_JOBS = 2  # to stop, and to revert
 
 
-def what_to_do(incident: Incident, files: Sequence[EvidenceFile]) -> str:
-    """Return the steps in a few words."""
+def what_to_do(incident: Incident, files: Sequence[EvidenceFile]) -> list[str]:
+    """Return the first steps, each for its own line."""
     for_jobs = _shared_problem(incident) or _for_jobs(incident)
-    sentences = [for_jobs, _for_findings(incident)]
-    if not incident.leads_with_jobs:
-        sentences.reverse()
+    for_findings = _for_findings(incident)
+    sentences = [for_jobs, *for_findings] if incident.leads_with_jobs else [*for_findings, for_jobs]
     if not incident.snapshots:
         sentences.append("Get an intact copy, or an older backup. The folded sections show what could still be read.")
     elif any(file.verdict == "damaged" for file in files):
@@ -36,9 +36,7 @@ def what_to_do(incident: Incident, files: Sequence[EvidenceFile]) -> str:
         sentences.append("Read the errors under Evidence.")
     elif any(file.verdict == "foreign" for file in files):
         sentences.append("Write one report for each cluster.")
-    if any(sentences):
-        return " ".join(filter(None, sentences))
-    return "If you suspect an attack, read the changes under Evidence."
+    return list(filter(None, sentences)) or ["If you suspect an attack, read the changes under Evidence."]
 
 
 def _shared_problem(incident: Incident) -> str:
@@ -50,13 +48,12 @@ def _shared_problem(incident: Incident) -> str:
         cause = job.explanation.cause if job.explanation else None
         if cause is None:
             problems["", job.reason] += 1
-        else:  # The place tells the `version 1` of one job from that of another.
-            difference = f" ({cause.difference})" if cause.difference else ""
-            problems[cause.place, cause.headline + difference] += 1
+        else:
+            problems[cause.place, cause.headline] += 1
     [((_, problem), count)] = problems.most_common(1)
-    if count < MIN_SHARING or len(problem) > 2 * MAX_CLAUSE:
+    if count < MIN_SHARING:
         return ""
-    sentence = f"Start with what {count:,} jobs share: {problem}."
+    sentence = f"Start with the problem that {count:,} jobs share: {problem}."
     if others := len(incident.in_trouble) - count:
         sentence += f" Then go through {counted(others, 'other job')}."
     return sentence
@@ -68,7 +65,7 @@ def _for_jobs(incident: Incident) -> str:
     untraced = [job for job in jobs if not (job.explanation and job.explanation.cause)]
     sentences = []
     if traced:
-        sentences.append(f"Start with what changed: {_causes(traced)}.")
+        sentences.append(f"Start with the changes to {_changed_objects(traced)}, which can explain the trouble.")
     if untraced:
         sentences.append(f"Find out what is wrong with {named_jobs(untraced)}.")
     if sentences:
@@ -82,22 +79,24 @@ def _for_jobs(incident: Incident) -> str:
     return ""
 
 
-def _causes(jobs: Sequence[JobFacts]) -> str:
-    """Return the changes that broke some jobs, each with its field. Those that broke the most come first."""
-    causes: Counter[str] = Counter()
+def _changed_objects(jobs: Sequence[JobFacts]) -> str:
+    """Return the objects whose changes broke some jobs. Those that broke the most come first."""
+    objects: Counter[str] = Counter()
     for job in jobs:
         if cause := job.explanation and job.explanation.cause:
-            change = shorten(cause.headline.replace("job default/", "job "), MAX_CLAUSE)
-            causes[f"{change} ({cause.difference})" if cause.difference else change] += 1
-    return listed([cause for cause, _ in causes.most_common()], MAX_CAUSES)
+            objects[shorten(cause.object, MAX_NAME)] += 1
+    names = [name for name, _ in objects.most_common(MAX_CAUSES)]
+    if others := len(objects) - len(names):
+        names.append(counted(others, "other object"))
+    return joined(names)
 
 
-def _for_findings(incident: Incident) -> str:
-    """Ask about the urgent findings, or else about the first ones."""
+def _for_findings(incident: Incident) -> list[str]:
+    """Ask about the errors, or else about the first warnings."""
     to_review = incident.to_review
     if not to_review:
-        return ""
-    numbers = list(to_review)[: len(incident.urgent) or MAX_OPEN]
+        return []
+    numbers = list(to_review)[: len(incident.errors) or MAX_OPEN]
     numbers.sort(key=lambda number: to_review[number].is_standing)
     asked = list(questions({number: to_review[number] for number in numbers}).items())[:MAX_QUESTIONS]
     sentences = [sentence for _, sentence in asked]
@@ -108,15 +107,15 @@ def _for_findings(incident: Incident) -> str:
     remedies = _for_flagged_jobs(incident, covered)
     if lock_out := later_lock_out(incident):
         sentences.append(lock_out)
-    elif incident.urgent:
+    elif incident.errors:
         remedies.insert(
-            0, "lock out with the runbook lost-token" if incident.has_tokens else "restrict access to the API"
+            0, "revoke all tokens with the runbook lost-token" if incident.has_tokens else "restrict access to the API"
         )
     if remedies:
-        sentences.append(f"If nobody can account for it: {'; '.join(remedies)}.")
+        sentences.append(f"If nobody can account for these changes, {joined(remedies)}.")
     if others := len(to_review.keys() - covered):
-        sentences.append(f"Then review {others:,} more.")
-    return " ".join(sentences)
+        sentences.append(f"Then review {counted(others, 'more finding')}.")
+    return sentences
 
 
 def _ways_in(incident: Incident, covered: Container[int]) -> dict[int, TriageFinding]:
@@ -138,7 +137,7 @@ def _for_flagged_jobs(incident: Incident, covered: Container[int]) -> list[str]:
         if not job.is_new and finding.outcome == "changed again":  # A revert would undo the later change.
             continue
         if is_wanted and not finding.is_exposure:  # A stopped job still shows its secret.
-            names["stop" if job.is_new else "revert"].append(shorten(job.name, MAX_CLAUSE))
+            names["stop" if job.is_new else "revert"].append(shorten(job.name, MAX_NAME))
     remedies = []
     for verb, jobs in names.items():
         if jobs:

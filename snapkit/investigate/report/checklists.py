@@ -6,8 +6,7 @@ import shlex
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from snapkit._internal.display.incident_picture import capitalized
-from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.display.text import capitalized, counted, key_text, listed
 from snapkit.investigate.report.evidence_files import EvidenceFile
 from snapkit.investigate.report.facts import Incident, JobFacts
 from snapkit.investigate.report.later_lock_out import later_lock_out
@@ -24,6 +23,7 @@ class ChecklistItem(NamedTuple):
     text: str
     commands: Sequence[str] = ()
     objects: Sequence[tuple[str, str]] = ()  # the name and the description of each object to decide on
+    details: Sequence[str] = ()  # the facts before `text`, one for each line
 
 
 class Checklist(NamedTuple):
@@ -72,12 +72,12 @@ def _repairs(incident: Incident, files: Sequence[EvidenceFile]) -> list[Checklis
             without_advice.append(job)
             continue
         problem = explanation.cause.headline if explanation.cause else explanation.diagnosis or job.reason
-        if explanation.cause and explanation.cause.verb == "changed" and explanation.cause.difference:
-            problem += f" ({explanation.cause.difference})"
         groups.setdefault((problem, explanation.advice, explanation.command), []).append(job)
     steps = []
     for (problem, advice, command), jobs in groups.items():
-        steps.append(ChecklistItem(f"{_names(jobs)}: {problem}", advice, [command] if command else []))
+        steps.append(
+            ChecklistItem(_names(jobs), advice, [command] if command else [], details=[f"{capitalized(problem)}."])
+        )
     if without_advice:
         job_name = key_text(without_advice[0].key)
         command = " ".join(["snapkit why", shlex.quote(job_name), *(file.argument for file in files)])
@@ -88,19 +88,17 @@ def _repairs(incident: Incident, files: Sequence[EvidenceFile]) -> list[Checklis
 
 
 def _names(jobs: Sequence[JobFacts]) -> str:
-    return listed([job.name for job in jobs], MAX_NAMES)
+    return f"{'Job' if len(jobs) == 1 else 'Jobs'} {listed([job.name for job in jobs], MAX_NAMES)}"
 
 
 def _inquiries(incident: Incident, limit: int | None) -> list[ChecklistItem]:
     steps = []
     for number, finding in list(incident.to_review.items())[:limit]:
         commands = [finding.advice] if finding.advice else []
-        text = finding.why
-        if finding.exposure is not None:
-            text = " ".join([text, *exposure_lines(finding.exposure)])
-        steps.append(ChecklistItem(f"{number}. {capitalized(finding.subject)}", text, commands))
+        details = [] if finding.exposure is None else list(exposure_lines(finding.exposure))
+        steps.append(ChecklistItem(f"{number}. {capitalized(finding.subject)}", finding.why, commands, details=details))
     if unlisted := len(incident.to_review) - len(steps):
-        steps.append(ChecklistItem(f"{counted(unlisted, 'more change')} to review", f"To see all, use {NO_LIMIT}."))
+        steps.append(ChecklistItem(f"{counted(unlisted, 'more finding')} to review", f"To see all, use {NO_LIMIT}."))
     return steps
 
 
@@ -108,25 +106,27 @@ def _lock_out(incident: Incident, files: Sequence[EvidenceFile], lock_out: LockO
     """Return the pointer to the runbook, and the objects to decide on."""
     steps = [_USE_RUNBOOK if incident.has_tokens else _WITHOUT_ACLS]
     if earlier := later_lock_out(incident):
-        text = f"{earlier} If so, the runbook lost-token checks it. If not, lock out with that runbook."
-        steps = [ChecklistItem("Check the lock-out that came after the urgent findings", text)]
+        text = f"{earlier} If it is, verify it with the runbook lost-token. If not, lock out with that runbook."
+        steps = [ChecklistItem("Check the lock-out that came after the errors", text)]
     if lock_out.problem:
         steps.append(ChecklistItem("The list of objects is missing", lock_out.problem))
     if differences := list(differing_objects(incident, lock_out)):
         title = f"Account for {counted(len(differences), 'difference')} from the first snapshot"
-        text = "Each gives access or runs code, so it can get new secrets. Ordinary releases are among them."
+        text = "These objects give access or run code, so they could leak new secrets. Ordinary releases are included."
         steps.append(ChecklistItem(title, text, objects=_limited(differences, limit)))
     if others := list(dict.fromkeys(other_ways_in(incident, lock_out))):  # Repeated logins share a line.
-        text = "What gives access without a token, even if it is unchanged, and the new tokens."
+        text = "These are the new tokens, and the objects that give access without a token, even if unchanged."
         steps.append(ChecklistItem("Review the other ways in", text, objects=_limited(others, limit)))
     is_cut = limit is not None and len(lock_out.rotation.rows) > limit
-    if incident.urgent and (is_cut or not lock_out.has_secrets):
+    if incident.errors and (is_cut or not lock_out.has_secrets):
         arguments = [repr(file.source) for file in files]
         if incident.log is not None:
             arguments.append(f"log={incident.log.source!r}")
         call = f"snapkit.rotation_list({', '.join(arguments)})"
-        steps.append(ChecklistItem("List the secrets to rotate", "This page does not have all. In Python:", [call]))
-    return Checklist("If nobody can account for a change", "" if incident.urgent else "No finding is urgent.", steps)
+        steps.append(
+            ChecklistItem("List the secrets to rotate", "This page lacks some. To list all in Python:", [call])
+        )
+    return Checklist("If nobody can account for a change", "" if incident.errors else "No finding is an error.", steps)
 
 
 def _limited(objects: Sequence[tuple[str, str]], limit: int | None) -> list[tuple[str, str]]:

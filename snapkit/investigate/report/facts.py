@@ -130,7 +130,7 @@ class Incident:
 
     @property
     def to_review(self) -> dict[int, TriageFinding]:
-        """The findings that are more than a note, including the urgent ones, by their numbers in triage."""
+        """The errors and the warnings, by their numbers in triage."""
         return {number: finding for number, finding in enumerate(self.findings, 1) if finding.severity != "note"}
 
     @cached_property
@@ -165,10 +165,11 @@ class Incident:
             return []
         # A finding about many objects gives most of them lines of their own.
         in_findings = {action for finding in self.findings for action in finding.actions}
+        in_findings.update(action for finding in self.findings for action in finding.displayed_actions)
         return [line for line in self.triage.lines if not in_findings.issuperset(line.actions)]
 
     @property
-    def urgent(self) -> list[TriageFinding]:
+    def errors(self) -> list[TriageFinding]:
         return [finding for finding in self.findings if finding.severity == "error"]
 
     @property
@@ -216,7 +217,7 @@ class Incident:
     @property
     def leads_with_jobs(self) -> bool:
         """Whether the jobs matter more than the findings."""
-        if self.urgent:
+        if self.errors:
             return False
         has_new_outage = any(not self.was_so_throughout(job) for job in (*self.down, *self.failed))
         return not self.to_review or has_new_outage or bool(self.down_earlier)

@@ -40,7 +40,7 @@ def page_html(
         what_to_do=what_to_do(incident, files),
         picture=_picture(incident, limit) if incident.snapshots else "",
         checklists=checklists(incident, files, lock_out, limit),
-        rotation=lock_out.rotation.rows if incident.urgent else (),
+        rotation=lock_out.rotation.rows if incident.errors else (),
         limit=limit,
         no_limit=NO_LIMIT,
         files=files,

@@ -7,15 +7,15 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from snapkit._internal.display.dates import format_clock, format_day
-from snapkit._internal.display.incident_picture import capitalized
-from snapkit._internal.display.text import counted, listed
+from snapkit._internal.display.text import capitalized, counted, joined, listed
+from snapkit._internal.shortening import shorten_middle
 from snapkit.investigate.report.evidence_files import EvidenceFile
 from snapkit.investigate.report.facts import Incident, JobFacts
-from snapkit.investigate.triage.findings import TriageFinding
+from snapkit.investigate.triage.findings import TriageFinding, count_severities
 
 MAX_NAMES = 3  # of jobs in a sentence
 MAX_NAMES_LENGTH = 40  # characters of those names together
-MAX_CLAUSE = 70  # characters. A longer clause is dropped or replaced, and never cut
+MAX_TITLE = 200  # characters. Only an absurdly long name makes a title exceed it
 
 
 class Answer(NamedTuple):
@@ -47,7 +47,7 @@ def _facts(incident: Incident) -> list[str]:
     """Return the facts that could be in the headline, the most important first."""
     by_rule: dict[str, str] = {}
     # What is new, and still there in the last snapshot, comes first.
-    for finding in sorted(incident.urgent, key=lambda finding: (finding.is_standing, finding.outcome == "undone")):
+    for finding in sorted(incident.errors, key=lambda finding: (finding.is_standing, finding.outcome == "undone")):
         by_rule.setdefault(finding.check, _title(finding))
     titles = list(by_rule.values())
     trouble = _trouble(incident)
@@ -67,8 +67,8 @@ def _facts(incident: Incident) -> list[str]:
 
 def _title(finding: TriageFinding) -> str:
     if finding.is_exposure and finding.token_made:  # This tells a breach from a bad habit.
-        return f"An exposed management token made {counted(len(finding.token_made), 'flagged change')}"
-    return finding.named_title if 0 < len(finding.named_title) <= MAX_CLAUSE else finding.title
+        return f"An exposed management token was used for {counted(len(finding.token_made), 'flagged change')}"
+    return shorten_middle(finding.named_title or finding.title, MAX_TITLE)
 
 
 def _calm(incident: Incident) -> str:
@@ -84,7 +84,7 @@ def _trouble(incident: Incident) -> str:
     if incident.down:
         when = "in every snapshot" if all(map(incident.was_so_throughout, incident.down)) else moment(incident)
         predicate = f"{_was(incident.down)} down {when}"
-        if incident.urgent:  # The finding takes most of the line.
+        if incident.errors:  # The finding takes most of the line.
             return f"{counted(len(incident.down), 'job')} {predicate}"
         return f"{_subject(incident.down, len(incident.present))} {predicate}{_shared_cause(incident.down)}"
     if incident.down_earlier:
@@ -115,7 +115,7 @@ def _shared_cause(jobs: Sequence[JobFacts]) -> str:
     """Return `, because ...` if one change explains all of these jobs."""
     causes = [job.explanation.cause if job.explanation else None for job in jobs]
     first = causes[0]
-    if first is None or len(first.headline) > MAX_CLAUSE:
+    if first is None:
         return ""
     word = "because"
     for cause in causes:
@@ -123,9 +123,7 @@ def _shared_cause(jobs: Sequence[JobFacts]) -> str:
             return ""
         if cause.role != "cause":
             word = "probably because"
-    if first.difference and all(cause and cause.difference == first.difference for cause in causes):
-        return f", {word} {first.headline} ({first.difference})"
-    return f", {word} {first.headline}"
+    return f", {word} {shorten_middle(first.headline, MAX_TITLE)}"
 
 
 def _subject(jobs: Sequence[JobFacts], total: int) -> str:
@@ -142,8 +140,7 @@ def named_jobs(jobs: Sequence[JobFacts]) -> str:
     """Return `job web`, `jobs web and db`, or `12 jobs`."""
     if not _are_nameable(jobs):
         return counted(len(jobs), "job")
-    *others, last = [job.name for job in jobs]
-    return f"jobs {', '.join(others)} and {last}" if others else f"job {last}"
+    return f"{'job' if len(jobs) == 1 else 'jobs'} {joined([job.name for job in jobs])}"
 
 
 def _was(subjects: Sequence[object]) -> str:
@@ -151,13 +148,16 @@ def _was(subjects: Sequence[object]) -> str:
 
 
 def how_ended(jobs: Sequence[JobFacts]) -> str:
-    """Return `stopped`, or `removed or stopped`."""
-    *others, last = sorted({_ending_word(job) for job in jobs})
-    return f"{', '.join(others)} or {last}" if others else last
+    """Return `stopped`, or `purged or stopped`."""
+    return joined(sorted({_ending_word(job) for job in jobs}), "or")
 
 
 def _ending_word(job: JobFacts) -> str:
-    return "removed" if job.now.tone == "absent" else job.now.word
+    if job.now.tone != "absent":
+        return job.now.word
+    if job.ending is None:
+        return "removed"  # by a purge, a garbage collection or a restore
+    return job.ending.action.action.value
 
 
 def moment(incident: Incident, position: int = -1) -> str:
@@ -204,16 +204,18 @@ def _jobs(incident: Incident) -> Answer:
 
 
 def _certainty(jobs: Sequence[JobFacts]) -> str:
-    counts = dict.fromkeys(("with a cause", "with a likely cause", "not traced", "not examined"), 0)
+    counts = dict.fromkeys(("with a known cause", "with a likely cause", "with no cause found", "not examined"), 0)
     for job in jobs:
         if job.explanation is None:
             counts["not examined"] += 1
         elif job.explanation.diagnosis:
             counts["with a likely cause"] += 1
         elif job.explanation.cause is None:
-            counts["not traced"] += 1
+            counts["with no cause found"] += 1
+        elif job.explanation.cause.role == "cause":
+            counts["with a known cause"] += 1
         else:
-            counts[f"with a {job.explanation.cause.role}"] += 1
+            counts["with a likely cause"] += 1
     return ", ".join(_counted_words(counts)) + "."
 
 
@@ -222,16 +224,14 @@ def _changes(incident: Incident) -> Answer:
     if incident.triage_problem:
         return Answer(question, "Unknown", "They could not be examined.", "impaired")
     if incident.to_review:
-        others = "more to review" if incident.urgent else "to review"
-        counts = {"urgent": len(incident.urgent), others: len(incident.to_review) - len(incident.urgent)}
-        limit = "Flagged by rules, and each may be benign."
-        return Answer(question, ", ".join(_counted_words(counts)), limit, "change")
-    limit = "Rules miss some attacks, and undone changes."
+        limit = "Rules flagged these changes. Each may be benign."
+        return Answer(question, count_severities(incident.to_review.values()), limit, "change")
+    limit = "Rules miss some attacks, and changes that were undone between snapshots."
     if incident.log is not None:
         limit = "Rules miss an attack that looks like ordinary work."
     elif len(incident.snapshots) == 1:
         limit = "One snapshot shows little history."
-    return Answer(question, "None to review", limit)
+    return Answer(question, "No errors or warnings", limit)
 
 
 def _evidence(files: Sequence[EvidenceFile]) -> Answer:

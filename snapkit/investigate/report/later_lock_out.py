@@ -1,4 +1,4 @@
-"""Tells whether a lock-out came after all urgent findings, so that the report does not advise a second one."""
+"""Tells whether a lock-out came after all errors, so that the report does not advise a second one."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from snapkit.investigate.report.facts import Incident
 
 def later_lock_out(incident: Incident) -> str:
     """Return a sentence on that lock-out, or "". A token's name proves nothing, so all older tokens must be gone."""
-    if not incident.urgent or not incident.snapshots or incident.snapshots[-1].salvage is not None:
+    if not incident.errors or not incident.snapshots or incident.snapshots[-1].salvage is not None:
         return ""
     try:
         tokens = tokens_of(incident.snapshots[-1])
@@ -21,11 +21,11 @@ def later_lock_out(incident: Incident) -> str:
         return ""
     if any(create_index(token) < lock_out.created_at for token in tokens):
         return ""
-    for finding in incident.urgent:
+    for finding in incident.errors:
         # The deletion or the revert that ended a change may be the lock-out's own.
         ended_at = finding.end.raft_index if finding.end and finding.outcome == "undone" else None
         first, *others = finding.actions
         changes = [first, *(each for each in others if each.after is not None and each.latest_index != ended_at)]
         if any(change.latest_index >= lock_out.created_at for change in changes):
             return ""
-    return plain_line(f'All tokens were replaced since: confirm that "{lock_out.name}" is your own lock-out.')
+    return plain_line(f'All tokens were replaced afterwards. Confirm that "{lock_out.name}" is your own lock-out.')

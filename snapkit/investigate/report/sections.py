@@ -16,11 +16,19 @@ from typing import Any, NamedTuple, TypeAlias
 import pandas as pd
 
 from snapkit._internal.display.html import AMBER, BLUE, COLOURS, GREEN, RED, escaped, label, plain_line, render
+from snapkit._internal.display.text import counted, told_apart
 from snapkit._internal.progress import phase
 from snapkit._internal.schema.types import format_version_range
 from snapkit._internal.shortening import shorten
 from snapkit.analysis.access import who
-from snapkit.analysis.actions import ActionTimes, describe_actions, find_actions_between, names_of_tokens
+from snapkit.analysis.actions import (
+    ActionFormatter,
+    ActionText,
+    ActionTimes,
+    author_of,
+    find_actions_between,
+    names_of_tokens,
+)
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.log import Log
 from snapkit.analysis.sizes import By, growth, sizes
@@ -261,7 +269,13 @@ class SectionWriter:
         actions = sorted(
             find_actions_between(self._opened, self.log), key=lambda action: not action.changes_permissions
         )
-        rows = describe_actions(actions, names_of_tokens(self._opened, self.log), ActionTimes(self._opened))
+        tokens = told_apart(names_of_tokens(self._opened, self.log))
+        formatter = ActionFormatter(self._opened, tokens)
+        times = ActionTimes(self._opened).describe(actions)
+        rows = (
+            (when, author_of(action, tokens), _action_cell(formatter.format(action)))
+            for action, when in zip(actions, times, strict=True)
+        )
         columns = ("s:Time (UTC)", "s:Token", "Action")
         yield self._table("Permission changes come first", columns, rows, len(actions), self._command_about_all("diff"))
 
@@ -450,6 +464,13 @@ def _cell(value: Any) -> str:
 def _text(text: str) -> str:
     """Return one line of text as HTML. Very long text is truncated."""
     return escaped(shorten(text))
+
+
+def _action_cell(text: ActionText) -> _Html:
+    lines = [text.sentence, *text.changes[:FIELDS]]
+    if more := text.changes[FIELDS:]:
+        lines.append(f"and {counted(len(more), 'more change')}")
+    return _Html("<br>".join(map(_text, (*lines, *text.notes))))
 
 
 def _label(word: str) -> _Html:

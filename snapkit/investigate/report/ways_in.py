@@ -27,12 +27,12 @@ class LockOut(NamedTuple):
 
 
 def lock_out_of(incident: Incident) -> LockOut:
-    """Return the objects, whatever the findings are. The secrets are added if one is urgent."""
+    """Return the objects, whatever the findings are. The secrets are added if one is an error."""
     snapshots = incident.snapshots
     if not snapshots:
         return LockOut()
     size = sum(snapshot.meta.size for snapshot in snapshots)
-    has_secrets = bool(incident.urgent) and size <= MAX_BYTES_FOR_SECRETS
+    has_secrets = bool(incident.errors) and size <= MAX_BYTES_FOR_SECRETS
     try:
         rotation = plan_rotation(snapshots, incident.log, with_secrets=has_secrets)
         differences = net_differences(snapshots[0], snapshots[-1])
@@ -45,7 +45,7 @@ def differing_objects(incident: Incident, lock_out: LockOut) -> Iterator[tuple[s
     """Yield the name and the reason of each difference, with the number of its finding."""
     for difference in lock_out.differences:
         numbers = incident.flagged.get(key_text((difference.table, *difference.key)))
-        reference = f" (see {numbers[0]})" if numbers else ""
+        reference = f" (finding {numbers[0]})" if numbers else ""
         yield _name(difference.kind, difference.name), difference.reason + reference
 
 
@@ -55,7 +55,7 @@ def other_ways_in(incident: Incident, lock_out: LockOut) -> Iterator[tuple[str, 
     listed_jobs = {short_job_name(name) for kind, name in listed if kind == "job"}
     for job in flagged_jobs(incident):
         if job.name not in listed_jobs:
-            yield f"job {job.name}", f"{incident.findings[job.number - 1].title} (see {job.number})"
+            yield f"job {job.name}", f"{incident.findings[job.number - 1].title} (finding {job.number})"
     for row in sorted(lock_out.rotation.rows, key=lambda row: row.kind == "token"):
         if row.step == "review" and listed.isdisjoint({(row.kind, row.name), (row.kind, row.label)}):
             yield f"{row.kind} {row.label}", row.what

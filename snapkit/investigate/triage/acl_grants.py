@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 from snapkit._internal.schema.codec import Mask, to_json, unpack
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.access.acl import ANONYMOUS
+from snapkit.analysis.access.acl_lines import attached_workload
 from snapkit.analysis.access.holders import field_of
-from snapkit.analysis.access.scopes import explain_acl
-from snapkit.analysis.actions.objects import capabilities_of
-from snapkit.analysis.records.changed_fields import content_of, describe_changes
+from snapkit.analysis.access.permission_changes import PermissionChange, compare_policies
+from snapkit.analysis.records.changed_fields import changes_of, content_of
+from snapkit.analysis.records.field_labels import change_lines
 from snapkit.analysis.records.packed import Key
-from snapkit.investigate.triage.deciding_values import binding_of, permission_changes
-from snapkit.investigate.triage.permissions import workload_of
 
 
 def describe_grant(table: str, key: Key, earlier: bytes | None, record: bytes, mask: Mask) -> str:
-    """Return `its tokens may now also read logs in namespace shop`. `earlier` is None for a new object."""
+    """Return `job shop/web may now read logs in namespace shop`. `earlier` is None for a new object."""
     return mask_credentials(_difference(table, key, earlier, record, mask), mask)
 
 
@@ -32,29 +32,41 @@ def _difference(table: str, key: Key, earlier: bytes | None, record: bytes, mask
         return grant
     if content_of(earlier) == content_of(record):
         return f"{grant} (as in the first snapshot)"
+    if table == "acl_policies":
+        if attached_workload(earlier) != attached_workload(record):
+            return f"{grant} (before, the policy was attached to {attached_workload(earlier) or 'no job'})"
+        if change := compare_policies(earlier, record):
+            return "; ".join(_changed_permissions(_holders(key, record), change, mask))
     earlier_grant = _grant(table, key, earlier, mask)
-    if grant == earlier_grant:
-        return f"{grant} ({describe_changes(table, earlier, record, mask)})"
-    if table == "acl_policies" and workload_of(earlier) == workload_of(record):
-        lost, gained = permission_changes(earlier, record)
-        if not gained:
-            return f"{_holders(key, record)} may no longer {lost}"
-        if not lost:
-            return f"{_holders(key, record)} may now also {gained}"
-        return f"{_holders(key, record)} may now {gained} (before: {lost})"
+    if grant == earlier_grant or table == "acl_policies":
+        return f"{grant} ({'; '.join(change_lines(changes_of(table, earlier, record), mask))})"
     return f"{grant} (before: {earlier_grant})"
 
 
+def _changed_permissions(holders: str, change: PermissionChange, mask: Mask) -> Iterator[str]:
+    for verb, grants in (("may now", change.gained), ("may no longer", change.lost)):
+        if grants:
+            yield f"{holders} " + "; ".join(f"{verb} {grant.describe(mask)}" for grant in grants)
+    for denial in change.denials:
+        yield f"the policy {'now' if denial.is_added else 'no longer'} denies {denial.objects(mask)}"
+
+
 def _grant(table: str, key: Key, record: bytes, mask: Mask) -> str:
-    if table == "acl_policies":
-        return f"{_holders(key, record)} may {capabilities_of(record, explain_acl) or 'do nothing'}"
-    return _grant_of_fields(table, masked_fields(table, record, mask))
+    if table != "acl_policies":
+        return _grant_of_fields(table, masked_fields(table, record, mask))
+    permissions = compare_policies(None, record)
+    if permissions is None:
+        return f"the rules can't be read, so it is unknown what {_holders(key, record)} may do"
+    allowed = "; ".join(f"may {grant.describe(mask)}" for grant in permissions.gained)
+    clauses = [f"{_holders(key, record)} {allowed or 'may do nothing through this policy'}"]
+    clauses += [f"the policy denies {denial.objects(mask)}" for denial in permissions.denials]
+    return "; ".join(clauses)
 
 
 def _holders(key: Key, policy: bytes) -> str:
     if key == (ANONYMOUS,):
         return "everybody, even without a token,"
-    return workload_of(policy) or "its tokens"
+    return attached_workload(policy) or "tokens with the policy"
 
 
 def _grant_of_fields(table: str, record: dict[str, Any]) -> str:
@@ -64,7 +76,9 @@ def _grant_of_fields(table: str, record: dict[str, Any]) -> str:
         issuer = config.get("OIDCDiscoveryURL") or config.get("JWKSURL") or "its own public keys"
         return f"{record.get('Type')} logins, verified with {issuer}"
     if table == "acl_binding_rules":
-        return binding_of(record)
+        granted = f"{record.get('BindType')} {record.get('BindName') or 'access'}"
+        condition = f" if {record['Selector']}" if record.get("Selector") else ""
+        return f"logins with {record.get('AuthMethod')} get {granted}{condition}"
     if record.get("Type") == "management":
         return "management token"
     grants = []

@@ -49,10 +49,6 @@ class ClusterActions:
         self.baseline = (snapshots[0].meta.index or 0) if len(snapshots) > 1 else 0
         #: User and system actions, in order. Secrets are always masked, so that `reveal` does not affect the rules.
         self.all_actions = find_actions(snapshots, log, routine=True)
-        self._revealed: Mapping[Action, str] = {}  # the details of the same actions with secrets, if requested
-        if reveal:
-            revealed = find_actions(snapshots, log, routine=True, reveal=True)
-            self._revealed = {each: same.detail for each, same in zip(self.all_actions, revealed, strict=True)}
         #: What restores have set back or brought back. Without these, such an object would seem deleted or repaired.
         self.restorations = self._find_restorations()
         #: User actions, in order, including those up to the baseline.
@@ -92,7 +88,9 @@ class ClusterActions:
                 continue
             lock_out = lock_out_in(action.between[0])
             if lock_out is not None and index_of(action.after) < lock_out.created_at:
-                yield replace(action, detail=f'as it was before the token "{lock_out.name}" was created')
+                detail = f'as it was before the token "{lock_out.name}" was created'
+                note = f'The restored version is older than the lock-out token "{lock_out.name}".'
+                yield replace(action, detail=detail, note=note)
 
     def _may_hide_a_change(self, action: Action) -> bool:
         """Whether a variable that was rewritten with the same items may have had different items in between.
@@ -105,15 +103,10 @@ class ClusterActions:
             return False  # acquiring or releasing its lock also writes a variable
         return not all(is_tuning(*item) for item in self.items(action.after).items())
 
-    def detail(self, action: Action) -> str:
-        """Return the details of an action, unmasked if `reveal` is set."""
-        return self._revealed.get(action, action.detail)
-
-    def name(self, action: Action, *, with_purpose: bool = True) -> str:
-        """Return the name of an action's object. A binding rule has only an ID, so its purpose can be added."""
+    def name(self, action: Action) -> str:
+        """Return the name of an action's object. A binding rule has only an ID, so its purpose is added."""
         if action.table == "acl_binding_rules" and action.key and (purpose := purpose_of_rule(action)):
-            name = f"binding rule {action.key[0]!s:.8}"
-            return f"{name} {purpose}" if with_purpose else name
+            return f"binding rule {action.key[0]!s:.8} {purpose}"
         return name_of(action, self.tokens)
 
     def items(self, variable: Buffer | None) -> Mapping[str, str]:
@@ -223,12 +216,12 @@ def _has_expired(action: Action, snapshot: Snapshot | None) -> bool:
 
 
 def purpose_of_rule(action: Action) -> str:
-    """Return `of sso for role ops`, for an action on a binding rule. Empty if its content is unknown."""
+    """Return `of auth method sso for role ops`, for an action on a binding rule. Empty if its content is unknown."""
     rule = json_of("acl_binding_rules", action.after or action.before)
     if not rule.get("AuthMethod"):
         return ""
     target = f" for {rule.get('BindType')} {rule['BindName']}" if rule.get("BindName") else ""
-    return str(Excerpt("of {}", f"{rule['AuthMethod']}{target}", public=True))
+    return str(Excerpt("of auth method {}", f"{rule['AuthMethod']}{target}", public=True))
 
 
 def token_in_version(action: Action) -> str:

@@ -1,4 +1,4 @@
-"""Displays the result of `triage()`: the answer, the most urgent findings on the axis of snapshots, and folds."""
+"""Displays the result of `triage()`: the counts, the most urgent findings on the axis of snapshots, and folds."""
 
 from __future__ import annotations
 
@@ -9,9 +9,8 @@ from typing import NamedTuple
 
 from snapkit._internal.display.html import display, render
 from snapkit._internal.display.incident_picture import Axis, Cell, Column, Mark, key_of
-from snapkit._internal.display.text import counted
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit.investigate.triage.findings import Event, TriageContent, TriageFinding
+from snapkit.investigate.triage.findings import Event, TriageContent, TriageFinding, count_severities
 from snapkit.investigate.triage.questions import questions
 
 MAX_OPEN = 5  # findings before the fold
@@ -36,6 +35,7 @@ def triage_html(triage: TriageContent) -> str:
     rows = finding_rows(triage.finding_list, axis)
     to_review = sum(finding.severity != "note" for finding in triage.finding_list)
     shown, folded = split_rows(rows, min(to_review or len(rows), MAX_OPEN))
+    in_findings = {action for row in (*shown, *folded[:MAX_FOLDED]) for action in row.finding.displayed_actions}
     body = render(
         "suspicious.html",
         triage=triage,
@@ -44,7 +44,7 @@ def triage_html(triage: TriageContent) -> str:
         question=" ".join(questions({row.number: row.finding for row in shown[:1]}).values()),
         folded=folded[:MAX_FOLDED],
         fold_title=fold_title(folded, MAX_FOLDED),
-        others=[line for line in triage.lines if line.number is None],
+        others=[line for line in triage.lines if line.number is None and not in_findings.issuperset(line.actions)],
         max_lines=MAX_LINES,
         shapes=key_of([row.lane for row in shown]),
     )
@@ -86,14 +86,8 @@ def split_rows(rows: Sequence[FindingRow], count: int) -> tuple[list[FindingRow]
 
 
 def fold_title(rows: Sequence[FindingRow], limit: int | None) -> str:
-    """Return what a fold contains: `2 more changes to review and 6 minor changes`. It lists `limit` rows."""
-    minor = sum(row.finding.severity == "note" for row in rows)
-    parts = []
-    if len(rows) > minor:
-        parts.append(f"{counted(len(rows) - minor, 'more change')} to review")
-    if minor:
-        parts.append(counted(minor, "minor change"))
-    title = " and ".join(parts)
+    """Return what a fold contains: `2 warnings and 6 notes`. It lists `limit` rows."""
+    title = count_severities(row.finding for row in rows)
     if limit is not None and limit < len(rows):
         title += f" ({limit:,} are listed)"
     return title

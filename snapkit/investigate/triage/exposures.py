@@ -18,7 +18,7 @@ from snapkit.investigate.triage.scoring import Match
 
 #: The ID of each rule that finds an exposure -> the type of its tokens.
 _TOKEN_TYPES = {"holds-management-secret": "management", "holds-secret": "client"}
-_WHY_REVOKED = "The token no longer works, and was not seen in use. Reads and most writes leave no token in a snapshot."
+_WHY_REVOKED = "The token may have been used unnoticed: a snapshot has no token for reads, or for most writes."
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,7 @@ class Exposures:
             rule = replace(rule, next=NEXT_STEPS["who_can_read_job"]["command"])
         if exposure.is_revoked or self._is_removed(action):
             predicate = f"exposed a {_TOKEN_TYPES[rule.id]} token"
-            predicate += ", since revoked" if exposure.is_revoked else " that still works"
+            predicate += " that no longer works" if exposure.is_revoked else " that still works"
             rule = replace(rule, title=f"A job or variable {predicate}", named_title=f"{{object}} {predicate}")
         if exposure.is_history:
             rule = replace(rule, level="warning" if rule.level == "error" else "note", why=_WHY_REVOKED)

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import groupby
 
 from snapkit._compat.rule_ids import with_old_ids
 from snapkit._internal.display.incident_picture import short_job_name
-from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.display.text import counted, key_text
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit.analysis.actions import Action, name_of
+from snapkit.analysis.access.acl_lines import policy_notes
+from snapkit.analysis.actions import Action, object_name
+from snapkit.analysis.records.changed_fields import noun
 from snapkit.errors import SnapshotError
 from snapkit.findings import Severity
 from snapkit.investigate.triage.action_index import ClusterActions, purpose_of_rule
@@ -17,8 +20,9 @@ from snapkit.investigate.triage.action_texts import MAX_NAMES, ActionTexts
 from snapkit.investigate.triage.exposures import Exposure, Exposures
 from snapkit.investigate.triage.findings import Event, TriageFinding
 from snapkit.investigate.triage.later_changes import Outcome, Outcomes
+from snapkit.investigate.triage.lines import Entry, paragraph
 from snapkit.investigate.triage.next_steps import Holder, next_step
-from snapkit.investigate.triage.rule_files import FactFinder
+from snapkit.investigate.triage.rule_files import FactFinder, Rule
 from snapkit.investigate.triage.scoring import Match, ObjectScore
 
 MAX_WITH_READERS = 10  # exposures; each takes a pass over all tokens
@@ -47,18 +51,22 @@ class FindingWriter:
         actions = self._described_actions(group[0])
         others = [score.matches[0].action for score in group[1:]]
 
-        subject = cluster.name(action)
-        named_title = rule.title_for(_short_name(action) or subject)
-        message = " ".join(map(texts.sentence, actions))
-        what = texts.what(actions)
-        if others:
-            names = [name_of(other, cluster.tokens) for other in others]
-            subject += f" and {len(others):,} more"
-            named_title += f" (and {len(others):,} like it)"
-            message += f" The same change was made to {listed(names, MAX_NAMES)}."
-            what += f"\nsame change: {texts.names_with_times(others, actions[0])}"
+        start = self._start(action)
+        undoing = self._undoing(start)
+        entries = self._entries(actions, start, undoing)
+        for other in others[:MAX_NAMES]:
+            entries.append(texts.entry(other)._replace(details=()))
 
-        also = "; ".join(dict.fromkeys(match.rule.title for match in matches if match.rule.id != rule.id))
+        subject = cluster.name(action)
+        named_title = self._title(rule, action)
+        if others:
+            subject += f" and {len(others):,} more"
+            named_title += f" (the same for {counted(len(others), f'more {noun(action.table)}')})"
+        # Without its title, a finding would not count the objects that have no entry.
+        restates_action = rule.restates_action and action in entries[0].actions and len(others) <= MAX_NAMES
+
+        other_matches = [match for match in matches if match.rule.id != rule.id]
+        also = "; ".join(dict.fromkeys(match.rule.title for match in other_matches))
         all_matches = [match for score in group for match in score.matches]
         decisive = [match for match in all_matches if match.is_hard_evidence] or all_matches
         exposure = self._exposure(group[0], action)
@@ -66,13 +74,12 @@ class FindingWriter:
             decisive = [match for match in decisive if match.action.after is not None] or decisive
         command, code = next_step(rule, action, self._holders.get(action), cluster.snapshots, cluster.log)
         tokens = filter(None, map(texts.token, (*actions, *others)))
-        start = self._start(action)
         outcome, end = self._outcome(start, others)
         return TriageFinding(
             check=f"triage.{rule.id}",
             severity=severity,
             place="/".join((action.table, *map(str, action.key))),
-            message=message,
+            message=paragraph(line for entry in entries for line in (entry.sentence, *entry.details, *entry.context)),
             advice=command,
             title=rule.title,
             also=also and f"{also}.",
@@ -80,7 +87,7 @@ class FindingWriter:
             innocent=rule.innocent,
             who=texts.who(actions),
             when=texts.when(actions),
-            what=what,
+            what="\n".join(line for entry in entries for line in entry.lines()),
             between=action.between,
             subject=subject,
             code=code,
@@ -96,7 +103,54 @@ class FindingWriter:
             difference=texts.difference(start, rule),
             by_others=self._by_others(start, actions),
             exposure=exposure,
+            entries=tuple(entries),
+            other_titles=tuple(dict.fromkeys(self._other_titles(other_matches, undoing))),
+            restates_action=restates_action,
         )
+
+    def _title(self, rule: Rule, action: Action) -> str:
+        name = _short_name(action) or object_name(action, self._cluster.distinct_names)
+        return rule.title_for(name, self._texts.entry(action).clause)
+
+    def _other_titles(self, matches: Sequence[Match], undoing: Action | None) -> Iterator[str]:
+        for rule, action, _ in matches:
+            # `Policy p grants less than before` would seem to contradict the finding that it granted more.
+            reverts_permissions = action == undoing and action.changes_permissions and action.action == Verb.CHANGED
+            if not rule.restates_action and not reverts_permissions:
+                yield self._title(rule, action)
+
+    def _undoing(self, start: Action) -> Action | None:
+        """Return the action that undid a change. The purge of a job that had already ended undid nothing."""
+        outcome, end = self._outcomes.of(start)
+        if outcome != "undone" or end is None or end.may_be_collected:
+            return None
+        return end
+
+    def _entries(self, actions: Sequence[Action], start: Action, undoing: Action | None) -> list[Entry]:
+        """Return the actions on one object in order, with those that undid `start` or deleted the object."""
+        deletion = self._cluster.deletion_after(actions[0], start.table, start.key)
+        distinct = dict.fromkeys(filter(None, (*actions, undoing, deletion)))
+        in_order = sorted(distinct, key=lambda action: action.latest_index)
+        entries = []
+        said: set[str] = set()
+        for _, repeats in groupby(in_order, self._texts.wording):
+            entry = self._texts.merged(list(repeats))
+            first = entry.actions[0]
+            details = [line for line in entry.details if line not in said]
+            if first.table == "acl_policies" and first.after is not None:
+                said.update(policy_notes(key_text(first.key), first.before, first.after))
+            if first == undoing and first.after is not None:
+                change = f"the changes of version {start.version}" if start.version else "the flagged change"
+                details.append(f"This undid {change}.")
+            elif self._is_revert(first) and first.table != "jobs":  # The details of a job name its version or field.
+                details.append("This restored earlier content.")
+            if not self._cluster.is_recent(entry.actions[-1]):
+                details.append("This happened before the first snapshot.")
+            sentences = dict.fromkeys(line for action in entry.actions for line in self._texts.context(action))
+            context = tuple(line for line in sentences if line not in said)
+            said.update(context)
+            entries.append(entry._replace(details=tuple(details), context=context))
+        return entries
 
     def _by_others(self, start: Action, actions: Sequence[Action]) -> tuple[Event, ...]:
         first_actions = {(start.accessor, start.sender): start}
@@ -180,7 +234,7 @@ def title_match(score: ObjectScore, cluster: ClusterActions) -> Match:
 def _short_name(action: Action) -> str:
     """Return a job without the default namespace, or a binding rule without its ID. Empty for other objects."""
     if action.table == "acl_binding_rules" and (purpose := purpose_of_rule(action)):
-        return f"binding rule {purpose}"
+        return f"a binding rule {purpose}"
     if action.table != "jobs" or not action.key:
         return ""
     return f"job {short_job_name(key_text(action.key))}"

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Literal, NamedTuple, Protocol
 
 from snapkit._internal.display.html import plain_line
-from snapkit.findings import Finding
-from snapkit.investigate.triage.lines import FollowUp, Line
+from snapkit._internal.display.text import counted, joined
+from snapkit.findings import SEVERITIES, Finding
+from snapkit.investigate.triage.lines import Entry, FollowUp, Line, Trail
 
 if TYPE_CHECKING:
     from snapkit.analysis.actions import Action
@@ -71,22 +74,37 @@ class TriageFinding(Finding):
     subject: str = ""  # the display name of the object: `job shop/web and 2 more`
     code: str = ""  # `advice` as Python. Empty: there is none
     actions: tuple[Action, ...] = field(default=(), compare=False)  # those that the finding describes
-    trail: str = ""  # what else its author wrote, and the uses of the access that it granted; one line each
+    trail: str = ""  # what else its author wrote, and the uses of the access that it granted, under headings
     #: Whether the actions that give its severity happened up to the first of several snapshots.
     in_baseline: bool = False
-    named_title: str = ""  # the title with the name of the object: `Job shop/web was stopped (and 2 like it)`
+    named_title: str = ""  # the title with the name of the object: `Job shop/web looks like a cryptominer`
     benign: str = ""  # `innocent` as a short clause, without a capital letter and a full stop
     tokens: tuple[RecordedToken, ...] = ()  # those that Nomad recorded for `actions`
     start: Event | None = None  # the change that gives the title. For a revert, the change that it undid
     outcome: Outcome = ""  # what became of `start`
     end: Event | None = None  # the action that undid `start`, or else the next change of its object
-    difference: str = ""  # the field or the value that decides, in a few words. Empty if the title says it all
+    difference: str = ""  # the change or the indicator that decides. Empty if the title says it all
     by_others: tuple[Event, ...] = ()  # the first action of each author other than that of `start`
     exposure: Exposure | None = None  # the tokens whose secrets the object had
     links: tuple[Link, ...] = ()
     token_made: tuple[int, ...] = ()  # the numbers of the findings that its exposed or flagged token made
     follow_ups: tuple[FollowUp, ...] = field(default=(), compare=False)  # of an error: the main steps of `trail`
     is_by_pipeline: bool = False  # whether the token of `start` routinely writes jobs
+    #: `actions` as they are displayed, with the actions that later undid the change or deleted its object.
+    entries: tuple[Entry, ...] = field(default=(), compare=False)
+    related: Trail = field(default_factory=Trail, compare=False)  # the steps of `trail`
+    remarks: tuple[str, ...] = ()  # sentences on its exposure, and on the findings that it is linked with
+    other_titles: tuple[str, ...] = ()  # those of `also`, with the name of the object
+    restates_action: bool = False  # whether `named_title` says no more than the first entry
+
+    @property
+    def displayed_actions(self) -> set[Action]:
+        return {action for entry in self.entries for action in entry.actions}
+
+    @property
+    def linked_findings(self) -> set[int]:
+        """The numbers of the findings that `remarks` refer to."""
+        return {*self.token_made, *(link.number for link in self.links)}
 
     @property
     def is_history(self) -> bool:
@@ -107,15 +125,19 @@ class TriageFinding(Finding):
         return plain_line(f"<TriageFinding {self.check}, {self.severity}: {self.title} ({self.place})>")
 
 
+def count_severities(findings: Iterable[Finding]) -> str:
+    """Return `2 errors, 1 warning and 6 notes`. Empty if there is no finding."""
+    counts = Counter(finding.severity for finding in findings)
+    return joined([counted(counts[severity], severity) for severity in SEVERITIES if counts[severity]], "and")
+
+
 class TriageContent(Protocol):
     """What the displays read of a `Triage`."""
 
     @property
     def source(self) -> str: ...
     @property
-    def answer(self) -> str: ...
-    @property
-    def summary(self) -> str: ...
+    def heading(self) -> tuple[str, ...]: ...
     @property
     def finding_list(self) -> tuple[TriageFinding, ...]: ...
     @property

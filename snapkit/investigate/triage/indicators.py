@@ -9,106 +9,111 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from snapkit._internal.schema.credentials import Mask
+from snapkit._internal.schema.credentials import Mask, mask_credentials
 from snapkit.analysis.records.excerpts import Excerpt
+from snapkit.analysis.records.field_labels import field_label
 
-#: The ID of each indicator -> its description in findings and in the docs. `{}` stands for the observed value.
+#: The ID of each indicator -> its sentence in findings and in the docs. `{field}` stands for the field that proves it,
+#: and `{value}` for the observed value. A value that can be a secret comes last, after a colon.
 INDICATORS: Mapping[str, str] = {
     # Job content. Reported if it is new in the cluster.
-    "driver": "new driver {}",
-    "host-driver": "new driver {}, which is not a container runtime",
-    "image": "new image {}",
-    "host": "new host {}",
-    "lookalike-domain": "resembles the known domain {}",
-    "company-in-domain": "contains the name of the known domain {}",
-    "artifact-host": "new artifact host {}",
-    "secret-path": "reads the secret {}",
-    "root-user": "runs as root",
-    "host-network": "uses the host's network",
-    "host-access": "removes isolation from the host",
-    "capability": "adds the capability {}",
-    "dangerous-capability": "adds the dangerous capability {}",
-    "host-path": "mounts the host path {}",
-    "system-path": "mounts the system path {}",
-    "sensitive-path": "refers to the sensitive path {}",
-    "download-and-execute": "downloads and executes code",
-    "cryptominer": "references a cryptominer or a mining pool",
-    "reverse-shell": "connects a shell to the network",
-    "upload": "uploads data",
-    "date-condition": "compares the current date with a fixed value",
-    "tunnel": "runs a tunneling tool",
-    "debug-interface": "enables a debug interface",
-    "encryption": "encrypts data",
-    "permissive-setting": "has a permissive setting",
-    "safeguard-off": "disables a security control",
-    "reconnaissance": "runs a reconnaissance command",
-    "file-deletion": "deletes files",
-    "management-secret": "contains the secret of the management token {}",
-    "client-secret": "contains the secret of the client token {}",
+    "driver": "A task uses the driver {value}, which is new in this cluster.",
+    "host-driver": "A task uses the driver {value}, which is new in this cluster and is not a container runtime.",
+    "image": "A task uses an image that is new in this cluster: {value}",
+    "host": "{field} refers to a new host: {value}",
+    "lookalike-domain": "A host in {field} resembles a known domain: {value}",
+    "company-in-domain": "A host in {field} contains the name of a known domain: {value}",
+    "artifact-host": "A task downloads an artifact from a new host: {value}",
+    "secret-path": "A template reads the secret {value}.",
+    "root-user": "A task runs as root.",
+    "host-network": "A task uses the network of its host.",
+    "host-access": "The option {field} removes a container's isolation from its host.",
+    "capability": "A task adds a Linux capability: {value}",
+    "dangerous-capability": "A task adds the dangerous Linux capability {value}.",
+    "host-path": "A task mounts a path of its host: {value}",
+    "system-path": "A task mounts a system path of its host: {value}",
+    "sensitive-path": "{field} refers to a sensitive path: {value}",
+    "download-and-execute": "A command in {field} downloads and executes code.",
+    "cryptominer": "{field} refers to a cryptominer or a mining pool.",
+    "reverse-shell": "A command in {field} connects a shell to the network.",
+    "upload": "A command in {field} uploads data.",
+    "date-condition": "A command in {field} compares the current date with a fixed value.",
+    "tunnel": "A command in {field} runs a tunneling tool.",
+    "debug-interface": "A setting in {field} enables a debug interface.",
+    "encryption": "A command in {field} encrypts data.",
+    "permissive-setting": "A setting in {field} is permissive.",
+    "safeguard-off": "A setting in {field} disables a security control.",
+    "reconnaissance": "A command in {field} is typical of reconnaissance.",
+    "file-deletion": "A command in {field} deletes files.",
+    "management-secret": 'The content includes the secret of the management token "{value}".',
+    "client-secret": 'The content includes the secret of the client token "{value}".',
     # How a job or a variable changed.
-    "first-version": "is the first version of the job",
-    "only-in-allocations": "only its allocations are in a snapshot",
-    "already-ended": "the job had ended before it was purged",
-    "setting-changed": "changed, and is not part of a routine release",
-    "command-changed": "the command changed",
-    "task-added": "is a new task",
-    "identity-exposed": "exposes the workload identity token to the task",
-    "health-check-removed": "a health check was removed",
-    "secret-added": "reads a secret that the previous version did not",
-    "variable-inherited": "reads the secret {} by its name",
-    "highest-priority": "is above that of all jobs in the first snapshot",
-    "service-name-taken": "registers the service {}",
-    "unusual-author": "all known earlier versions are by one other token",
-    "history-flooded": "one of many versions without a change",
-    "schedule-disabled": "the schedule is disabled",
-    "new-rare-schedule": "is limited to certain months",
-    "rare-schedule": "is now limited to certain months",
-    "sparser-schedule": "now has a fixed hour, day or month",
-    "scaled-to-zero": "a group was scaled to 0",
-    "scaled-far-up": "a group was scaled from under 10 to 10 or more",
-    "outlier-parameter": "is at least 10 times the median of all runs",
-    "account-changed": "has a different account number",
-    "setting-reverted": "was reverted to an earlier value",
-    "similar-value": "resembles the old value",
-    "tenfold": "changed tenfold, or from or to 0",
-    "differs-from-source": "the submitted job file still has the old value",
-    "differs-from-peers": "other jobs have the old value",
-    "item-changed": "the variable was updated, and not only its passwords",
-    "similar-item": "resembles the old value",
-    "variable-reverted": "was reverted to earlier values",
-    "variable-in-use": "a job still refers to it",
-    "rewritten": "was written with the same content",
-    "recreated": "was deleted and created again",
+    "first-version": "This is the first version of the job.",
+    "only-in-allocations": "The snapshots contain allocations of the job, but not the job itself.",
+    "already-ended": "The job had ended before it was purged.",
+    "setting-changed": "{field} changed, and is not part of a routine release.",
+    "command-changed": "The command of a task changed.",
+    "task-added": "A task was added to the job.",
+    "identity-exposed": "{field} gives the task its workload identity token.",
+    "health-check-removed": "A health check was removed.",
+    "secret-added": "A template reads a secret that the previous version did not read.",
+    "variable-inherited": "The job can read the variable {value} without a policy, because their names match.",
+    "highest-priority": "The job's priority is higher than that of any job in the first snapshot.",
+    "service-name-taken": "The job registers a service that another job had in the first snapshot: {value}",
+    "unusual-author": 'The job is usually registered with token "{value}".',
+    "history-flooded": "This is one of many versions that change only metadata.",
+    "schedule-disabled": "The schedule was disabled.",
+    "new-rare-schedule": "The schedule is limited to certain months.",
+    "rare-schedule": "The schedule is now limited to certain months.",
+    "sparser-schedule": "The schedule now has a fixed hour, day or month.",
+    "scaled-to-zero": "A group was scaled to 0.",
+    "scaled-far-up": "A group was scaled from under 10 to 10 or more.",
+    "outlier-parameter": "{field} is at least 10 times the median of all runs.",
+    "account-changed": "The account number in {field} was replaced.",
+    "setting-reverted": "{field} was reverted to an earlier value.",
+    "similar-value": "The new value of {field} is easily mistaken for the old one.",
+    "tenfold": "A number in {field} changed by a factor of 10 or more, or to or from zero.",
+    "differs-from-source": "The submitted job file still has the old value of {field}.",
+    "differs-from-peers": "Other jobs have the old value of {field}.",
+    "item-changed": "The change to the variable is more than a password rotation.",
+    "similar-item": "The new value of {field} resembles the old one.",
+    "variable-reverted": "The variable was reverted to earlier values.",
+    "variable-in-use": "The name or a template of job {value} still refers to the variable's path.",
+    "rewritten": "The object was written again with the same content.",
+    "recreated": "The object was deleted and created again.",
     # Permissions, tokens and nodes.
-    "permission-gained": "grants a capability that it did not grant before",
-    "write-gained": "grants a write capability that it did not grant before",
-    "secret-read-gained": "now grants reading variables, logs, files or snapshots",
-    "cluster-wide-gained": "grants a new cluster-wide write capability, or access to secrets",
-    "exec-gained": "now grants alloc-exec or alloc-node-exec",
-    "write-lost": "lost a write capability, and gained none",
-    "workload-writes-everywhere": "gives {} write access in all namespaces",
-    "workload-crosses-namespaces": "gives {} access outside its namespace",
-    "workload-saves-snapshots": "lets {} save snapshots",
-    "bootstrap-reset": "the ACL bootstrap was reset at {}",
-    "older-token-valid": "the older management token {} is still valid",
-    "returned-wider": "replaces a deleted one that granted less",
-    "duplicate-name": "another token has the same name",
-    "more-than-namesakes": "has a policy, role or type that a token with a similar name lacks",
-    "outlives-namesakes": "never expires, unlike tokens with a similar name",
-    "bulk-deletion": "was deleted together with other non-expiring tokens",
-    "no-successor": "no remaining token has its name",
-    "still-ineligible": "the node is still ineligible",
-    "selector-changed": "is a metadata key that a job refers to",
+    "permission-gained": "The policy or role grants a capability that it did not grant before.",
+    "write-gained": "The policy or role grants a write capability that it did not grant before.",
+    "secret-read-gained": "The policy or role now allows reading variables, logs, files or snapshots.",
+    "cluster-wide-gained": "The policy or role grants new write access, or access to secrets, in the whole cluster.",
+    "exec-gained": "The policy or role now grants alloc-exec or alloc-node-exec.",
+    "write-lost": "The policy or role lost a write capability, and gained none.",
+    "workload-writes-everywhere": "The policy gives {value} write access in all namespaces.",
+    "workload-crosses-namespaces": "The policy gives {value} access outside the job's own namespace.",
+    "workload-saves-snapshots": "The policy lets {value} save snapshots.",
+    "bootstrap-reset": "The ACL bootstrap was reset at {value}.",
+    "older-token-valid": "The older management token {value} is still valid.",
+    "returned-wider": "A deleted policy or role had the same name, and granted less.",
+    "duplicate-name": "Another token has the same name.",
+    "more-than-namesakes": "The token has a policy, role or type that a token with a similar name lacks.",
+    "outlives-namesakes": "The token never expires, unlike the tokens with a similar name.",
+    "bulk-deletion": "The token was deleted together with other tokens that never expire.",
+    "no-successor": "No remaining token has the name of the deleted one.",
+    "still-ineligible": "The node is still ineligible in the last snapshot.",
+    "selector-changed": "A job refers to {field} of nodes, for example in a constraint.",
 }
 #: Indicators of compromise. They are reported however common they are in the cluster.
 HARD_EVIDENCE = frozenset({"cryptominer", "reverse-shell"})
-#: Indicators that the list of changes in a finding already shows.
+#: Indicators that the list of changes in a finding, or the title of their rule, already shows.
 SELF_EVIDENT = frozenset({
     "first-version", "already-ended", "setting-changed", "command-changed", "task-added", "scaled-to-zero",
     "scaled-far-up", "item-changed", "similar-item", "rewritten", "permission-gained", "write-gained",
-    "cluster-wide-gained", "exec-gained", "write-lost", "secret-read-gained",
+    "cluster-wide-gained", "exec-gained", "write-lost", "secret-read-gained", "no-successor", "bulk-deletion",
+    "variable-reverted", "history-flooded", "recreated", "schedule-disabled", "new-rare-schedule", "rare-schedule",
+    "sparser-schedule", "returned-wider",
 })  # fmt: skip
 NO_VALUE = Excerpt("{}")
+MAX_LENGTH = 120  # characters of a value
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,9 +124,14 @@ class Indicator:
     path: str = field(default="", compare=False)  # such as `TaskGroups["web"].Tasks["app"].Env.POOL`
     value: Excerpt = NO_VALUE
 
-    def described(self, mask: Mask) -> str:
-        """Return the description with the value, without the path."""
-        return replace(self.value, words=INDICATORS[self.id]).shown(mask, limit=120)
+    def described(self, table: str, mask: Mask) -> str:
+        """Return the sentence for an object of a table."""
+        template = INDICATORS[self.id]
+        if mask is not None and not self.value.public:
+            template = template.replace(": {value}", ". The value is masked.")
+        label = f'item "{self.path}"' if table == "variables" else field_label(self.path)
+        value = replace(self.value, words="{}").shown(mask, limit=MAX_LENGTH)
+        return template.format(field=mask_credentials(label, mask), value=value)
 
 
 def public(text: str) -> Excerpt:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
-from snapkit._internal.display.text import listed
+from snapkit._internal.display.text import counted, listed
 from snapkit._internal.schema.codec import Mask, entries, maps
-from snapkit.analysis.records.changed_fields import changes_of, describe_change, split_path, task_settings
-from snapkit.analysis.records.field_diff import FieldChange
+from snapkit.analysis.records.changed_fields import changes_of, split_path, task_settings
+from snapkit.analysis.records.field_labels import change_lines
 from snapkit.analysis.records.packed import json_of
 from snapkit.investigate.triage.settings import TASKS, ChangedSetting
 
@@ -21,25 +21,23 @@ _OPERATIONAL = frozenset({
     "PreventRescheduleOnLost", "Priority", "ReschedulePolicy", "Resources", "RestartPolicy", "Scaling",
     "ScalingPolicies", "ShutdownDelay", "Spreads", "Stop", "StopAfterClientDisconnect", "Timeout", "UI", "Update",
 })  # fmt: skip
-#: The blocks of a task whose fields mean little without them.
-_BLOCKS = {"Artifacts": "artifact", "Templates": "template", "Identity": "identity", "Identities": "identity"}
 
 
 def new_job_reason(job: bytes, mask: Mask) -> str:
-    """Return what a job runs: `new, with driver docker, image redis:7`."""
+    """Return what a job runs: `new job with driver docker, image redis:7`."""
     parts = [f"driver {task.get('Driver')}" for task in _tasks(job)]
     parts += [f"{path.rpartition('.')[2]} {value}" for path, value in task_settings(job, mask)]
     if _unverified_artifacts(job):
         parts.append("an artifact without a checksum")
-    return f"new, with {listed(list(dict.fromkeys(parts)), MAX_PARTS) or 'no task'}"
+    return f"new job with {listed(list(dict.fromkeys(parts)), MAX_PARTS) or 'no task'}"
 
 
 def changed_job_reason(before: bytes, after: bytes, mask: Mask, *, only_groups: bool = False) -> str:
     """Return the changes that count, with those of any release last. Empty if there is none."""
-    parts = [f"group {name} scaled up from 0" for name in _woken_groups(before, after)]
+    parts = [f"group {name} was scaled up from 0" for name in _woken_groups(before, after)]
     if _unverified_artifacts(after) - _unverified_artifacts(before):
-        parts.append("an artifact without a checksum")
-    of_release = []
+        parts.append("the job now has an artifact without a checksum")
+    of_release, others = [], []
     for change in changes_of("jobs", before, after):
         setting = ChangedSetting(change.path, *split_path("jobs", change.path), *change.values(None))
         if only_groups and not setting.field.startswith("TaskGroups"):
@@ -47,10 +45,10 @@ def changed_job_reason(before: bytes, after: bytes, mask: Mask, *, only_groups: 
         if not _counts(setting, after):
             continue
         if setting.is_release_number:
-            of_release.append(_described(change, setting, mask))
+            of_release.append(change)
         else:
-            parts.append(_described(change, setting, mask))
-    return listed(list(dict.fromkeys(parts + of_release)), MAX_PARTS)
+            others.append(change)
+    return list_of_changes(parts + change_lines(others + of_release, mask))
 
 
 def _counts(setting: ChangedSetting, job: bytes) -> bool:
@@ -62,10 +60,12 @@ def _counts(setting: ChangedSetting, job: bytes) -> bool:
     return _OPERATIONAL.isdisjoint(setting.field.split("."))
 
 
-def _described(change: FieldChange, setting: ChangedSetting, mask: Mask) -> str:
-    block, _, field = setting.field.removeprefix(f"{TASKS}.").partition(".")
-    text = describe_change(change, mask)
-    return f"{_BLOCKS[block]} {text}" if field and block in _BLOCKS else text
+def list_of_changes(changes: Sequence[str]) -> str:
+    """Return changes as one line, for a cell of a table. A change can contain commas."""
+    shown = list(changes[:MAX_PARTS])
+    if rest := len(changes) - len(shown):
+        shown.append(f"and {counted(rest, 'more change')}")
+    return "; ".join(shown)
 
 
 def _tasks(job: bytes) -> Iterator[Any]:

@@ -96,8 +96,9 @@ class JobIndicators:
             was = set(job_content(action.before))
             added = (each for each in job_content(action.after) if each.id == "secret-path" and each not in was)
             yield from (Indicator("secret-added", each.path) for each in added)
-        if unusual and not is_release and action in self._by_unusual_authors:
-            yield Indicator("unusual-author")
+        if unusual and not is_release and action in self._usual_authors:
+            usual = self._usual_authors[action]
+            yield Indicator("unusual-author", value=public(self._cluster.distinct_names.get(usual) or usual[:8]))
 
     def _string_indicators(self, action: Action, change: ChangedSetting, is_release: bool) -> Iterator[str]:
         """Yield the IDs of the indicators of a changed string. `is_release`: the version deploys a new release."""
@@ -152,15 +153,18 @@ class JobIndicators:
         return versions
 
     @cached_property
-    def _by_unusual_authors(self) -> set[Action]:
-        """The versions by an unusual token. Example: `ci` registered versions 0 to 4 of a job, and `bob` version 5."""
-        versions = set()
+    def _usual_authors(self) -> Mapping[Action, str]:
+        """Each version by an unusual token -> the accessor ID of the usual one.
+
+        Example: `ci` registered versions 0 to 4 of a job, and `bob` version 5.
+        """
+        versions = {}
         authors: dict[Key, Counter[str]] = defaultdict(Counter)  # the number of versions by each token
         for action in self._cluster.all_actions:
             if action.action == Verb.REGISTERED and action.accessor:
                 known = authors[action.key]
                 if action.accessor not in known and len(known) == 1 and known.total() >= MIN_SAMPLES:
-                    versions.add(action)
+                    versions[action] = next(iter(known))
                 else:
                     known[action.accessor] += 1
         return versions

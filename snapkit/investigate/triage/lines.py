@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 
+from snapkit._internal.display.text import counted
 from snapkit.findings import Severity
 
 if TYPE_CHECKING:
@@ -13,6 +14,36 @@ if TYPE_CHECKING:
 
 #: How an action belongs to the trail of a finding.
 Relation: TypeAlias = Literal["same token", "same login name", "its token", "exposed token", "with that access"]
+_HEADINGS: Mapping[Relation, str] = {
+    "same token": "Other actions with the same token:",
+    "same login name": "Actions of other logins with the same name:",
+    "its token": "What happened to the token that was used:",
+    "exposed token": "Actions with the exposed token:",
+    "with that access": "Actions that may have used the access that was granted:",
+}
+
+
+class Entry(NamedTuple):
+    """An action as it is displayed, or several equal ones."""
+
+    clause: str  # such as `Job shop/web was stopped`
+    author: str  # such as `with token "ci"`. Empty if it is unknown
+    time: str  # such as `at 2026-12-24 09:00:00`, in UTC
+    actions: tuple[Action, ...]
+    details: tuple[str, ...] = ()  # what changed, and the indicators
+    context: tuple[str, ...] = ()  # what only an explained finding adds, such as where a job ran
+
+    @property
+    def sentence(self) -> str:
+        return " ".join(filter(None, (self.clause, self.author, self.time))) + "."
+
+    def lines(self, *, with_context: bool = True) -> list[str]:
+        """Return the sentence, and the details indented below it."""
+        details = (*self.details, *self.context) if with_context else self.details
+        return [self.sentence, *indented(details)]
+
+    def __repr__(self) -> str:
+        return f"<Entry {self.sentence}>"  # An action has unmasked records.
 
 
 class ActionDetail(NamedTuple):
@@ -25,27 +56,64 @@ class ActionDetail(NamedTuple):
 
 
 class Line(NamedTuple):
-    """A finding in one line, or the actions on an object that no finding describes."""
+    """The actions of a finding, or those on an object that no finding describes."""
 
     number: int | None  # of the finding, from 1
     severity: Severity | Literal[""]
     title: str
     when: str  # from the first to the last action, in UTC
     who: str  # the authors. Empty if all are unknown
-    what: str  # the actions, with the values that decide them
+    what: str  # the lines of `main_entries`
     place: str  # the object, as `history()` takes it
     steps: tuple[ActionDetail, ...]
     actions: tuple[Action, ...]  # in the order of `steps`
+    entries: tuple[Entry, ...] = ()  # one for each action
+    main_entries: tuple[Entry, ...] = ()  # the most unusual ones, with equal actions merged
 
     def __repr__(self) -> str:
-        return f"<Line {self.what}>"  # An action has unmasked records.
+        return f"<Line {self.place}>"  # An action has unmasked records.
 
 
 class FollowUp(NamedTuple):
-    """A row below an urgent finding: the actions of its trail on one object."""
+    """A row below an error: the actions of its trail on one object."""
 
     relation: Relation
     line: Line  # It has a number if another finding describes these actions.
+
+    @property
+    def heading(self) -> str:
+        return _HEADINGS[self.relation]
+
+
+class Trail(NamedTuple):
+    """The actions that a finding leads to."""
+
+    steps: tuple[tuple[Relation, Entry], ...] = ()
+    left_out: int = 0
+
+    def lines(self, lines_of: Callable[[Entry], Sequence[str]]) -> Iterator[str]:
+        """Yield the lines of each step, under a heading that says how it relates to the finding."""
+        groups: dict[Relation, list[str]] = defaultdict(list)
+        for relation, entry in self.steps:
+            groups[relation] += lines_of(entry)
+        for relation, lines in groups.items():
+            if lines:
+                yield _HEADINGS[relation]
+                yield from indented(lines)
+        if self.left_out:
+            yield f"Not listed here: {counted(self.left_out, 'more related action')}."
+
+    def __str__(self) -> str:
+        return "\n".join(self.lines(lambda entry: [entry.sentence]))
+
+
+def indented(lines: Iterable[str], width: int = 2) -> list[str]:
+    return [" " * width + line for line in lines]
+
+
+def paragraph(lines: Iterable[str]) -> str:
+    """Return sentences and details as one line, for a cell of a table."""
+    return " ".join(line if line.endswith(".") else f"{line}." for line in lines)
 
 
 def count_kinds(lines: Iterable[Line]) -> tuple[tuple[str, int], ...]:

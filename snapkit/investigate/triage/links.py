@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted, listed, numbered
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
@@ -28,23 +29,34 @@ def linked(findings: Sequence[TriageFinding], jobs: JobIndicators) -> tuple[Tria
                 made[link.number][number] = None
     result = []
     for number, (finding, of_finding) in enumerate(zip(findings, links, strict=True), 1):
-        lines = [finding.what, *(link.text for link in of_finding)]
+        remarks = [link.text for link in of_finding]
         if finding.exposure is not None:
-            lines += exposure_lines(finding.exposure)
-        if made[number]:
-            lines.append(f"The token then made {numbered('finding', list(made[number]))}.")
-        result.append(replace(finding, what="\n".join(lines), links=of_finding, token_made=tuple(made[number])))
+            remarks += exposure_lines(finding.exposure)
+        remarks += _uses(findings, list(made[number]))
+        remarks = list(map(plain_line, remarks))
+        what = "\n".join([finding.what, *remarks])
+        result.append(
+            replace(finding, what=what, links=of_finding, token_made=tuple(made[number]), remarks=tuple(remarks))
+        )
     return tuple(result)
+
+
+def _uses(findings: Sequence[TriageFinding], numbers: Sequence[int]) -> Iterator[str]:
+    """Yield a sentence for each of the findings in which a token was used."""
+    for number in numbers[:MAX_NAMES]:
+        yield f"The token was used on {findings[number - 1].subject} (finding {number})."
+    if rest := numbers[MAX_NAMES:]:
+        yield f"The token was also used in {numbered('finding', rest)}."
 
 
 def exposure_lines(exposure: Exposure) -> Iterator[str]:
     """Yield who could read a secret, and what became of its tokens."""
     if exposure.readers is not None:
-        yield f"Readable by: {listed([*exposure.readers, 'management tokens'], MAX_NAMES)}."
+        yield f"Who could read the secret: {listed([*exposure.readers, 'management tokens'], MAX_NAMES)}."
     for token in exposure.tokens[-MAX_NAMES:]:
         state = "no longer works" if token.is_revoked else "still works"
-        use = f"made {counted(len(token.uses), 'recorded action')}" if token.uses else "was not seen in use"
-        yield f"Token {token.name} {state} in the last snapshot, and {use} after the exposure."
+        use = f"was used for {counted(len(token.uses), 'recorded action')}" if token.uses else "was not seen in use"
+        yield f'Token "{token.name}" {use} after the exposure, and {state} in the last snapshot.'
 
 
 class _Origins:
@@ -81,16 +93,16 @@ class _Origins:
                 links += self._token_links(action, names[action.accessor])
             if (action.table, action.action) == ("acl_tokens", Verb.DELETED) and action.key in self._exposed_tokens:
                 exposure = self._exposed_tokens[action.key]
-                links.append(Link(exposure, "", "", f"revokes the token exposed in finding {exposure}"))
+                links.append(Link(exposure, "", "", f"This revoked the exposed token of finding {exposure}."))
             for variable in self._jobs.inherited_variables(action):
                 if origin := self._exposing_variables.get(variable):
-                    links.append(Link(origin, "", "", f"can read the token exposed in finding {origin}"))
+                    links.append(Link(origin, "", "", f"The job can read the exposed token of finding {origin}."))
         return tuple(link for link in dict.fromkeys(links) if link.number != number)
 
     def _token_links(self, action: Action, name: str) -> Iterator[Link]:
         if origin := self._exposed_uses.get(action):
-            yield Link(origin, action.accessor, "exposed", f"made by token {name}, exposed in finding {origin}")
+            yield Link(origin, action.accessor, "exposed", f'Token "{name}" had been exposed (finding {origin}).')
         elif action.accessor in self._flagged_tokens:
             origin, since = self._flagged_tokens[action.accessor]
             if action.latest_index > since:
-                yield Link(origin, action.accessor, "flagged", f"made by token {name}, flagged in finding {origin}")
+                yield Link(origin, action.accessor, "flagged", f'Token "{name}" is itself flagged (finding {origin}).')

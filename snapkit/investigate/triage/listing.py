@@ -11,24 +11,21 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.display.text import counted, key_text, listed, numbered
-from snapkit._internal.raftlog.verbs import Verb, with_object
-from snapkit._internal.shortening import shorten
+from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action, name_of
 from snapkit.analysis.records.changed_fields import noun, split_path
 from snapkit.analysis.records.packed import Key
 from snapkit.investigate.triage.action_index import ClusterActions
-from snapkit.investigate.triage.action_texts import ActionTexts
+from snapkit.investigate.triage.action_texts import MAX_NAMES, ActionTexts
 from snapkit.investigate.triage.findings import TriageFinding
-from snapkit.investigate.triage.lines import ActionDetail, FollowUp, Line, Relation
+from snapkit.investigate.triage.lines import ActionDetail, Entry, FollowUp, Line, Relation, paragraph
 from snapkit.investigate.triage.routine_actions import RoutineActions
 from snapkit.investigate.triage.settings import changed_settings
 
-MAX_PHRASES = 6  # different actions in one line
-MAX_PHRASE = 200  # characters of the details of one action
-MAX_OBJECTS = 10  # with the same change, which the line of a finding names
+MAX_ENTRIES = 6  # different actions on one object
 MAX_AUTHORS = 3
-MAX_FOLLOW_UPS = 5  # rows below an urgent finding
+MAX_FOLLOW_UPS = 5  # rows below an error
 MANY_OBJECTS = 10  # with the same kind of change, which is then probably automation
 
 
@@ -67,6 +64,7 @@ class ListWriter:
     ) -> Iterator[TriageFinding]:
         """Give each error the steps of its trail that rank highest in `lines`. No line is cited twice."""
         positions = {action: position for position, line in enumerate(lines) for action in line.actions}
+        numbers = {action: number for number, finding in enumerate(findings, 1) for action in finding.displayed_actions}
         cited = {position for position, line in enumerate(lines) if line.severity == "error"}
         for finding, trail in zip(findings, trails, strict=True):
             if finding.severity != "error":
@@ -81,7 +79,9 @@ class ListWriter:
             rows = []
             for position in filter(chosen.__contains__, steps):
                 actions = _by_object(steps[position])[0]
-                line = self._object_line(actions)._replace(number=lines[position].number)
+                line = self._object_line(actions)
+                if all(action in numbers for action in actions):
+                    line = line._replace(number=numbers[actions[0]])
                 rows.append(FollowUp(trail[actions[0]], line))
             yield replace(finding, follow_ups=tuple(rows))
 
@@ -93,7 +93,7 @@ class ListWriter:
 
         def rank(actions: Sequence[Action]) -> tuple[bool, bool, bool, bool, int]:
             commonness = min(objects_with[_kind_of_change(action)] for action in actions)
-            has_indicator = any(map(self._texts.brief_evidence, actions))
+            has_indicator = any(map(self._texts.has_indicator, actions))
             is_automation = commonness > MANY_OBJECTS and not has_indicator
             is_release = all(map(_is_release, actions))
             return is_release, is_automation, not actions[0].changes_permissions, not has_indicator, commonness
@@ -107,24 +107,21 @@ class ListWriter:
         for action in finding.actions:
             is_same_object = (action.table, action.key) == (first.table, first.key)
             (own if is_same_object else others).append(action)
-        others = others[:MAX_OBJECTS]  # The rest get lines of their own.
-        what = self._what(own)
-        if others:
-            names = [self._cluster.name(action) for action in others]
-            what += f"; same change: {', '.join(names)}"
-        if finding.outcome == "undone" and finding.end is not None:
-            what += "; undone later"
-        for link in finding.links:
-            what += f"; {link.text}"
-        if finding.token_made:
-            what += f"; the token then made {numbered('finding', finding.token_made)}"
-        line = self._line([*own, *others], what)
+        others = others[:MAX_NAMES]  # The rest get lines of their own.
+        line = self._line([*own, *others], finding.entries, finding.what)
         return line._replace(number=number, severity=finding.severity, title=finding.title)
 
     def _object_line(self, actions: Sequence[Action]) -> Line:
-        return self._line(actions, self._what(actions))
+        repeats: dict[Hashable, list[Action]] = defaultdict(list)
+        for action in actions:
+            repeats[self._texts.wording(action)].append(action)
+        entries = [self._texts.merged(same) for same in _most_unusual(list(repeats.values()))]
+        lines = [line for entry in entries for line in entry.lines()]
+        if left_out := len(actions) - sum(len(entry.actions) for entry in entries):
+            lines.append(f"Not listed: {counted(left_out, 'more action')} on this object.")
+        return self._line(actions, entries, "\n".join(lines))
 
-    def _line(self, actions: Sequence[Action], what: str) -> Line:
+    def _line(self, actions: Sequence[Action], main_entries: Sequence[Entry], what: str) -> Line:
         in_order = sorted(actions, key=lambda action: action.latest_index)
         authors = list(dict.fromkeys(map(self._texts.known_author, in_order)))
         who = ""
@@ -136,66 +133,18 @@ class ListWriter:
             title="",
             when=self._texts.period(in_order),
             who=who,
-            what=plain_line(what),
+            what=what,
             place=plain_line(key_text((actions[0].table, *actions[0].key))),
             steps=tuple(map(self._step, in_order)),
             actions=tuple(in_order),
+            entries=tuple(map(self._texts.entry, in_order)),
+            main_entries=tuple(main_entries),
         )
-
-    def _name(self, action: Action) -> str:
-        has_details = action.after is not None and not action.has_same_content and not action.was_overwritten
-        return self._cluster.name(action, with_purpose=not has_details)
 
     def _step(self, action: Action) -> ActionDetail:
-        what = with_object(action.action, self._name(action))
-        if details := self._details(action, limit=None):
-            what += f": {details}"
-        return ActionDetail(
-            self._texts.period([action]), self._texts.known_author(action), kind_of(action), plain_line(what)
-        )
-
-    def _what(self, actions: Sequence[Action]) -> str:
-        """Return the actions on one object: `registered job shop/web: version 3, Count 2 → 4; then stopped`."""
-        repeats: dict[tuple[Verb, str, str], list[Action]] = defaultdict(list)
-        for action in actions:
-            repeats[action.action, self._details(action, MAX_PHRASE), self._texts.known_author(action)].append(action)
-        has_one_author = len({author for _, _, author in repeats}) == 1
-        shown = _most_unusual(list(repeats.values()))
-        phrases: list[str] = []
-        for (verb, details, author), same in repeats.items():
-            if same[0] not in shown:
-                continue
-            by_author = "" if has_one_author else f" (by {author or 'unknown'})"
-            if phrases and verb == Verb.REGISTERED and same[0].version is not None and len(same) == 1:
-                phrases.append(f"then {details}{by_author}")  # They begin with the version.
-                continue
-            if not phrases:
-                phrase = with_object(verb, self._name(same[0]))
-            elif verb.value.endswith((" of", " for")):
-                phrase = f"then {verb} it"
-            else:
-                phrase = f"then {verb}"
-            if len(same) > 1:
-                phrase += f" {len(same):,} times"
-            if details:
-                phrase += f": {details}"
-            phrases.append(phrase + by_author)
-        left_out = sum(len(same) for same in repeats.values() if same[0] not in shown)
-        if left_out:
-            phrases.append(f"and {counted(left_out, 'more action')}")
-        return "; ".join(phrases)
-
-    def _details(self, action: Action, limit: int | None) -> str:
-        details = self._texts.values.detail(action).strip()
-        if limit is not None:
-            details = shorten(details, limit)
-        remarks = self._texts.brief_evidence(action)
-        if action.doubt:
-            remarks = [*remarks, action.doubt]
-        if not remarks:
-            return details
-        evidence = "; ".join(remarks)
-        return f"{details} ({evidence})" if details else evidence
+        entry = self._texts.entry(action)
+        what = paragraph([entry.clause, *entry.details])
+        return ActionDetail(self._texts.period([action]), self._texts.known_author(action), kind_of(action), what)
 
 
 def kind_of(action: Action) -> str:
@@ -223,11 +172,14 @@ def _is_release(action: Action) -> bool:
     return bool(settings) and all(setting.is_release for setting in settings)
 
 
-def _most_unusual(repeats: Sequence[Sequence[Action]]) -> set[Action]:
-    """Return the first action of the groups that fit into a line: no releases, and the rarest kinds of changes."""
+def _most_unusual(repeats: Sequence[Sequence[Action]]) -> Sequence[Sequence[Action]]:
+    """Return the groups to list, in their order. Releases and frequent kinds of changes are left out first."""
+    if len(repeats) <= MAX_ENTRIES:
+        return repeats
     groups_with = Counter(_kind_of_change(same[0]) for same in repeats)
 
     def rank(same: Sequence[Action]) -> tuple[bool, int, int]:
         return _is_release(same[0]), groups_with[_kind_of_change(same[0])], len(same)
 
-    return {same[0] for same in sorted(repeats, key=rank)[:MAX_PHRASES]}
+    chosen = {same[0] for same in sorted(repeats, key=rank)[:MAX_ENTRIES]}
+    return [same for same in repeats if same[0] in chosen]

@@ -23,13 +23,14 @@ from snapkit._internal.schema.codec import as_list, entries, maps, pick
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.acl import split_name
 from snapkit.analysis.access.rules import DENY
-from snapkit.analysis.records.changed_fields import changes_of, describe_change, noun
+from snapkit.analysis.records.changed_fields import changes_of, noun
+from snapkit.analysis.records.field_labels import change_lines
 from snapkit.analysis.records.node_fields import is_configured
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import Key, Records, differing, index_of, is_dead, job_of, json_of
 from snapkit.errors import SnapshotError
 from snapkit.investigate.triage.acl_grants import describe_grant
-from snapkit.investigate.triage.job_differences import MAX_PARTS, changed_job_reason, new_job_reason
+from snapkit.investigate.triage.job_differences import MAX_PARTS, changed_job_reason, list_of_changes, new_job_reason
 from snapkit.investigate.triage.permissions import acl_of, gained, workload_of
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
 from snapkit.snapshot.ids import job_of_run
@@ -156,7 +157,7 @@ class _Comparison:
     def _node(self, key: Key, before: bytes | None, after: bytes) -> str:
         node = json_of("nodes", after)
         if before is None:
-            parts = [f"new, at {node.get('HTTPAddr') or 'an unknown address'}"]
+            parts = [f"new node at {node.get('HTTPAddr') or 'an unknown address'}"]
         else:
             parts = list(self._node_changes(before, after))
         if not parts:
@@ -165,18 +166,18 @@ class _Comparison:
         state = f"runs {listed(jobs, MAX_PARTS) or 'no job'}"
         if node.get("Status") != "ready":
             state = f"is {node.get('Status')}"
-        return f"{listed(parts, MAX_PARTS)}; {state}"
+        return f"{list_of_changes(parts)}; the node {state}"
 
     def _node_changes(self, before: bytes, after: bytes) -> Iterator[str]:
         was, now = json_of("nodes", before), json_of("nodes", after)
         if was.get("SecretID") != now.get("SecretID"):
             yield "registered with another secret"
         if was.get("HTTPAddr") != now.get("HTTPAddr"):
-            yield f"address {was.get('HTTPAddr')} → {now.get('HTTPAddr')}"
+            yield f"address: {was.get('HTTPAddr')} → {now.get('HTTPAddr')}"
         for change in filter(is_configured, changes_of("nodes", before, after)):
             is_new_default = change.change == "added" and change.path.startswith('Meta["connect.')  # of an upgrade
             if not is_new_default:
-                yield describe_change(change, self._mask)
+                yield from change_lines([change], self._mask)
 
     @cached_property
     def _jobs_by_node(self) -> Mapping[bytes, set[str]]:
@@ -215,13 +216,13 @@ class _Comparison:
             return self._grant("acl_roles", key, before, after)
         was, now = policy_names(known), policy_names(role)
         policies = self._baseline.records("acl_policies")
-        parts = [f"now also has the policy {name}" for name in sorted(now - was)]
+        parts = [f"the role now also has the policy {name}" for name in sorted(now - was)]
         for name in sorted(was - now):
             if denied := _denied(bytes(policies.get((name,), b"")) or None):
-                parts.append(f"lost the policy {name}, which denied {listed(sorted(denied), MAX_PARTS)}")
+                parts.append(f"the role lost the policy {name}, which denied {listed(sorted(denied), MAX_PARTS)}")
             elif self._limited(name, was & now):
-                parts.append(f"lost the policy {name}, which limited a wildcard of another policy")
-        return listed(parts, MAX_PARTS)
+                parts.append(f"the role lost the policy {name}, which limited a wildcard of another policy")
+        return list_of_changes(parts)
 
     def _limited(self, name: str, others: Iterable[str]) -> bool:
         """Whether other policies of the baseline allow more without one. The closest rule overrides a wildcard."""
@@ -241,14 +242,11 @@ class _Comparison:
         was, now = acl_of(before), acl_of(after)
         if "JobACL" in changed:
             return self._grant("acl_policies", key, before, after)
-        parts = []
         # Rules that snapkit can't read seem to grant nothing.
         may_be_unreadable = "Rules" in changed and not any(grants.by_name for grants in now.grants.values())
-        if gained(was, now) or may_be_unreadable:
-            parts.append(self._grant("acl_policies", key, before, after))
-        if lifted := _denied(before) - _denied(after):
-            parts.append(f"no longer denies {listed(sorted(lifted), MAX_PARTS)}")
-        return "; ".join(parts)
+        if gained(was, now) or may_be_unreadable or _denied(before) - _denied(after):
+            return self._grant("acl_policies", key, before, after)
+        return ""
 
     def _deleted(self, table: str, key: Key, before: bytes | None) -> str:
         """Return the limits that the deletion of a policy lifts. No other deletion gives access."""
@@ -257,9 +255,9 @@ class _Comparison:
         denied = _denied(before)
         if workload := workload_of(before):
             if denied:
-                return f"deleted, so it no longer denies {listed(sorted(denied), MAX_PARTS)} to {workload}"
+                return f"the policy was deleted, and no longer denies {listed(sorted(denied), MAX_PARTS)} to {workload}"
             if self._limited(key_text(key), self._of_same_jobs(key, before)):
-                return f"deleted, so it no longer limits a wildcard in another policy of {workload}"
+                return f"the policy was deleted, and no longer limits a wildcard in another policy of {workload}"
         if not denied:
             return ""
         names = {str(rule.get("BindName")) for rule in _objects(self._current, "acl_binding_rules")}
@@ -269,7 +267,7 @@ class _Comparison:
             names.update(map(str, as_list(token.get("Policies"))))
         if key_text(key) not in names:
             return ""
-        return f"deleted, so it no longer denies {listed(sorted(denied), MAX_PARTS)}"
+        return f"the policy was deleted, and no longer denies {listed(sorted(denied), MAX_PARTS)}"
 
     def _of_same_jobs(self, key: Key, policy: bytes | None) -> Iterator[str]:
         """Yield the names of the baseline's other policies for the jobs of a policy."""
@@ -282,9 +280,9 @@ class _Comparison:
     def _namespace(self, key: Key, before: bytes | None, after: bytes) -> str:
         if before is None:
             jobs = sorted({job_of_run(job) for namespace, job in self._current_jobs if (namespace,) == key})
-            return f"new, holds {listed(jobs, MAX_PARTS) or 'no job'}"
+            return f"new namespace with {listed(jobs, MAX_PARTS) or 'no job'}"
         changes = [each for each in changes_of("namespaces", before, after) if not each.path.startswith(_DESCRIPTIVE)]
-        return listed([describe_change(change, self._mask) for change in changes], MAX_PARTS)
+        return list_of_changes(change_lines(changes, self._mask))
 
     def _job(self, _key: Key, before: bytes | None, after: bytes) -> str:
         if is_dead(after):
@@ -295,7 +293,7 @@ class _Comparison:
             return ""  # An upgrade of Nomad fills in defaults.
         changes = changed_job_reason(before, after, self._mask)
         if is_dead(before):
-            return f"started again, {changes}" if changes else "started again"
+            return f"the job was started again; {changes}" if changes else "the job was started again"
         return changes
 
     def _is_run_of_known_job(self, run: bytes) -> bool:

@@ -48,8 +48,8 @@ class ObjectIndicators:
         match action.table, action.action:
             case "variables", Verb.CHANGED:
                 yield from self._of_changed_variable(action)
-            case "variables", Verb.DELETED if self._is_in_use(action):
-                yield Indicator("variable-in-use")
+            case "variables", Verb.DELETED if job := self._referring_job(action):
+                yield Indicator("variable-in-use", value=public(key_text(job)))
             case "acl_roles" | "acl_policies", _:
                 yield from self._of_permissions(action)
             case "acl_tokens", Verb.BOOTSTRAPPED:
@@ -212,20 +212,24 @@ class ObjectIndicators:
                 former[action.key].append(self._cluster.items(action.before))
         return reverts
 
-    def _is_in_use(self, action: Action) -> bool:
-        """Whether a job in the last snapshot reads a variable."""
+    def _referring_job(self, action: Action) -> Key | None:
+        """Return a job in the last snapshot that refers to a variable, preferably one in its namespace."""
         if not action.key:
-            return False
+            return None
         namespace, path = map(str, action.key)
         if path.startswith("nomad/jobs/"):  # a job can read `nomad/jobs/web/…` if it is called `web`
-            return (namespace, path.split("/")[2]) in self._cluster.snapshots[-1].records("jobs")
-        return path in self._paths_read
+            job = namespace, path.split("/")[2]
+            return job if job in self._cluster.remaining("jobs") else None
+        return min(self._jobs_by_path.get(path, ()), key=lambda key: key[0] != namespace, default=None)
 
     @cached_property
-    def _paths_read(self) -> set[str]:
-        """The paths of variables that the templates of jobs name in the last snapshot."""
-        jobs = self._cluster.snapshots[-1].records("jobs").values()
-        return {text(path) for job in jobs for path in _VARIABLE_READ.findall(bytes(job))}
+    def _jobs_by_path(self) -> Mapping[str, list[Key]]:
+        """The jobs of the last snapshot, by the path of each variable that their templates name."""
+        jobs = defaultdict(list)
+        for key, job in self._cluster.remaining("jobs").items():
+            for path in _VARIABLE_READ.findall(bytes(job)):
+                jobs[text(path)].append(key)
+        return jobs
 
     # -- nodes
 

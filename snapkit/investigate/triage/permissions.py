@@ -9,8 +9,10 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from snapkit._internal.schema.codec import entries
-from snapkit.analysis.access.acl import Acl, split_name
-from snapkit.analysis.access.rules import DENY, UNLABELLED, parse_rules
+from snapkit.analysis.access.acl import Acl
+from snapkit.analysis.access.grant import Grant
+from snapkit.analysis.access.permission_changes import compare_acls
+from snapkit.analysis.access.rules import UNLABELLED, parse_rules
 from snapkit.analysis.access.scopes import SECRET_READS
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.records.packed import json_of
@@ -55,20 +57,17 @@ def acl_of(*policies: bytes | None) -> Acl:
 
 def gained(was: Acl, now: Acl) -> set[Permission]:
     """Return the permissions that only `now` grants. Wildcards count, and so does a `deny` that was removed."""
-    permissions = set()
-    for scope, new in now.grants.items():
-        old = was.grants[scope]
-        for name in {*old.by_name, *new.by_name}:
-            before, after = (each.by_name[name] if name in each.by_name else each.of(name) for each in (old, new))
-            permissions |= {
-                Permission(scope, split_name(name)[0], capability) for capability in after - before - {DENY}
-            }
-    return permissions
+    return _permissions(compare_acls(was, now).gained)
+
+
+def _permissions(grants: Iterable[Grant]) -> set[Permission]:
+    return {Permission(grant.scope, grant.name, capability) for grant in grants for capability in grant.capabilities}
 
 
 def permission_indicators(was: Acl, now: Acl) -> Iterator[Indicator]:
     """Yield indicators for the permission changes of a policy or a role."""
-    added, removed = gained(was, now), gained(now, was)
+    change = compare_acls(was, now)
+    added, removed = _permissions(change.gained), _permissions(change.lost)
     observed = {
         "permission-gained": bool(added),
         "write-gained": _writes(added),

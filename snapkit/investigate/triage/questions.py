@@ -26,13 +26,15 @@ def questions(findings: Mapping[int, TriageFinding]) -> dict[tuple[int, ...], st
     sentences = {}
     for author, numbers in groups.items():
         first = findings[numbers[0]]
-        changes = numbered("change", numbers)
+        changes = f"the changes in {numbered('finding', numbers)}"
+        if len(numbers) == 1:
+            changes = f"the change in finding {numbers[0]}"
         if len(numbers) == 1 and first.subject:
-            changes += f" ({shorten(first.subject, MAX_NAME)})"
+            changes = f"the change to {shorten(first.subject, MAX_NAME)} (finding {numbers[0]})"
         if first.is_exposure:
             sentences[*numbers, *first.token_made] = _about_exposure(first)
         elif first.is_by_pipeline:
-            sentences[tuple(numbers)] = f"Look for the pipeline run behind {changes}: {author} deploys routinely."
+            sentences[tuple(numbers)] = f"Look for the pipeline run that used {author} for {changes}."
         elif author:
             sentences[tuple(numbers)] = f"Ask who used {author} for {changes}."
         else:
@@ -46,7 +48,7 @@ def _author(finding: TriageFinding) -> str:
     if start is None:
         return ""
     if start.token is not None:
-        return f"token {shorten(start.token.name, MAX_NAME)}"
+        return f'token "{shorten(start.token.name, MAX_NAME)}"'
     return f"the {shorten(start.author, MAX_NAME)}" if start.author else ""
 
 
@@ -55,16 +57,19 @@ def _about_exposure(finding: TriageFinding) -> str:
     subject = shorten(finding.subject, MAX_NAME)
     if finding.is_history:
         return f"The token in {subject} was revoked, and not seen in use."
-    sentence = f"Find out who read {subject}"
+    sentences = [f"Find out who read {subject}."]
     if exposure is None:
-        return f"{sentence}."
+        return sentences[0]
     if exposure.readers:
-        sentence += f" ({listed([shorten(name, MAX_NAME) for name in exposure.readers], MAX_READERS)} could)"
+        readers = [shorten(name, MAX_NAME) for name in exposure.readers]
+        sentences.append(f"Possible readers: {listed(readers, MAX_READERS)}.")
     worst = max(exposure.tokens, key=lambda token: (bool(token.uses), not token.is_revoked))
-    token = f"its token {shorten(worst.name, MAX_NAME)}"
+    token = f'exposed token "{shorten(worst.name, MAX_NAME)}"'
     if finding.token_made:
-        author = token if len(exposure.tokens) == 1 else "its tokens"
-        return f"{sentence}: {author} then made {numbered('change', finding.token_made)}."
-    if worst.is_revoked:
-        return f"{sentence}: {token} was used before it was revoked."
-    return f"{sentence}, and replace {token}."
+        used = f"The {token}" if len(exposure.tokens) == 1 else "An exposed token"
+        sentences.append(f"{used} was then used in {numbered('finding', finding.token_made)}.")
+    elif worst.is_revoked:
+        sentences.append(f"The {token} was used before it was revoked.")
+    else:
+        sentences.append(f"Replace the {token}.")
+    return " ".join(sentences)

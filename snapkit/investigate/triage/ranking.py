@@ -119,7 +119,16 @@ def _examine(cluster: ClusterActions, source: str, rules: Sequence[Rule]) -> Tri
         limits=tuple(_limits(cluster, skipped)),
         skipped_rules=tuple(rule.id for rule in skipped),
         lacks_authors=has_unknown_author and cluster.log is None and has_tokens(cluster.snapshots),
+        scope=_scope(cluster),
     )
+
+
+def _scope(cluster: ClusterActions) -> str:
+    first, *later = (snapshot.meta.source for snapshot in cluster.snapshots)
+    scope = f"from {first} to {later[-1]}" if later else f"in {first}"
+    if cluster.log is not None:
+        scope += f", and in the Raft log up to index {cluster.log.last:,}"
+    return scope
 
 
 def _limits(cluster: ClusterActions, skipped: Sequence[Rule]) -> Iterator[str]:
@@ -131,7 +140,7 @@ def _limits(cluster: ClusterActions, skipped: Sequence[Rule]) -> Iterator[str]:
         names = listed([rule.id for rule in by_weight], MAX_RULES)
         yield f"{counted(len(skipped), 'rule')} could not run without an earlier snapshot: {names}."
     elif len(cluster.snapshots) <= RECURRING and len(cluster.actions) > MANY_ACTIONS:
-        yield f"The list includes ordinary work: routine is what recurs in {RECURRING} intervals. Add more snapshots."
+        yield f"The list includes ordinary work. To have routine left out, pass at least {RECURRING + 1} snapshots."
 
 
 def _examined(snapshot: Snapshot) -> ExaminedSnapshot:
@@ -165,7 +174,8 @@ def _findings(
         telling = {action: relation for action, relation in trail.items() if trails.is_telling(action)}
         token = finding.start.token if finding.start else None
         is_by_pipeline = token is not None and trails.is_pipeline(token.accessor)
-        yield replace(finding, trail=texts.trail(trail, telling), is_by_pipeline=is_by_pipeline), telling
+        related = texts.trail(trail, telling)
+        yield replace(finding, trail=str(related), related=related, is_by_pipeline=is_by_pipeline), telling
 
 
 def _grouping_key(score: ObjectScore, urgency: Urgency, cluster: ClusterActions) -> Hashable:

@@ -9,12 +9,12 @@ from snapkit._compat import with_old_arguments
 from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.display.text import counted, numbered
+from snapkit._internal.display.text import capitalized
 from snapkit._internal.parameters import normalize_arguments
 from snapkit.archive.locations import shown
 from snapkit.findings import Report
 from snapkit.investigate.triage.display import triage_html
-from snapkit.investigate.triage.findings import ExaminedSnapshot, TriageFinding
+from snapkit.investigate.triage.findings import ExaminedSnapshot, TriageFinding, count_severities
 from snapkit.investigate.triage.lines import Line, count_kinds
 from snapkit.investigate.triage.terminal import as_text
 
@@ -34,6 +34,7 @@ class Triage(Report):
     limits: tuple[str, ...] = ()  # sentences on what could not be examined
     skipped_rules: tuple[str, ...] = ()  # the IDs of the rules that could not run without an earlier snapshot
     lacks_authors: bool = False  # whether some authors are unknown, and a Raft log could name them
+    scope: str = ""  # what was examined: `from monday.snap to friday.snap`
 
     def __repr__(self) -> str:
         return plain_line(f"<Triage {self.source}: {self.summary}; see .to_text()>")
@@ -45,12 +46,8 @@ class Triage(Report):
 
     @property
     def summary(self) -> str:
-        """The finding counts, such as `3 findings to review, 1 note`."""
-        notes = sum(finding.severity == "note" for finding in self.finding_list)
-        urgent = len(self.finding_list) - notes
-        counts = [f"{counted(urgent, 'finding')} to review"] if urgent else []
-        counts += [counted(notes, "note")] if notes else []
-        return ", ".join(counts) or "no findings"
+        """The finding counts, such as `1 error, 2 warnings and 1 note`."""
+        return count_severities(self.finding_list) or "no findings"
 
     @property
     def verdict(self) -> str:
@@ -60,20 +57,13 @@ class Triage(Report):
     @property
     def answer(self) -> str:
         """What to look at first, in one or two sentences."""
-        errors = [finding for finding in self.finding_list if finding.severity == "error"]
-        recent = [finding for finding in errors if not finding.is_standing]
-        if errors:
-            lead = "Urgent" if recent else "Urgent, but from before the first snapshot"
-            first = (recent or errors)[0]
-            more = f" {counted(len(errors) - 1, 'more error')} below." if errors[1:] else ""
-            if first.token_made:
-                more = f" The token then made {numbered('finding', first.token_made)}.{more}"
-            return plain_line(f"{lead}: {first.named_title or first.title}.{more}")
-        for finding in self.finding_list:
-            if finding.severity == "warning" and not finding.is_history:
-                return plain_line(f"No rule found hard evidence. Review first: {finding.named_title or finding.title}.")
+        if self._first_to_review is not None:
+            first = self.finding_list[self._first_to_review - 1]
+            age = ", from before the first snapshot" if first.is_standing else ""
+            title = first.named_title or first.title
+            return plain_line(f"Start with finding {self._first_to_review} ({first.severity}{age}): {title}.")
         if any(finding.is_history for finding in self.finding_list):
-            return "No finding is urgent: the exposed tokens were revoked. Rules miss some attacks, so read the list."
+            return "The exposed tokens no longer work. Rules miss some attacks, so read the list."
         if self.lines:
             return "No rule gave a warning. Rules miss some attacks, so read the list."
         if self.routine_lines:
@@ -81,6 +71,28 @@ class Triage(Report):
         if len(self.snapshots) > 1:
             return "No user action was found after the first snapshot."
         return "No user action was found."
+
+    @property
+    def heading(self) -> tuple[str, ...]:
+        """The sentences above the findings. Unlike `answer`, they repeat no title."""
+        sentences = [plain_line(f"{capitalized(self.summary)} {self.scope or f'in {self.source}'}.")]
+        if self._first_to_review is None:
+            sentences.append(self.answer)
+        elif self._first_to_review > 1:
+            sentences.append(f"Start with finding {self._first_to_review}.")
+        return tuple(sentences)
+
+    @property
+    def _first_to_review(self) -> int | None:
+        """The number of the first new error, or else of any error, or else of a warning that still matters."""
+        findings = list(enumerate(self.finding_list, 1))
+        errors = [(finding.is_standing, number) for number, finding in findings if finding.severity == "error"]
+        if errors:
+            return min(errors)[1]
+        for number, finding in findings:
+            if finding.severity == "warning" and not finding.is_history:
+                return number
+        return None
 
     @property
     def routine(self) -> tuple[tuple[str, int], ...]:
@@ -132,10 +144,10 @@ class Triage(Report):
     @with_old_arguments
     @normalize_arguments
     def to_text(self, *, details: bool = True, hint: str = "") -> str:
-        """Return the answer, a line for each finding and each other changed object, and the routine counted by kind.
+        """Return the findings, the other actions that are not routine, and the routine counted by kind.
 
-        With `details`, all findings follow in full, and every action is listed. Without, only the errors follow, and
-        the lines above a limit are counted. `hint` explains how to get the details.
+        With `details`, each finding is explained, and every action is listed. Without, only the errors are explained,
+        and what exceeds a limit is counted. `hint` explains how to get the details.
         """
         return as_text(self, details=details, hint=hint)
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from snapkit._compat import rule_words
-from snapkit._internal.display.text import key_text
+from snapkit._internal.display.text import capitalized, key_text
 from snapkit._internal.files import open_regular
 from snapkit._internal.manual import manual_page
 from snapkit._internal.parameters import as_path
@@ -143,14 +143,19 @@ class Rule:
     #: the rule is ignored there. 0: no limit.
     at_most: int = 0
     weight: int = 0  # the points that a match adds to the rank of a finding. 0: the default for its level
-    named_title: str = ""  # the title with `{object}` for the name of the object. Empty: the name follows the title
+    named_title: str = ""  # the title with `{object}` or `{action}`. Empty: the name of the object follows the title
 
-    def title_for(self, name: str) -> str:
-        """Return the title with the name of an object: `Job shop/web was stopped`."""
+    def title_for(self, name: str, action: str = "") -> str:
+        """Return the title with the name of an object, or with the clause for an action: `Job shop/web was stopped`."""
         if not self.named_title:
             return f"{self.title}: {name}"
-        title = self.named_title.replace("{object}", name)
-        return title[:1].upper() + title[1:]
+        values = {"{object}": name, "{action}": action or f"{self.title}: {name}"}
+        return capitalized(re.sub("{object}|{action}", lambda match: values[match[0]], self.named_title))
+
+    @property
+    def restates_action(self) -> bool:
+        """Whether the title says no more than what was done, so that a finding need not say it again."""
+        return self.named_title == "{action}"
 
     @property
     def benign(self) -> str:

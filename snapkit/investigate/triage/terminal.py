@@ -1,24 +1,21 @@
-"""Formats the result of triage for a terminal: the answer, the complete list, and then the findings in full."""
+"""Formats the result of triage for a terminal: the counts, each finding, and then the other actions."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
-from snapkit._internal.display.dates import DATE
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
-from snapkit._internal.shortening import shorten
+from snapkit.analysis.actions import Action
 from snapkit.investigate.triage.findings import TriageContent, TriageFinding
-from snapkit.investigate.triage.lines import Line, count_kinds
+from snapkit.investigate.triage.lines import Entry, Line, Trail, count_kinds, indented
 
 # The limits of the default output. What exceeds one is counted.
-MAX_FINDING_LINES = 60
-MAX_OTHER_LINES = 80
-ALWAYS_LISTED = 10  # the first lines of each part
-MAX_IN_FULL = 10  # errors
-MAX_FOLLOW_UP = 160  # characters; the object has its own line further down
-MAX_TITLES = 3  # of additional rules in the text of a finding
+MAX_FINDINGS = 60
+MAX_OTHER_OBJECTS = 80
+ALWAYS_LISTED = 10  # the first of each part
+MAX_EXPLAINED = 10  # errors
 
 
 def as_text(triage: TriageContent, *, details: bool, hint: str) -> str:
@@ -32,106 +29,124 @@ class _Text:
         self._triage = triage
         self._details = details
         self._hint = f" ({hint})" if hint else ""
-        self._date = _common_date(triage)
+        self._printed: set[Action] = set()  # An action below a finding is not listed again.
+        self._numbers = {
+            action: number for number, each in enumerate(triage.finding_list, 1) for action in each.displayed_actions
+        }
 
     def lines(self) -> Iterator[str]:
         triage = self._triage
-        yield triage.answer
+        counts, *advice = triage.heading
+        yield f"{counts} Times are UTC." if triage.lines or triage.routine_lines else counts
+        yield from advice
         errors = [finding for finding in triage.finding_list if finding.severity == "error"]
         if errors and all(finding.in_baseline for finding in errors):
-            yield "The exit status is 0, because what is urgent was already so in the first snapshot."
-        times = ""
-        if triage.lines:
-            times = f". Times are UTC ({self._date.rstrip('- ')})" if self._date else ". Times are UTC"
-        yield f"{triage.source}: {triage.summary}{times}"
+            yield "The exit status is 0, because each error dates from before the first snapshot."
         yield from triage.limits
         yield from self._findings()
         yield from self._other_actions()
         yield from self._routine()
-        yield from self._in_full()
         if self._details and triage.skipped_rules:
             yield ""
             yield f"Rules that could not run: {', '.join(triage.skipped_rules)}"
 
+    # -- findings
+
     def _findings(self) -> Iterator[str]:
         lines = [line for line in self._triage.lines if line.number is not None]
-        if not lines:
-            return
-        limit = len(lines) if self._details else MAX_FINDING_LINES
-        shown, left_out = _fitting(lines, limit)
-        width = len(str(shown[-1].number))
-        yield ""
+        shown, left_out = _fitting(lines, len(lines) if self._details else MAX_FINDINGS)
+        unexplained = 0
         for line in shown:
-            finding = self._triage.finding_list[(line.number or 1) - 1]
-            yield f"{line.number:>{width}}  {line.severity:<7}  {_title(finding)}: {line.what} {self._origin(line)}"
-            for relation, step in finding.follow_ups:
-                reference = f" (finding {step.number})" if step.number else ""
-                what = shorten(step.what, MAX_FOLLOW_UP)
-                yield f"{'':>{width}}    - {relation}{reference}: {what} {self._origin(step)}"
+            number = line.number or 1
+            finding = self._triage.finding_list[number - 1]
+            is_explained = self._is_explained(number, finding)
+            unexplained += not is_explained
+            yield ""
+            yield from self._finding(number, finding, is_explained)
         if left_out:
-            titles = Counter(line.title for line in left_out).most_common()
-            yield f"Not listed: {counted(len(left_out), 'more finding')}{self._hint}. {_counts(titles)}"
+            yield ""
+            yield f"Not listed: {counted(len(left_out), 'more finding')}{self._hint}."
+            for title, count in Counter(line.title for line in left_out).most_common():
+                yield f"  {title} ({count:,})"
+        if unexplained:
+            yield ""
+            yield f"Not shown: the explanation and the next step for {counted(unexplained, 'finding')}{self._hint}."
+
+    def _is_explained(self, number: int, finding: TriageFinding) -> bool:
+        if self._details or number == 1:
+            return True
+        return finding.severity == "error" and number <= MAX_EXPLAINED
+
+    def _finding(self, number: int, finding: TriageFinding, is_explained: bool) -> Iterator[str]:
+        body = list(self._entries(finding.entries, with_context=is_explained))
+        title = body.pop(0) if finding.restates_action else f"{finding.named_title}."
+        body += finding.remarks
+        body += self._trail(finding).lines(lambda entry: self._related(entry, finding))
+        if self._details and finding.other_titles:
+            body += ["Other rules that match:", *indented(f"{other}." for other in finding.other_titles)]
+        if is_explained:
+            body += [f"Why it matters: {finding.why}", f"Possible benign cause: {finding.innocent}"]
+        if is_explained and finding.advice:
+            body.append(f"Next step: {finding.advice}")
+        label = f"{number}. "
+        yield f"{label}{finding.severity.upper()}: {title}"
+        yield from indented(body, len(label))
+
+    def _trail(self, finding: TriageFinding) -> Trail:
+        if self._details:
+            return finding.related
+        return Trail(tuple((relation, entry) for relation, line in finding.follow_ups for entry in line.main_entries))
+
+    def _related(self, entry: Entry, finding: TriageFinding) -> list[str]:
+        """Return the lines for a step of a trail. It is only referred to if it is printed elsewhere."""
+        number = self._numbers.get(entry.actions[0])
+        if number in finding.linked_findings:
+            return []
+        if number is not None:
+            return [f"{entry.clause} (finding {number})."]
+        if self._printed.issuperset(entry.actions):
+            return [f"{entry.clause} (see above)."]
+        return list(self._entries([entry]))
+
+    def _entries(self, entries: Iterable[Entry], *, with_context: bool = False) -> Iterator[str]:
+        for entry in entries:
+            self._printed.update(entry.actions)
+            yield from entry.lines(with_context=with_context)
+
+    # -- other actions
 
     def _other_actions(self) -> Iterator[str]:
         lines = [line for line in self._triage.lines if line.number is None]
+        lines = [line for line in lines if not self._printed.issuperset(line.actions)]
         if not lines:
             return
         yield ""
         yield "Other actions that are not routine:" if self._triage.finding_list else "Actions that are not routine:"
-        if self._details:
-            yield from self._steps(lines)
-            return
-        shown, left_out = _fitting(lines, MAX_OTHER_LINES)
+        shown, left_out = _fitting(lines, len(lines) if self._details else MAX_OTHER_OBJECTS)
         for line in shown:
-            yield f"  {line.what} {self._origin(line)}"
+            yield from indented(self._object(line))
         if left_out:
             objects = counted(len(left_out), "more object")
-            yield f"Not listed: the actions on {objects}{self._hint}. {_counts(count_kinds(left_out))}"
+            yield f"Not listed: the actions on {objects}{self._hint}."
+            yield f"  {_counts(count_kinds(left_out))}"
 
     def _routine(self) -> Iterator[str]:
         routine = self._triage.routine
         if not routine:
             return
         yield ""
-        if self._details:
-            yield f"Routine: {_counts(routine)}"
-            yield from self._steps(self._triage.routine_lines)
-        else:
-            yield f"Routine{self._hint}: {_counts(routine)}"
-
-    def _steps(self, lines: Sequence[Line]) -> Iterator[str]:
-        for line in lines:
-            for step in line.steps:
-                yield f"  {step.what} {self._bracket(step.who, step.when)}"
-
-    def _in_full(self) -> Iterator[str]:
-        numbered = list(enumerate(self._triage.finding_list, 1))
-        wanted = numbered
-        shown = numbered
         if not self._details:
-            wanted = [(number, finding) for number, finding in numbered if finding.severity == "error"]
-            shown = wanted[:MAX_IN_FULL]
-        for number, finding in shown:
-            yield ""
-            yield f"{number}. {finding.severity.upper()}: {_title(finding)}"
-            yield from _paragraphs(finding)
-        if len(shown) == len(numbered):
+            yield f"Routine actions, not listed{self._hint}: {_counts(routine)}"
             return
-        yield ""
-        if not shown and numbered[0][1].advice:
-            yield f"Next, for finding 1: {numbered[0][1].advice}"
-        rest = counted(len(numbered) - len(shown), "more finding" if shown else "finding")
-        if len(wanted) > len(shown):
-            rest += f", including {counted(len(wanted) - len(shown), 'error')}"
-        yield f"Not shown: the evidence and the next step for {rest}{self._hint}."
+        yield f"Routine actions: {_counts(routine)}"
+        for line in self._triage.routine_lines:
+            yield from indented(self._object(line))
 
-    def _origin(self, line: Line) -> str:
-        return self._bracket(line.who, line.when)
-
-    def _bracket(self, who: str, when: str) -> str:
-        """Return `[ci-deploy, 09:00:00]`, without the part of the date that the heading has."""
-        when = "time unknown" if when == "unknown" else when.replace(self._date, "")
-        return f"[{who}, {when}]" if who else f"[{when}]"
+    def _object(self, line: Line) -> Iterator[str]:
+        entries = line.entries if self._details else line.main_entries
+        yield from self._entries([entry for entry in entries if not self._printed.issuperset(entry.actions)])
+        if left_out := sum(action not in self._printed for action in line.actions):
+            yield f"Not listed: {counted(left_out, 'more action')} on {line.place}{self._hint}."
 
 
 def _fitting(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]:
@@ -153,41 +168,5 @@ def _fitting(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]
     return shown, left_out
 
 
-def _common_date(triage: TriageContent) -> str:
-    """Return the day or else the year of all snapshots, as the start of a formatted time. Empty if they differ."""
-    times = [snapshot.time for snapshot in triage.snapshots if snapshot.time is not None]
-    for pattern in (f"{DATE} ", "%Y-"):
-        dates = {time.strftime(pattern) for time in times}
-        if len(dates) == 1:
-            return dates.pop()
-    return ""
-
-
 def _counts(counts: Sequence[tuple[str, int]]) -> str:
     return "; ".join(f"{name} ({count:,})" for name, count in counts)
-
-
-def _title(finding: TriageFinding) -> str:
-    if finding.in_baseline:
-        return f"{finding.title} (up to the first snapshot)"
-    return finding.title
-
-
-def _paragraphs(finding: TriageFinding) -> Iterator[str]:
-    """Yield the lines below the title of a finding."""
-    titles = finding.also.rstrip(".").split("; ")
-    if len(titles) > MAX_TITLES:
-        titles[MAX_TITLES:] = [f"and {len(titles) - MAX_TITLES} more"]
-    parts = {
-        "Who:": [finding.who],
-        "When:": [finding.when],
-        "What:": finding.what.split("\n"),
-        "Also:": titles,
-        "Trail:": finding.trail.split("\n"),
-        "Why:": [finding.why, f"Possible benign cause: {finding.innocent}"],
-        "Next:": [finding.advice],
-    }
-    for label, lines in parts.items():
-        for line in filter(None, lines):
-            yield f"   {label:<6} {line}"
-            label = ""

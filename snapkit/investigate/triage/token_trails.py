@@ -43,7 +43,8 @@ class Trails:
             for use in grants:
                 trail.setdefault(use, "with that access")
         in_order = sorted(trail, key=lambda action: action.latest_index)
-        return {action: trail[action] for action in in_order if action not in finding.actions}
+        own = finding.displayed_actions.union(finding.actions)
+        return {action: trail[action] for action in in_order if action not in own}
 
     def is_telling(self, action: Action) -> bool:
         """Whether an action of a trail is more than the ordinary work of its author."""

@@ -14,8 +14,7 @@ from snapkit._internal.display.incident_picture import State
 from snapkit._internal.display.theme import tone_of
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
-from snapkit.investigate.report import facts, sections
-from snapkit.investigate.report.advice_line import what_to_do
+from snapkit.investigate.report import advice_line, facts, sections
 from snapkit.investigate.report.checklists import LockOut, checklists
 from snapkit.investigate.report.evidence_files import EvidenceFile, usable_snapshots
 from snapkit.investigate.report.facts import Incident, JobFacts
@@ -36,6 +35,10 @@ INTACT = [EvidenceFile(name, name, "intact", None, 1, "", name) for name in ("a.
 DAMAGED = INTACT[0]._replace(verdict="damaged")
 
 # -- decisions
+
+
+def what_to_do(case, files):
+    return " ".join(advice_line.what_to_do(case, files))
 
 
 def job(name, *words, role=None, cause="node a was drained", command="nomad node status a", is_service=True):
@@ -76,22 +79,22 @@ CALM = "No job was down at 08:00"
         (
             incident_with(WEB),
             "Job web was down at 08:00, because node a was drained.",
-            "Start with what changed: node a was drained.",
+            "Start with the changes to node a, which can explain the trouble.",
         ),
         (
             incident_with(WEB, job("db", "down", "down", role="likely cause")),
             "Jobs web and db were down at 08:00, probably because node a was drained.",
-            "Start with what changed: node a was drained.",
+            "Start with the changes to node a, which can explain the trouble.",
         ),
         (
             incident_with(WEB, job("db", "down", "down", role="cause", cause="x")),
             "Jobs web and db were down at 08:00.",
-            "Start with what changed",
+            "Start with the changes",
         ),
         (
             incident_with(WEB, UNTRACED),
             "Jobs web and db were down at 08:00.",
-            "Start with what changed: node a was drained. Find out what is wrong with job db.",
+            "Start with the changes to node a, which can explain the trouble. Find out what is wrong with job db.",
         ),
         (
             incident_with(*[UNTRACED] * 4, FINE),
@@ -112,7 +115,7 @@ CALM = "No job was down at 08:00"
         (
             incident_with(CHRONIC, findings=[finding("warning")]),
             "1 change needs review. Job db was down in every snapshot.",
-            "Find out who made change 1",
+            "Find out who made the change in finding 1",
         ),
         (
             incident_with(UNTRACED, findings=[finding("warning")]),
@@ -144,7 +147,7 @@ CALM = "No job was down at 08:00"
         (
             incident_with(FINE, findings=[finding("warning")]),
             f"{CALM}. 1 change needs review.",
-            "Find out who made change 1.",
+            "Find out who made the change in finding 1.",
         ),
         (
             incident_with(WEB, findings=[finding("error")]),
@@ -154,7 +157,7 @@ CALM = "No job was down at 08:00"
         (
             incident_with(findings=[finding("error", title) for title in "AABC"]),
             "A. B.",
-            "Find out who made changes 1, 2, 3 and 4",
+            "Find out who made the changes in findings 1, 2, 3 and 4",
         ),
         (incident_with(jobs_problem="x"), "The health of the jobs is unknown.", "Read the errors"),
         (incident_with(FINE, triage_problem="x"), f"{CALM}. The changes could not be examined.", "Read the errors"),
@@ -193,7 +196,7 @@ def test_the_answer_counts_each_job_once_and_says_how_sure_it_is():
     jobs = answers(incident_with(WEB, UNTRACED, failed, impaired, FINE, job("c", "healthy", "absent")), INTACT)[0]
     assert jobs.question.startswith("5 jobs")
     assert jobs.answer == "2 down, 1 failed, 1 impaired"
-    assert jobs.limit == "1 with a cause, 1 with a likely cause, 1 not traced, 1 not examined."
+    assert jobs.limit == "1 with a known cause, 1 with a likely cause, 1 with no cause found, 1 not examined."
 
 
 def objects_to_decide_on(case):
@@ -259,22 +262,22 @@ def test_a_cause_is_flagged_only_if_the_finding_has_the_same_write(index, expect
 
 def test_urgent_findings_come_before_the_others():
     step = what_to_do(incident_with(findings=[finding("error"), finding("warning"), finding("warning")]), INTACT)
-    assert step.startswith("Find out who made change 1.")
-    assert step.endswith("Then review 2 more.")
+    assert step.startswith("Find out who made the change in finding 1.")
+    assert step.endswith("Then review 2 more findings.")
 
 
 def test_a_finding_keeps_its_number_below_a_note():
     case = incident_with(FINE, findings=[finding("warning"), finding("note"), about_job("blog", severity="warning")])
     assert [row.findings for row in job_rows(case, 0, None).shown] == [[3]]
     assert [step.title[0] for step in checklists(case, INTACT, LockOut(), 200)[0].steps] == ["1", "3"]
-    assert "changes 1 and 3" in what_to_do(case, INTACT)
+    assert "findings 1 and 3" in what_to_do(case, INTACT)
 
 
 def test_a_new_job_is_to_be_stopped_and_an_old_one_reverted():
     case = incident_with(
         job("miner", "absent", "healthy"), FINE, findings=[about_job("miner"), about_job("blog", version=4)]
     )
-    assert what_to_do(case, INTACT).endswith("lock out with the runbook lost-token; stop job miner; revert job blog.")
+    assert what_to_do(case, INTACT).endswith("with the runbook lost-token, stop job miner and revert job blog.")
 
 
 def test_a_job_that_was_changed_again_is_not_to_be_reverted():
@@ -282,22 +285,22 @@ def test_a_job_that_was_changed_again_is_not_to_be_reverted():
     assert "revert" not in what_to_do(case, INTACT)
 
 
-def test_the_changed_field_is_in_the_headline_and_in_the_first_step():
-    web = job("web", "healthy", "down", role="cause", cause="node a was changed")
-    web.explanation.cause.difference = "now lacks meta.rack"
-    assert headline(incident_with(web), INTACT).endswith("because node a was changed (now lacks meta.rack).")
-    assert (
-        what_to_do(incident_with(web), INTACT) == "Start with what changed: node a was changed (now lacks meta.rack)."
+def test_a_long_cause_or_title_stays_in_the_headline():
+    cause = f"node {'a' * 80} was changed"
+    assert headline(incident_with(job("web", "healthy", "down", role="cause", cause=cause)), INTACT).endswith(
+        f"{cause}."
     )
+    assert headline(incident_with(findings=[replace(finding("error"), named_title=cause)]), INTACT) == f"{cause}."
 
 
 def test_a_breach_through_an_exposure_names_the_way_in():
     exposure = replace(finding("error", "triage.holds-management-secret"), token_made=(2,))
     way_in = about_job("heir", severity="warning", links=(Link(1, "", "", ""),))
     case = incident_with(job("heir", "absent", "healthy"), findings=[exposure, finding("warning"), way_in])
-    assert headline(case, INTACT) == "An exposed management token made 1 flagged change."
+    assert headline(case, INTACT) == "An exposed management token was used for 1 flagged change."
     assert what_to_do(case, INTACT).endswith(
-        "made change 3. If nobody can account for it: lock out with the runbook lost-token; stop job heir."
+        "made the change in finding 3. If nobody can account for these changes, "
+        "revoke all tokens with the runbook lost-token and stop job heir."
     )
 
 
@@ -308,7 +311,7 @@ def test_the_headline_begins_with_what_was_not_undone():
 
 def test_a_flagged_job_is_not_missed():
     case = incident_with(job("miner", "healthy", "absent"), findings=[finding("warning", place="jobs/default/miner")])
-    assert what_to_do(case, INTACT) == "Find out who made change 1."
+    assert what_to_do(case, INTACT) == "Find out who made the change in finding 1."
 
 
 def test_each_job_of_a_shared_finding_refers_to_it():
@@ -316,7 +319,7 @@ def test_each_job_of_a_shared_finding_refers_to_it():
     miners = replace(finding("warning", place="jobs/default/a"), actions=actions)
     case = incident_with(job("a", "healthy", "absent"), job("b", "healthy", "absent"), findings=[miners])
     assert [row.findings for row in job_rows(case, 0, None).shown] == [[1], [1]]
-    assert what_to_do(case, INTACT) == "Find out who made change 1."
+    assert what_to_do(case, INTACT) == "Find out who made the change in finding 1."
 
 
 @pytest.mark.parametrize("has_tokens", [True, False])
@@ -340,10 +343,10 @@ def test_none_down_does_not_hide_a_stopped_service():
 def test_many_outages_begin_with_what_most_of_them_share():
     shared = incident_with(*[UNTRACED] * 3, *[WEB] * 4)
     assert what_to_do(shared, INTACT).startswith(
-        "Start with what 4 jobs share: node a was drained. Then go through 3 other"
+        "Start with the problem that 4 jobs share: node a was drained. Then go through 3 other"
     )
     separate = incident_with(*(job(name, "healthy", "down", role="cause", cause=name) for name in "abcdefg"))
-    assert what_to_do(separate, INTACT).startswith("Start with what changed")
+    assert what_to_do(separate, INTACT).startswith("Start with the changes")
 
 
 @pytest.mark.parametrize("doubt", [{}, {"is_unclear": True}, {"doubt": "it may have failed"}])
@@ -366,7 +369,7 @@ def test_an_object_of_a_finding_is_not_counted_as_unflagged():
 def test_jobs_with_one_remedy_share_a_step_and_names_are_quoted():
     jobs = [WEB, job("api", "down", "down", role="cause"), job("a b", "down", "down")]
     [checklist] = checklists(incident_with(*jobs), INTACT, LockOut(), 200)
-    assert checklist.steps[0].title == "web, api: node a was drained"
+    assert (checklist.steps[0].title, checklist.steps[0].details) == ("Jobs web, api", ["Node a was drained."])
     assert [step.commands for step in checklist.steps] == [
         ["nomad node status a"],
         ["snapkit why 'default/a b' a.snap b.snap"],
@@ -386,8 +389,8 @@ def test_many_findings_of_one_rule_do_not_hide_another():
     case = incident_with(findings=[*[finding("error", "A")] * 6, finding("error", "B"), finding("note", "C")])
     shown, folded = split_rows(finding_rows(case.findings, case.axis), 5)
     assert [row.number for row in shown] == [1, 2, 3, 4, 7]
-    assert fold_title(folded, 3) == "2 more changes to review and 1 minor change"
-    assert fold_title(folded, 2) == "2 more changes to review and 1 minor change (2 are listed)"
+    assert fold_title(folded, 3) == "2 errors and 1 note"
+    assert fold_title(folded, 2) == "2 errors and 1 note (2 are listed)"
 
 
 def test_salvaged_and_stray_snapshots_are_left_out():
@@ -424,11 +427,11 @@ def test_an_outage_has_its_causes_and_the_commands_of_why():
     text = text_of(*OUTAGE)
     assert "Jobs checkout, search and storefront were down at 07:20." in text
     assert f"{snapkit.health(OUTAGE[-1]).Down.sum()} down" in text
-    assert "Cause: policy checkout-db was changed (shared/* → shared/reporting/*)" in text
+    assert re.search("Cause: policy checkout-db was changed .* shared/reporting/.* search: ", text)
     assert "Trigger: node a was drained · 07:19:44 · by token Bootstrap Token" in text
     assert "catalog Stopped · 07:20:03 · token not recorded" in text
     assert snapkit.why("checkout", *OUTAGE).command in text
-    assert "Job catalog was stopped 07:20:03 · token not recorded · can explain the trouble of storefront" in text
+    assert "catalog was stopped 07:20:03 · token not recorded This change can explain the trouble of storefront" in text
     assert "no longer needed" not in text
 
 
@@ -436,8 +439,8 @@ def test_an_outage_has_its_causes_and_the_commands_of_why():
 def test_an_intrusion_leads_with_its_findings_and_accuses_nobody():
     text = text_of(*INTRUSION)
     assert "Job metrics-agent looks like a cryptominer. Anonymous requests were granted write access." in text
-    assert "by token svc-backup (flagged in 4)" in text
-    assert "Ask who used token svc-backup for change 1 (job default/metrics-agent)." in text
+    assert "by token svc-backup (flagged in finding 4)" in text
+    assert 'Ask who used token "svc-backup" for the change to job default/metrics-agent (finding 1).' in text
     assert text.count("may be benign") == 1
     assert text.index("Suspicious changes between") < text.index("Jobs in each snapshot")
     assert "intruder" not in text.lower()
@@ -448,11 +451,12 @@ def test_an_intrusion_leads_with_its_findings_and_accuses_nobody():
 @pytest.mark.slow
 def test_the_report_has_the_changes_that_no_rule_flagged():
     others = [line for line in snapkit.triage(*INTRUSION).lines if line.number is None]
+    others = [line for line in others if "svc-backup" not in line.what and "metrics-agent" not in line.what]
     page = snapkit.handout(*INTRUSION).to_html()
     assert f"+ {len(others)} objects with changes that no rule flagged" in above_the_evidence(page)
     table = page.partition('id="other-changes"')[2].partition("</table>")[0]
     assert table.count('scope="row"') == len(others)
-    assert others[0].what in html.unescape(table)
+    assert all(line in html.unescape(table) for line in others[0].what.splitlines())
 
 
 @pytest.mark.slow
@@ -465,8 +469,8 @@ def test_a_flagged_batch_job_shows_its_purge():
 def test_a_busy_week_with_a_revoked_token_is_not_urgent_and_deletes_nothing():
     page = snapkit.handout(*sorted(DATA.parent.glob("tests/investigate/report/quiet/*.snap"))).to_html()
     text = above_the_evidence(page)
-    assert "exposed a management token, since revoked" in text
-    assert "Urgent" not in text
+    assert "exposed a management token that no longer works" in text
+    assert "Error" not in text
     assert "runbook lost-token" in text
     assert "nomad acl" not in page
 

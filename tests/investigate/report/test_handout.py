@@ -340,7 +340,7 @@ def test_the_folds_and_the_steps_count_the_rows_that_they_leave_out() -> None:
     _heading, _first, *others = whole.tables["If nobody can account for a change"]
     assert f"{len(others)} more rows. To see all, use --limit 0 (in Python: rows=None)." in limited.text
     to_review = (snapkit.triage(*files).findings["Severity"] != "note").sum()
-    assert re.search(rf"{to_review - 1} more changes? to review\s*To see all", limited.text)
+    assert re.search(rf"{to_review - 1} more findings? to review\s*To see all", limited.text)
 
 
 # -- damaged snapshots

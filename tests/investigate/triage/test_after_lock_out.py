@@ -57,7 +57,7 @@ def test_the_name_of_a_token_changes_no_severity():
 )
 def test_a_login_is_credited_to_a_rule_only_while_that_exists(later, is_credited):
     [finding] = [each for each in findings([], rule("a"), *later) if each.place == "acl_binding_rules/a"]
-    assert ("with that access" in finding.trail) == is_credited
+    assert ("may have used the access" in finding.trail) == is_credited
 
 
 def test_a_restore_names_the_revived_access_which_is_not_undone():
@@ -83,4 +83,4 @@ def test_after_any_restore_a_live_policy_is_not_undone():
 )
 def test_the_report_advises_no_second_lock_out(later, advises_lock_out):
     page = snapkit.handout(snapshots([], rule("a"), later)).to_html()
-    assert ("lock out with the runbook lost-token" in page) == advises_lock_out
+    assert ("revoke all tokens with the runbook lost-token" in page) == advises_lock_out

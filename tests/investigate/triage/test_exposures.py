@@ -120,13 +120,15 @@ def test_an_exposure_names_its_readers_and_what_its_token_did():
     implant = list(found).index("jobs/default/implant") + 1
     assert exposure.exposure.readers == ("job default/tool", "token ci")
     assert exposure.token_made == (implant,)
-    assert "registered job default/implant" in exposure.trail
+    assert "Job default/implant was registered" in exposure.trail
     assert exposure.advice.endswith("--can read --namespace default --path nomad/jobs/tool")
     assert [link[:3] for link in found["jobs/default/implant"].links] == [(1, "tool", "exposed")]
     assert [link[:3] for link in found["jobs/default/tool"].links] == [(1, "", "")]
     asked = list(questions(dict(enumerate(found.values(), 1))).values())
-    assert asked[0].endswith(f"(job default/tool, token ci could): its token tool then made change {implant}.")
-    assert not any("token tool" in question for question in asked[1:])
+    assert asked[0].endswith(
+        f'job default/tool, token ci. The exposed token "tool" was then used in finding {implant}.'
+    )
+    assert not any('token "tool"' in question for question in asked[1:])
 
 
 def test_the_readers_of_a_job_are_asked_and_not_its_author():
@@ -135,7 +137,7 @@ def test_the_readers_of_a_job_are_asked_and_not_its_author():
     ]
     assert finding.exposure.readers == ("token viewer",)
     assert finding.advice.endswith("--can read-job --namespace default")
-    assert "token ci" not in str(questions({1: finding}))
+    assert 'token "ci"' not in str(questions({1: finding}))
 
 
 def test_a_reader_that_lost_its_access_counts_only_if_the_secret_was_there():
@@ -151,7 +153,7 @@ def test_a_flagged_token_is_told_from_its_namesake():
     found = by_place([], [twin, job("a", by="twin", sh=DOWNLOAD), job("b", by="root", sh=DOWNLOAD)])
     number = list(found).index("acl_tokens/twin") + 1
     assert [link.text for link in found["jobs/default/a"].links] == [
-        f"made by token root (twin), flagged in finding {number}"
+        f'Token "root (twin)" is itself flagged (finding {number}).'
     ]
     assert found["jobs/default/b"].links == ()
 
@@ -182,8 +184,7 @@ def test_a_revert_has_its_own_author():
     found = triage([token("bob", "deploy"), versions[0]], *versions[1:])
     [finding] = found.finding_list
     assert [(event.verb, event.author) for event in finding.by_others] == [("reverted", "bob")]
-    release, revert, *_ = found.lines[0].what.split("; ")
-    assert (release.endswith("(by ci)"), revert.endswith("(by bob)")) == (True, True)
+    assert [entry.author for entry in finding.entries] == ['with token "ci"', 'with token "bob"']
     assert "reverted by token <b>bob</b>" in found._repr_html_()
 
 
@@ -202,4 +203,4 @@ def test_a_change_that_was_made_again_is_not_undone():
 
 def test_a_taken_service_is_named_with_its_job():
     finding = by_place(service("db", "postgres"), service("web", "postgres"))["jobs/default/web"]
-    assert finding.difference == "registers the service postgres of job default/db"
+    assert finding.difference.endswith(": postgres of job default/db")

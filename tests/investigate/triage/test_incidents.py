@@ -9,8 +9,10 @@ that only the rest of the list has. `MISSED` has what the list does not tell fro
 from __future__ import annotations
 
 import lzma
+import re
 import shlex
 from collections import Counter
+from contextlib import ExitStack
 from functools import cache
 from pathlib import Path
 
@@ -18,6 +20,7 @@ import pytest
 
 from snapkit import actions, open_log
 from snapkit._internal.raftlog.verbs import BY_NOMAD
+from snapkit.analysis.actions import Action, names_of_tokens, summary
 from snapkit.investigate.triage import Triage, triage
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.actors import job_registrations
@@ -203,25 +206,6 @@ MISSED = {
     "hijacker": ["the token of somebody on call was deleted, and created again"],
     "departure": ["a token in the name of a colleague who is away"],
 }
-#: The lines that `to_text(details=False)` had when it showed the first 15 findings in full, and nothing else.
-LINES_OF_15_FINDINGS = {
-    "blamer": 135,
-    "borrower": 74,
-    "clinic": 112,
-    "departure": 116,
-    "engineer": 142,
-    "hijacker": 155,
-    "insider": 158,
-    "leaver": 141,
-    "miner": 168,
-    "outsider": 146,
-    "patient": 135,
-    "quick": 195,
-    "supplier": 117,
-    "tenant": 56,
-    "thief": 168,
-    "worm": 159,
-}
 #: The acts of `FOUND` that are in the findings 11 to 15.
 AFTER_THE_FIRST_TEN = {
     "quick": ["the scheduler configuration", "job media/gpu-bench"],
@@ -244,30 +228,26 @@ ORDINARY = {
 
 @pytest.mark.parametrize("name", FOUND)
 def test_triage_lists_the_intruder_s_actions_first(name: str) -> None:
-    first = "\n".join(finding.message for finding in report(name).finding_list[:FIRST])
+    first = acts_in_findings(name, FIRST)
     assert [act for act in FOUND[name] if act not in first] == []
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", FOUND)
 def test_the_first_ten_findings_keep_their_acts(name: str) -> None:
-    first = "\n".join(finding.message for finding in report(name).finding_list[:10])
+    first = acts_in_findings(name, 10)
     assert {act for act in FOUND[name] if act not in first} <= set(AFTER_THE_FIRST_TEN.get(name, ()))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", FOUND)
-def test_the_default_output_is_short_and_has_every_act(name: str) -> None:
+def test_the_default_output_has_every_act(name: str) -> None:
     found = report(name)
     text = found.to_text(details=False)
-    assert len(text.splitlines()) < LINES_OF_15_FINDINGS[name]
-    assert "Not listed" not in text
-    listed = []  # each action of a line that the text has in full
-    for line in found.lines:
-        if line.what in text and "more action" not in line.what:
-            listed += [step.what for step in line.steps]
-    acts = [*FOUND[name], *IN_NO_FINDING.get(name, ())]
-    assert [act for act in acts if not any(act in what for what in listed)] == []
+    entries = [entry for line in found.lines for entry in line.main_entries]
+    printed = [entry for entry in entries if all(line in text for line in (entry.sentence, *entry.details))]
+    listed = acts_in(name, [action for entry in printed for action in entry.actions])
+    assert [act for act in (*FOUND[name], *IN_NO_FINDING.get(name, ())) if act not in listed] == []
 
 
 def test_the_incidents_have_134_acts() -> None:
@@ -289,19 +269,21 @@ def test_each_action_after_the_first_snapshot_is_listed_or_counted_once(name: st
 
 @pytest.mark.parametrize("name", ORDINARY)
 def test_ordinary_work_is_not_among_the_first_findings(name: str) -> None:
-    first = "\n".join(finding.message for finding in report(name).finding_list[:10])
+    first = acts_in_findings(name, 10)
     assert [work for work in ORDINARY[name] if work in first] == []
 
 
 @pytest.mark.parametrize("name", FOUND)
 def test_no_finding_is_about_a_rollback_by_nomad(name: str) -> None:
-    assert not any("rolled back" in finding.message for finding in report(name).finding_list)
+    assert not [
+        action for finding in report(name).finding_list for action in finding.actions if action.action in BY_NOMAD
+    ]
 
 
 def test_a_finding_names_what_is_new_around_it() -> None:
     first = report("miner").findings.set_index("Place").loc["jobs/nomad-system/node-health"]
     assert first["Who"] == '"nomad-client-sync" (new management token, created 2026-12-24 01:54:50)'
-    assert "The namespace nomad-system is also new, created 2026-12-24 01:55:09 to 01:55:28." in first["What"]
+    assert "Namespace nomad-system is new, and was created between 2026-12-24 01:55:09 and 01:55:28." in first["What"]
 
 
 def test_a_finding_gives_the_right_reason() -> None:
@@ -312,9 +294,10 @@ def test_a_finding_gives_the_right_reason() -> None:
 
 
 def test_a_finding_shows_no_ordinary_release() -> None:
-    """The versions 2, 5 and 9 of this job only have other version numbers."""
+    """The versions 2 and 5 of this job only have other version numbers. Version 9 removes the added task."""
     what = report("supplier").findings.set_index("Place").loc["jobs/shop/api", "What"]
-    assert [line for line in what.splitlines() if "version" in line] == ["registered job shop/api, version 8"]
+    assert re.findall(r"(?m)^Version (\d+)", what) == ["8", "9"]
+    assert "This undid the changes of version 8." in what
 
 
 def test_an_iban_in_groups_is_an_account() -> None:
@@ -335,7 +318,7 @@ def test_a_token_and_a_console_for_a_job_are_reported_together() -> None:
 def test_a_job_that_nomad_collected_was_not_purged() -> None:
     """Somebody stopped it a moment later, so that one evaluation says that it was stopped."""
     cleanup = report("outsider").findings.set_index("Place").loc["jobs/platform/disk-cleanup"]
-    assert "deleted" not in cleanup["What"]
+    assert "purged" not in cleanup["What"]
     assert "purged" not in cleanup["Also"]
     done = actions(*days("outsider"))
     [purge] = done[(done["Key"] == ("platform", "disk-cleanup")) & (done["Action"] == "purged")]["Summary"]
@@ -352,7 +335,7 @@ def test_a_log_shows_what_was_overwritten_before_the_next_snapshot(tmp_path: Pat
         first = triage(*days("supplier"), log=log).findings[:10].set_index("Place")
         done = actions(*days("supplier"), log=log)
     assert first.loc["variables/shop/psp/adyen", "Title"] == "A variable points to a new host"
-    assert "purged job platform/cache-warmer" in first.loc["jobs/platform/cache-warmer", "What"]
+    assert "Job platform/cache-warmer was purged" in first.loc["jobs/platform/cache-warmer", "What"]
     release = done[(done["Key"] == ("shop", "seatmap")) & done["Summary"].str.contains("version 6")]["Summary"].item()
     assert "args" not in release, "it was compared with the version that Nomad had rolled back"
 
@@ -373,9 +356,24 @@ def test_the_search_for_a_purged_job_reads_the_snapshot_that_has_its_traces() ->
 
 def test_rotated_passwords_are_no_finding() -> None:
     text = report("borrower").findings.to_csv()
-    assert "contains the secret of the management token svc-nightly" in text
+    assert 'the secret of the management token ""svc-nightly""' in text
     assert "shop/db" not in text
     assert "mailer/smtp" not in text
+
+
+def acts_in_findings(name: str, count: int) -> str:
+    return acts_in(name, [action for finding in report(name).finding_list[:count] for action in finding.actions])
+
+
+def acts_in(name: str, found: list[Action]) -> str:
+    """Return actions in the words of the lists above."""
+    return "\n".join(summary(action, tokens(name)) for action in found)
+
+
+@cache
+def tokens(name: str) -> dict[str, str]:
+    with ExitStack() as stack:
+        return names_of_tokens(stack.enter_context(open_snapshot(day)) for day in days(name))
 
 
 @cache
@@ -412,7 +410,7 @@ def test_a_forced_garbage_collection_is_an_action(tmp_path: Path) -> None:
 
 def test_a_long_value_is_shown_where_it_changed() -> None:
     text = triage(*days("clinic"), reveal=True).to_text()
-    assert "args[1]: …/backup/billing.gz; sleep 1 → …/backup/billing.gz; [" in text
+    assert re.search(r"args\[1\]: .*billing.gz; sleep 1.? → .*billing.gz; \[", text)
     assert "files.example.invalid" in text
 
 

@@ -34,7 +34,7 @@ def triage(*steps, **options):
 
 def listed(*steps):
     """Return the lines without any rule, so that only routine decides."""
-    return [line.what for line in triage(*steps, rules=[]).lines]
+    return [" ".join(step.what for step in line.steps) for line in triage(*steps, rules=[]).lines]
 
 
 def release(number, name="web", by="ci"):
@@ -52,8 +52,8 @@ def test_what_recurs_in_three_intervals_is_only_counted():
     found = triage(*releases(0, 1, 2, 3))
     assert (found.lines, found.routine) == ((), (("registered job", 3),))
     assert found.answer == "Only routine actions were found."
-    assert "Routine (--all): registered job (3)" in found.to_text(details=False, hint="--all")
-    assert "image 1.2 → 1.3" in found.to_text()
+    assert "Routine actions, not listed (--all): registered job (3)" in found.to_text(details=False, hint="--all")
+    assert "image: 1.2 → 1.3" in found.to_text()
 
 
 def test_a_burst_in_two_intervals_is_not_routine():
@@ -65,28 +65,28 @@ def test_a_burst_in_two_intervals_is_not_routine():
 @pytest.mark.parametrize(
     ("last", "value"),
     [
-        (release(4, by="root"), "image 1.3 → 1.4"),
+        (release(4, by="root"), "image: 1.3 → 1.4"),
         (job(config={"image": "evil/nginx:1.4"}), "evil/nginx:1.4"),
-        (job(config={"image": "nginx:1.4"}, Priority=60), "Priority 50 → 60"),
+        (job(config={"image": "nginx:1.4"}, Priority=60), "Priority: 50 → 60"),
     ],
     ids=["another token", "another image", "another field"],
 )
 def test_one_new_trait_ends_the_routine(last, value):
     [line] = listed(*releases(0, 1, 2, 3), last)
-    assert line.startswith("registered job default/web: version 4")
+    assert line.startswith("Version 4 of job default/web")
     assert value in line
 
 
 def test_a_release_after_a_deleted_version_is_not_routine():
     deleted = gone(put("job_versions", Namespace="default", ID="web", Version=4))
     [line] = listed(*releases(0, 1, 2, 3), [*releases(4, 5), deleted])
-    assert "one of versions 4 to 5" in line
+    assert "in versions 4 to 5" in line
 
 
 def test_a_token_does_not_share_the_routine_of_its_namesake():
     twin = token("twin", "deploy", Name="ci")
     [line] = listed([release(0), twin], *releases(1, 2, 3), release(4, by="twin"))
-    assert "version 4" in line
+    assert "Version 4" in line
 
 
 def test_the_expiring_tokens_of_a_pipeline_are_one_author():
@@ -108,21 +108,21 @@ def test_the_routine_of_one_variable_does_not_cover_another():
     rotations = [variable(password=f"p{number}") for number in (1, 2, 3)]
     first = [variable(password="p0"), variable("backup", password="p0")]
     assert listed(first, *rotations, variable("backup", password="p1")) == [
-        "changed variable default/backup: item password changed"
+        'Variable default/backup was changed. item "password" changed.'
     ]
 
 
 @pytest.mark.parametrize("count", [0, 7])
 def test_scaling_to_zero_or_far_up_is_not_routine(count):
     assert listed(job(), scaled(2, 3), scaled(3, 4), scaled(4, 2), scaled(2, count)) == [
-        f"scaled job default/web: group g from 2 to {count}"
+        f"Group g of job default/web was scaled from 2 to {count}."
     ]
 
 
 def test_a_new_job_is_routine_only_with_the_usual_program():
     previews = [job(f"preview-{number}") for number in (1, 2, 3)]
     [line] = listed([], *previews, job("preview-4", sh="make"))
-    assert line.startswith("registered job default/preview-4")
+    assert line.startswith("Job default/preview-4 was registered")
 
 
 def test_a_minor_routine_action_does_not_misdate_a_finding():
@@ -137,26 +137,29 @@ def test_a_minor_routine_action_does_not_misdate_a_finding():
 @pytest.mark.parametrize(
     ("first", "write", "line"),
     [
-        (role("team"), token("ann", "x", Policies=[], Roles=[{"ID": "r1"}]), "created token ann: roles ops"),
-        ([], role("team", "admin"), "created role ops: policies team, admin"),
+        (role("team"), token("ann", "x", Policies=[], Roles=[{"ID": "r1"}]), "The token has role ops."),
+        ([], role("team", "admin"), "The role has policy team and policy admin."),
         (
             [],
             put("acl_binding_rules", ID="b1", AuthMethod="sso", BindType="role", BindName="ops", Selector="a == b"),
-            "created binding rule b1: logins with sso get role ops if a == b",
+            "Logins with sso get role ops if a == b.",
         ),
-        ([], job("new"), "registered job default/new: version 0, image nginx:1.27"),
+        ([], job("new"), "image: nginx:1.27"),
     ],
 )
 def test_a_line_has_the_value_that_decides_it(first, write, line):
-    assert listed(first, write) == [line]
+    [found] = triage(first, write, rules=[]).lines
+    assert [entry.details for entry in found.entries] == [(line,)]
 
 
 def test_a_dispatch_names_the_parameter_that_differs_and_masks_its_value():
     runs = [dispatched(number, customer=f"c{number}", format="pdf") for number in (1, 2, 3)]
     steps = (job(), [*runs, dispatched(4, customer="everybody", format="pdf")])
-    [line] = listed(*steps)
-    assert line.endswith("3 times; then dispatched: differs from the other runs in Meta.customer")
-    assert "Meta.customer everybody" in triage(*steps, reveal=True).to_text()
+    [line] = triage(*steps, rules=[]).lines
+    usual, odd = line.main_entries
+    assert "3 times" in usual.sentence
+    assert odd.details == ("This run differs from the job's other runs in Meta.customer.",)
+    assert "Meta.customer: everybody" in triage(*steps, reveal=True).to_text()
 
 
 @pytest.mark.parametrize(
@@ -178,7 +181,7 @@ def test_only_the_domain_of_a_url_in_a_job_is_unmasked(name, value, shown):
 
 def test_a_host_in_a_variable_stays_masked():
     text = triage(variable(url="https://db.example.com"), variable(url="https://evil.example.net")).to_text()
-    assert "new host masked:" in text
+    assert "new host. The value is masked." in text
     assert "example.net" not in text
 
 
@@ -188,18 +191,26 @@ def test_a_host_in_a_variable_stays_masked():
 @pytest.mark.parametrize(
     ("steps", "answer"),
     [
-        (([], MINER), "Urgent: Job miner looks like a cryptominer."),
-        ((MINER, []), "Urgent, but from before the first snapshot: Job miner looks like a cryptominer."),
-        (([], token("new")), "No rule found hard evidence. Review first: Management token new was created."),
+        (([], MINER), "Start with finding 1 (error): Job miner looks like a cryptominer."),
+        (
+            (MINER, []),
+            "Start with finding 1 (error, from before the first snapshot): Job miner looks like a cryptominer.",
+        ),
+        (
+            ([], token("new")),
+            'Start with finding 1 (warning): Token "new" is a new management token that never expires.',
+        ),
         (([], job()), "No rule gave a warning. Rules miss some attacks, so read the list."),
         (([], []), "No user action was found after the first snapshot."),
     ],
 )
-def test_the_first_line_is_the_answer(steps, answer):
-    assert triage(*steps).to_text(details=False).splitlines()[0] == answer
+def test_the_text_has_the_answer_once(steps, answer):
+    found = triage(*steps)
+    assert found.answer == answer
+    assert found.to_text(details=False).count(answer.rpartition("): ")[2]) == 1
 
 
-def test_findings_come_first_and_only_errors_follow_in_full():
+def test_findings_come_first_and_only_errors_are_explained():
     found = triage([], [job("plain"), token("new"), MINER])
     assert [(line.number, line.place) for line in found.lines] == [
         (1, "jobs/default/miner"),
@@ -207,37 +218,37 @@ def test_findings_come_first_and_only_errors_follow_in_full():
         (None, "jobs/default/plain"),
     ]
     text = found.to_text(details=False)
-    assert text.index("job default/plain") < text.index("1. ERROR")
-    assert "2. WARNING" not in text
-    assert "2. WARNING" in found.to_text()
+    assert text.index("1. ERROR") < text.index("2. WARNING")
+    assert text.count("Job default/plain") == 1
+    assert (text.count("Why it matters"), found.to_text().count("Why it matters")) == (1, 2)
     assert found.other_actions["Place"].tolist() == ["jobs/default/plain"]
     assert [line["place"] for line in found.to_json()["other_actions"]] == ["jobs/default/plain"]
 
 
 def test_what_does_not_fit_is_counted_and_a_rare_kind_stays(monkeypatch):
     monkeypatch.setattr(terminal, "ALWAYS_LISTED", 1)
-    monkeypatch.setattr(terminal, "MAX_FINDING_LINES", 2)
-    monkeypatch.setattr(terminal, "MAX_OTHER_LINES", 2)
+    monkeypatch.setattr(terminal, "MAX_FINDINGS", 2)
+    monkeypatch.setattr(terminal, "MAX_OTHER_OBJECTS", 2)
     tokens = [
         token(name, Global=flag, ExpirationTTL=ttl) for name, flag, ttl in zip("abc", (0, 1, 0), (0, 0, 1), strict=True)
     ]
     jobs = [job(name) for name in "xyz"]
     found = triage(variable(level="1"), [*tokens, *jobs, variable(level="2"), variable("new", a="b")])
     text = found.to_text(details=False)
-    assert "A variable was updated: changed variable default/app/db" in text
-    assert "Not listed: 2 more findings. A management token was created (2)" in text
-    assert "created variable default/new" in text
-    assert "Not listed: the actions on 2 more objects. registered job (2)" in text
+    assert "NOTE: Variable default/app/db was changed" in text
+    assert "Not listed: 2 more findings.\n  A management token was created (2)" in text
+    assert "Variable default/new was created" in text
+    assert "Not listed: the actions on 2 more objects.\n  registered job (2)" in text
     assert "Not listed" not in found.to_text()
 
 
 def test_many_errors_of_one_rule_do_not_hide_a_warning(monkeypatch):
     monkeypatch.setattr(terminal, "ALWAYS_LISTED", 1)
-    monkeypatch.setattr(terminal, "MAX_FINDING_LINES", 2)
+    monkeypatch.setattr(terminal, "MAX_FINDINGS", 2)
     miners = [job(name, by=by, sh="xmrig --donate-level 1") for name, by in (("a", "ci"), ("b", "root"))]
     text = triage([], [*miners, token("new")]).to_text(details=False)
-    assert "A management token was created: created token new" in text
-    assert "Not listed: 1 more finding. A job looks like a cryptominer (1)" in text
+    assert 'Token "new" was created' in text
+    assert "Not listed: 1 more finding.\n  A job looks like a cryptominer (1)" in text
 
 
 def test_the_command_counts_the_jobs_that_are_down_as_the_overview_does():
@@ -248,8 +259,8 @@ def test_the_command_counts_the_jobs_that_are_down_as_the_overview_does():
 
 
 def test_a_long_line_counts_its_other_actions_and_keeps_the_odd_one():
-    [line] = listed(release(0), [*releases(*range(1, 9)), job(config={"image": "nginx:1.8"}, Priority=40)])
-    assert line.endswith("version 9, Priority 50 → 40; and 3 more actions")
+    found = triage(release(0), [*releases(*range(1, 9)), job(config={"image": "nginx:1.8"}, Priority=40)], rules=[])
+    assert "Priority: 50 → 40\n  Not listed: 3 more actions on jobs/default/web." in found.to_text(details=False)
 
 
 def test_one_snapshot_says_which_rules_could_not_run():
@@ -304,7 +315,7 @@ def test_a_finding_claims_no_outcome_that_only_one_of_its_objects_had():
     second = job("second", sh="xmrig --donate-level 1")
     both = triage([], [MINER, second], []).finding_list[0]
     assert (both.named_title, both.outcome) == (
-        "Job miner looks like a cryptominer (and 1 like it)",
+        "Job miner looks like a cryptominer (the same for 1 more job)",
         "no later change seen",
     )
     mixed = triage([], [MINER, second], scaled(1, 2, name="second")).finding_list[0]

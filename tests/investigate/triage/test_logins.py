@@ -44,8 +44,8 @@ def test_logins_are_no_finding_and_a_returning_policy_has_gained(has_log, tmp_pa
     by_place = {finding.place: finding for finding in found.finding_list}
     assert [place for place in by_place if place.startswith("acl_tokens")] == []
     assert by_place["acl_policies/vendor-sync"].checks == ("triage.policy-wider",)
-    assert by_place["acl_policies/vendor-sync"].difference == "may now submit jobs in namespace finance"
-    assert found.finding_list[0].difference.startswith('selector gained: or "guests" in list.groups;')
+    assert by_place["acl_policies/vendor-sync"].difference == "Now allowed in namespace finance: submit jobs"
+    assert found.finding_list[0].difference == 'Added to the selector: or "guests" in list.groups'
     assert found.lacks_authors != has_log
 
 
@@ -80,7 +80,7 @@ def test_an_urgent_finding_leads_to_other_logins_and_to_the_use_of_the_access(tm
     found = snapkit.triage(EAST, log=log)
     urgent, *others = found.finding_list
     rows = followed(urgent)
-    assert "created token sso-guest7" in urgent.follow_ups[2].line.what
+    assert 'Token "sso-guest7 (ea6291a3)" was created' in urgent.follow_ups[2].line.what
     assert rows[:2] + rows[3:] == [
         ("same login name", "acl_policies/vendor-sync"),
         ("with that access", "jobs/finance/ledger"),
@@ -89,8 +89,8 @@ def test_an_urgent_finding_leads_to_other_logins_and_to_the_use_of_the_access(tm
     ]
     assert not any(finding.follow_ups for finding in others)
     assert "finance/ledger" in found.findings["Trail"][0]
-    assert "finance/ledger" in found.to_text(details=False).partition("\n2  ")[0]
-    assert "finance/ledger" in snapkit.handout(EAST, log=log).to_html().partition('title="To review"')[0]
+    assert "finance/ledger" in found.to_text(details=False).partition("\n2. ")[0]
+    assert "finance/ledger" in snapkit.handout(EAST, log=log).to_html().partition('title="Warning"')[0]
 
 
 @pytest.mark.parametrize(("name", "count"), [("OIDC-okta", 0), ("okta-bob", 1)])

@@ -19,15 +19,16 @@ def found():
     return snapkit.triage(*WEEK)
 
 
-def test_the_answer_leads_and_each_finding_is_one_row(found):
+def test_the_counts_lead_and_each_finding_is_one_row(found):
     html = found._repr_html_().partition("</style>")[2]
-    assert html.index(found.answer) < html.index(found.finding_list[1].named_title)
+    assert html.index(found.summary) < html.index(found.finding_list[1].named_title)
     rows = [re.sub("<.*?>", "", row) for row in re.findall('<th scope="row".*?</tr>', html, re.DOTALL)]
     assert len(rows) == len(found.finding_list)
-    assert rows[0].startswith("1. Urgent: Job metrics-agent ")
+    assert rows[0].startswith("1. Error: Job metrics-agent ")
     assert "22:08:55 · by token svc-backup" in rows[0]
-    assert all(finding.when in html for finding in found.finding_list)
-    assert f"{len(found.lines) - len(rows)} objects with changes that no finding describes" in html
+    assert all(finding.entries[0].time in html for finding in found.finding_list)
+    assert html.count("Job default/metrics-agent was purged") == 1
+    assert "6 objects with changes that no finding describes" in html
     assert "<details open" not in html
     assert "In a terminal" not in html
 

@@ -99,7 +99,8 @@ def test_a_policy_is_listed_if_it_differs_or_is_a_way_in():
     series = snapshots([same, policy("read"), *ways_in], [same, policy("scale")], [same, policy("scale")])
     review = dict(rows(snapkit.rotation_list(*series), "review", "Name", "What"))
     assert set(review) == {"team", "anonymous", "for-web", "backup", "sso"}
-    assert review["team"].startswith("its tokens may now scale jobs in namespace default (before: see jobs")
+    assert review["team"].startswith("tokens with the policy may now scale jobs")
+    assert "may no longer list jobs" in review["team"]
 
 
 @pytest.mark.parametrize(("leaked", "expected"), [("root", True), ("ci", False)])
@@ -182,4 +183,4 @@ def test_every_way_back_in_is_listed_on_a_real_server(tmp_path):
         ("policy", "changed"),
         ("role", "created"),
     ]
-    assert review[2][2] == "logins with sso get management"
+    assert review[2][2] == "logins with sso get management access"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import lzma
+import re
 from pathlib import Path
 
 import pytest
@@ -127,7 +128,7 @@ def test_names_do_not_hide_a_change(group, country):
     versions = [job(group=group, task={"Env": {"PAYOUT_IBAN": country + iban[2:]}}) for iban in IBANS]
     [finding] = findings(*versions)
     assert (finding.severity, finding.checks) == ("error", ("triage.account-changed", "triage.job-settings-changed"))
-    assert "Env.PAYOUT_IBAN: has a different account number" in finding.what
+    assert "The account number in Env.PAYOUT_IBAN was replaced." in finding.what
 
 
 @pytest.mark.parametrize(
@@ -191,7 +192,7 @@ def test_only_equal_changes_share_a_finding():
 
 def test_a_revert_is_shown_with_the_change_that_it_undid():
     [finding] = findings(*(policy(level) for level in ("read", "deny", "read")))
-    assert finding.what.count("changed policy team") == 2
+    assert finding.what.count("Policy team was changed") == 2
 
 
 def test_a_version_did_not_run_before_it_was_registered():
@@ -199,13 +200,15 @@ def test_a_version_did_not_run_before_it_was_registered():
     states = {"app": {"StartedAt": GO_TIME}}
     alloc = put("allocs", ID="a", Namespace="default", JobID="web", NodeName="n1", Job=version, TaskStates=states)
     [finding] = findings(job(), [job(sh=MINER), alloc])
-    assert f"It ran on n1 from {finding.when.removesuffix(' UTC')}," in finding.what
+    assert f"Version 1 ran on n1 from {finding.when.removesuffix(' UTC')}," in finding.what
 
 
 def test_a_suspect_token_has_a_trail_with_steps_that_match_no_rule():
     steps = [policy("read"), token("bob", "team"), job("plain", by="bob"), variable(), job(by="bob", sh=MINER)]
     [finding] = findings(scheduler(), steps)
-    assert [line.split(": ")[1] for line in finding.trail.splitlines()] == [
-        "unknown user created token bob",
-        '"bob" registered job default/plain',
+    assert [re.split(" at | between ", line)[0] for line in finding.trail.splitlines()] == [
+        "What happened to the token that was used:",
+        '  Token "bob" was created',
+        "Other actions with the same token:",
+        '  Job default/plain was registered with token "bob"',
     ]

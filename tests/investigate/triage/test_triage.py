@@ -42,7 +42,7 @@ def test_the_intrusion_comes_first() -> None:
     report = week()
     errors = [finding for finding in report.finding_list if finding.severity == "error"]
     assert [finding.place for finding in errors] == ["jobs/default/metrics-agent", "acl_policies/anonymous"]
-    assert "It ran on client0, client2 from 2026-11-23 22:08:55, and was still running in " in errors[0].message
+    assert "The job ran on client0 and client2 from 2026-11-23 22:08:55, and was still running in " in errors[0].message
     assert errors[0].advice == f"snapkit show {WEEK[2]} jobs default/metrics-agent --reveal", "no later one has it"
     assert not report.ok
     assert report.findings["Why"].str.len().min() > 20
@@ -57,29 +57,21 @@ def test_a_job_that_no_snapshot_shows_running_may_have_run() -> None:
     before = archive({}, 10, "2-10-1795471711682")
     after = archive({"jobs": [job], "job_versions": [job], "allocs": [alloc]}, 20, "2-20-1795471721682")
     (finding,) = triage(before, after).finding_list
-    assert finding.message.endswith(" No snapshot shows that it started.")
+    assert finding.message.endswith(" No snapshot shows that the job started.")
 
 
 def test_a_finding_says_who_did_what_and_when_in_short_lines() -> None:
     found = week().findings.set_index("Place")
     rights = found.loc["acl_policies/anonymous"]
-    allowed, forbidden = (
-        "submit jobs, run commands in allocations in all namespaces; drain nodes",
-        "see jobs in namespace default",
-    )
     assert rights["Who"] == "unknown", "policies do not name their author"
     assert rights["When"] == "2026-11-23 22:08:54 to 22:09:05 UTC"
-    assert rights["What"].splitlines() == [
-        "changed policy anonymous (22:08:54 to 22:08:57)",
-        f"  may {forbidden} → may {allowed}",
-        "changed policy anonymous (22:09:03 to 22:09:05)",
-        f"  may {allowed} → may {forbidden}",
-        "  It was reverted to an earlier version.",
-    ]
+    _, opened, closed = rights["What"].split("Policy anonymous was changed")
+    assert ("Now allowed" in opened, "No longer allowed" in opened) == (True, False)
+    assert ("Now allowed" in closed, "No longer allowed" in closed, "This undid" in closed) == (False, True, True)
     miner = found.loc["jobs/default/metrics-agent"]
     assert miner["Who"] == '"svc-backup" (new management token, created 2026-11-23 22:08:55)'
-    assert "  Env.POOL: new host masked:" in miner["What"]
-    assert "  Env.POOL: references a cryptominer or a mining pool\n" in miner["What"]
+    assert "  Env.POOL refers to a new host. The value is masked." in miner["What"]
+    assert "  Env.POOL refers to a cryptominer or a mining pool.\n" in miner["What"]
     assert max(len(line) for what in found["What"] for line in what.splitlines()) < 160
 
 

@@ -1,0 +1,57 @@
+"""What triage says is true, names its objects, and is said once."""
+
+import pytest
+
+import snapkit
+from snapkit.investigate.triage.indicators import INDICATORS, Indicator, public
+from tests.investigate.triage.builders import gone, job, node, put, snapshots, template, token, variable
+from tests.investigate.triage.test_rules import MINER
+
+
+def wildcard_policy(payments=""):
+    exception = f'namespace "payments" {{ policy = "{payments}" }}' if payments else ""
+    return put("acl_policies", Name="team", Rules=f'namespace "*" {{ policy = "write" }}\n{exception}')
+
+
+@pytest.mark.parametrize("exception", ["read", "deny"])
+def test_a_removed_exception_is_a_gain(exception):
+    files = snapshots(wildcard_policy(exception), wildcard_policy())
+    [finding] = snapkit.triage(*files).finding_list
+    assert "Now allowed in namespace payments: write access" in finding.what
+    [reason] = snapkit.baseline_differences(*files)["Reason"]
+    assert "may now" in reason
+    assert "submit jobs" in reason
+    assert "no longer" not in (finding.what + reason).lower()
+
+
+@pytest.mark.parametrize("exception", ["read", "deny"])
+def test_an_added_exception_is_a_loss(exception):
+    files = snapshots(wildcard_policy(), wildcard_policy(exception))
+    [finding] = snapkit.triage(*files).finding_list
+    assert finding.check == "triage.policy-narrower"
+    assert "No longer allowed in namespace payments: write access" in finding.what
+    assert "Now allowed" not in finding.what
+    assert snapkit.baseline_differences(*files).empty
+
+
+@pytest.mark.parametrize("details", [False, True])
+def test_each_action_is_printed_once(details):
+    added = [token("new"), job("miner", by="new", sh=MINER), node()]
+    steps = job(), [*added, job("plain", by="new"), job(Stop=True)], list(map(gone, added))
+    found = snapkit.triage(*snapshots(*steps))
+    text = found.to_text(details=details)
+    sentences = [entry.sentence for line in found.lines for entry in line.entries]
+    assert len(sentences) == 8
+    assert [sentence for sentence in sentences if text.count(sentence) != 1] == []
+
+
+def test_a_deleted_variable_names_the_job_that_reads_it():
+    reader = template('{{ with nomadVar "app/db" }}{{ end }}')
+    [finding] = snapkit.triage(*snapshots([reader, variable()], gone(variable()))).finding_list
+    assert "job default/web" in finding.what
+
+
+def test_braces_in_a_field_or_a_value_stay_text():
+    for id_, sentence in INDICATORS.items():
+        described = Indicator(id_, "Env.{0}", public("{1}")).described("jobs", None)
+        assert described == sentence.replace("{field}", "Env.{0}").replace("{value}", "{1}")
