@@ -512,7 +512,7 @@ def test_a_successful_rehearsal_is_recorded_as_evidence(tmp_path: Path, monkeypa
 # -- the target release
 
 
-@pytest.mark.parametrize("release", ["3.0", "2.1.0", "1.12.0"])
+@pytest.mark.parametrize("release", ["99.0", "2.99.0", "1.12.0"])
 def test_an_unknown_release_is_refused(release: str) -> None:
     text = failed(run("verify", "--target", release, MONDAY))
     assert text.startswith(f"snapkit: This version of snapkit does not know Nomad {release}, ")

@@ -53,7 +53,7 @@ def test_an_allocation_is_queued_only_while_two_others_stop(others, seconds):
         (True, "1.3.0", 20, 20),
         (True, "2.0.5", 20, 20),
         (True, "1.2.16", 20, 51),
-        (True, "2.1.0", 20, 51),
+        (True, "2.99.0", 20, 51),
         (True, "9.0.0", 90, 90),
     ],
     ids=["early", "overdue", "no profile", "oldest", "newest", "too old", "too new", "too new and overdue"],

@@ -114,11 +114,11 @@ def test_the_definition_of_each_record_type_is_complete(kind: RecordType) -> Non
 
 
 def test_an_incomplete_definition_is_explained() -> None:
-    new = RecordType(200, "Invented", "invented", "Namespace", ("Name", "Nmae"), "99.0")
+    new = RecordType(200, "Invented", "invented", "IndexEntry", ("Key", "Kye"), "99.0")
     assert [line.partition(":")[0] for line in missing(new)] == [
         "position",
         "event",
-        "Namespace has no field Nmae",
+        "IndexEntry has no field Kye",
         "docs/reference/tables.md",
         "_internal/nomad_releases.py",
     ]
