@@ -78,7 +78,8 @@ def overview(file: File, identity: Identity = None, json_: Json = False) -> None
         first = ("--", *first)
     echo("", f"Details: snapkit show {shlex.quote(file)} {shlex.join(first)}")
     if worst := next((row.link[1:] for row in rows if row.health in NOT_FINE), None):
-        echo(f"Why is it down? Add earlier snapshots to: {why_command(worst, [file])}")
+        echo(f"To find out what is wrong with job {'/'.join(worst)}, add earlier snapshots to this command:")
+        echo(f"  {why_command(worst, [file])}")
     echo("All commands: snapkit --help")
 
 
