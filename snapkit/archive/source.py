@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cached_property, partial
 from pathlib import Path
-from typing import IO, Self
+from typing import IO, Self, cast
 
 from snapkit._internal.files import read_errors
 from snapkit.archive import age_encryption, unwrapping
@@ -189,7 +189,7 @@ class RereadableSource:
         if isinstance(self._source, str | os.PathLike) and self._copy is None and Path(self._source).is_dir():
             return ""
         with self.open() as file, self._errors():
-            return hashlib.file_digest(file, "sha256").hexdigest()  # type: ignore[arg-type] # it has readinto()
+            return hashlib.file_digest(cast("io.BufferedIOBase", file), "sha256").hexdigest()
 
     @contextmanager
     def open(self) -> Iterator[IO[bytes]]:

@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.model.statuses import SYSTEM_TYPES
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.snapshot.release import parse
 from snapkit.snapshot.secrets import masker
@@ -148,7 +149,7 @@ def _skips_tls_in_nomad_check(job: Any, group: Any) -> bool:
 
 def _has_per_alloc_volume_on_each_node(job: Any, group: Any) -> bool:
     volumes = _get(group, "Volumes")
-    if _get(job, "Type") not in ("system", "sysbatch") or not isinstance(volumes, Mapping):
+    if _get(job, "Type") not in SYSTEM_TYPES or not isinstance(volumes, Mapping):
         return False
     return any(_get(volume, "PerAlloc") for volume in volumes.values())
 

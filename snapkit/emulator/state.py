@@ -6,6 +6,7 @@ The state of an encrypted source is never written to disk: its temporary files a
 from __future__ import annotations
 
 import hashlib
+import io
 import os
 import shutil
 import tempfile
@@ -16,7 +17,7 @@ from contextlib import closing
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
-from typing import IO
+from typing import IO, cast
 
 from snapkit import archive
 from snapkit._internal.files import closed_on_error, read_errors
@@ -269,4 +270,4 @@ def flip_a_bit(file: IO[bytes], in_memory: bool) -> tuple[IO[bytes], bytes]:
 
 def sha256(file: IO[bytes]) -> bytes:
     file.seek(0)
-    return hashlib.file_digest(file, "sha256").digest()  # type: ignore[arg-type]
+    return hashlib.file_digest(cast("io.BufferedIOBase", file), "sha256").digest()

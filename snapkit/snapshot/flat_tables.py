@@ -18,7 +18,7 @@ import pyarrow.compute as pc
 
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.model.reservations import BEFORE_POSTSTART, HOOKS, PHASES, phases_of
-from snapkit._internal.model.statuses import CLIENT_TERMINAL
+from snapkit._internal.model.statuses import CLIENT_TERMINAL, SYSTEM_TYPES
 from snapkit._internal.schema.codec import Buffer, Mask
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.schema.task_events import with_masked_events
@@ -158,7 +158,7 @@ def _job_counts(groups: pd.DataFrame, summaries: pd.DataFrame) -> pd.DataFrame:
     """Add the summary that `nomad job status` prints to each group, and derive what the scheduler wants to run."""
     is_parameterized = groups["_parameterized"].notna() & ~groups["_dispatched"].fillna(False)
     is_parent = is_parameterized | groups["_periodic"].notna()  # only its children run
-    is_system = groups["_type"].isin(["system", "sysbatch"])  # no record has the number of feasible nodes
+    is_system = groups["_type"].isin(SYSTEM_TYPES)  # no record has the number of feasible nodes
     desired = groups["Desired"].mask(is_system)
     desired = desired.mask(is_parent | groups["_stopped"].fillna(False), 0)
     key = ["Namespace", "JobID", "TaskGroup"]

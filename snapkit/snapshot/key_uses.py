@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from snapkit._internal.model.statuses import CLIENT_TERMINAL
+from snapkit._internal.model.statuses import CLIENT_TERMINAL, SERVER_TERMINAL
 
 if TYPE_CHECKING:
     from snapkit.snapshot.snapshot import Snapshot
@@ -21,7 +21,7 @@ ALLOC_FIELDS = ("SigningKeyID", "DesiredStatus", "ClientStatus")
 
 def alloc_needs_key(desired_status: object, client_status: object) -> bool:
     """Whether an allocation needs its root key: it does until both the servers and its client have ended it."""
-    return not (desired_status in ("stop", "evict") and client_status in CLIENT_TERMINAL)
+    return not (desired_status in SERVER_TERMINAL and client_status in CLIENT_TERMINAL)
 
 
 def key_uses(snapshot: Snapshot) -> dict[str, Counter[str]]:

@@ -56,7 +56,7 @@ def compile_query(pattern: str | bytes | Pattern, *, regex: bool = False, ignore
     elif regex:
         compiled, tree = _compile(pattern, flags)
     elif ignore_case:
-        compiled, tree = _compile(re.escape(pattern), flags)  # type: ignore[type-var]
+        compiled, tree = _compile(re.escape(pattern), flags)
     else:
         compiled, tree = _compile(re.escape(_as_bytes(pattern)), flags)
     if tree.getwidth()[0] == 0:

@@ -170,7 +170,9 @@ class Entry(Backup):
 def entries(catalog: Catalog) -> list[Entry]:
     """Return the metadata of each backup, by cluster and time."""
     values: list[dict[str, Any]] = [{f.name: getattr(b, f.name) for f in fields(b)} for b in ordered(catalog.mine)]
-    return [Entry(**each | {"verdict": VERDICTS[each["verdict"]]}) for each in values]
+    for each in values:
+        each["verdict"] = VERDICTS[each["verdict"]]
+    return [Entry(**each) for each in values]
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from itertools import pairwise
 from typing import Any
 from urllib.parse import unquote_plus
 
-from snapkit._internal.model.statuses import CLIENT_TERMINAL
+from snapkit._internal.model.statuses import CLIENT_TERMINAL, SERVER_TERMINAL
 from snapkit._internal.schema.codec import decompress_payload
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, Stub, check_uuid, query_meta, route
 from snapkit.emulator.api.lists import Selection, full_list, in_namespaces, namespace_filter, paginate, select_page
@@ -43,8 +43,7 @@ def job_stub(api: Api, request: Request) -> Stub:
     def stub(job: Object) -> Object:
         result = {name: job.get(name) for name in JOB_STUB}
         result["Periodic"] = job.get("Periodic") is not None
-        # A dispatched child also has the `parameterized` block of its parent.
-        result["ParameterizedJob"] = job.get("ParameterizedJob") is not None and not job.get("Dispatched")
+        result["ParameterizedJob"] = is_parameterized(job)
         result["JobSummary"] = api.lookup("job_summaries", job["Namespace"], job["ID"])
         if not with_meta:
             result["Meta"] = None
@@ -53,9 +52,14 @@ def job_stub(api: Api, request: Request) -> Stub:
     return stub
 
 
+def is_parameterized(job_: Mapping[str, Any]) -> bool:
+    """Whether a job can be dispatched. A dispatched child keeps the block of its parent (Job.IsParameterized)."""
+    return job_.get("ParameterizedJob") is not None and not job_.get("Dispatched")
+
+
 def is_periodic_or_parameterized(job_: Mapping[str, Any]) -> bool:
     """Whether only the children of a job run. Nomad creates no evaluations for such a job."""
-    return bool(job_.get("Periodic")) or (bool(job_.get("ParameterizedJob")) and not job_.get("Dispatched"))
+    return bool(job_.get("Periodic")) or is_parameterized(job_)
 
 
 @route("/job/{id:path}/allocations")
@@ -272,7 +276,7 @@ def alloc_stub(request: Request) -> Stub:
 
 def is_terminal(alloc: Object) -> bool:
     """Whether an allocation is terminal: it has ended, or its desired status is stop or evict."""
-    must_stop = alloc.get("DesiredStatus") in ("stop", "evict")
+    must_stop = alloc.get("DesiredStatus") in SERVER_TERMINAL
     return must_stop or alloc.get("ClientStatus") in CLIENT_TERMINAL
 
 

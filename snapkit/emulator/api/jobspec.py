@@ -9,6 +9,7 @@ import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from snapkit._internal.model.statuses import BATCH_TYPES
 from snapkit._internal.schema.codec import from_json, to_json
 from snapkit._internal.schema.job_defaults import SET_BY_SERVER as SET_BY_SERVER
 from snapkit._internal.schema.job_defaults import with_defaults
@@ -111,7 +112,7 @@ def problems(job: Mapping[str, Any]) -> Iterator[str]:
         if group_problems := list(_group_problems(group)):
             yield f"Task group {group['Name']} validation failed: {multierror(group_problems)}"
     for field, label in (("Periodic", "Periodic"), ("ParameterizedJob", "Parameterized job")):
-        if job.get(field) and job["Type"] not in ("batch", "sysbatch"):
+        if job.get(field) and job["Type"] not in BATCH_TYPES:
             yield f'{label} can only be used with "batch" or "sysbatch" scheduler'
     if not 1 <= job["Priority"] <= 100:
         yield "job priority must be between [1, 100]"

@@ -11,11 +11,11 @@ import base64
 import uuid
 from collections.abc import Collection
 
-from snapkit._internal.model.statuses import CLIENT_TERMINAL
+from snapkit._internal.model.statuses import ACTIVE_DEPLOYMENT, CLIENT_TERMINAL
 from snapkit._internal.schema.codec import compress_payload
 from snapkit._internal.time_units import SECOND
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, authorize, check_uuid, route
-from snapkit.emulator.api.jobs import is_periodic_or_parameterized, tagged_version
+from snapkit.emulator.api.jobs import is_parameterized, is_periodic_or_parameterized, tagged_version
 from snapkit.emulator.api.write_jobs import count_children, job_status, put_evaluation, put_job, register_canonical
 from snapkit.emulator.go import multierror
 
@@ -216,7 +216,7 @@ def dispatch(api: Api, request: Request) -> Response:
         raise ApiError(400, "Job ID does not match")
     request.require("dispatch-job", "submit-job")
     parent = api.get("jobs", *request.key, missing=ApiError(500, "parameterized job not found"))
-    if not parent.get("ParameterizedJob") or parent.get("Dispatched"):
+    if not is_parameterized(parent):
         raise ApiError(500, f'Specified job "{job_id}" is not a parameterized job')
     if parent["Stop"]:
         raise ApiError(500, f'Specified job "{job_id}" is stopped')
@@ -340,7 +340,7 @@ def _check_count(api: Api, job: Object, group: Object, count: int) -> None:
     deployments = api.of_job("deployments", job["Namespace"], job["ID"])
     deployments = [d for d in deployments if d["JobCreateIndex"] == job["CreateIndex"]]
     newest = max(deployments, key=lambda d: int(d["CreateIndex"]), default=None)
-    if newest is not None and newest["Status"] not in ("failed", "successful", "cancelled"):
+    if newest is not None and newest["Status"] in ACTIVE_DEPLOYMENT:
         raise ApiError(400, "job scaling blocked due to active deployment")
 
 

@@ -11,13 +11,13 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.model.statuses import ACTIVE_DEPLOYMENT
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, route
 from snapkit.emulator.api.jobs import is_periodic_or_parameterized
 from snapkit.emulator.api.lists import Page, in_namespaces, take_page
 from snapkit.emulator.api.table import POSITION, Row, Table
 
 _PAUSED_TASK = ("force_pause", "scheduled_pause")
-_ACTIVE_DEPLOYMENT = ("running", "paused", "initializing", "pending", "blocked", "unblocking")
 _JOB_FIELDS = (
     "ID", "Namespace", "Name", "Type", "NodePool", "Datacenters", "Priority", "Version", "SubmitTime", "ModifyIndex",
     "ParentID", "Stop", "Status",
@@ -148,7 +148,7 @@ def _deployment_status(deployment: Object) -> Object:
     running = bool(groups) and deployment["Status"] == "running"
     return {
         "ID": deployment["ID"],
-        "IsActive": deployment["Status"] in _ACTIVE_DEPLOYMENT,
+        "IsActive": deployment["Status"] in ACTIVE_DEPLOYMENT,
         "JobVersion": deployment["JobVersion"],
         "Status": deployment["Status"],
         "StatusDescription": deployment["StatusDescription"],

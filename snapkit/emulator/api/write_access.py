@@ -112,7 +112,7 @@ def _validate_path(path: str) -> None:
 
 def _conflict(api: Api, request: Request, current: Object) -> Response:
     """Return the response to a conflicting write. It includes the current items if the caller may read them."""
-    body = variable_stub(current) | {"Lock": None, "Items": None}
+    body: dict[str, Any] = variable_stub(current) | {"Lock": None, "Items": None}
     if current.get("KeyID") and request.acl.allow_variable(current["Namespace"], current["Path"], "read"):
         body["Items"] = decrypt(api, current)
     return Response(body, int(body["ModifyIndex"]), status=409, write=True)

@@ -13,9 +13,10 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote_plus
 
+from snapkit._internal.model.statuses import ACTIVE_DEPLOYMENT, TERMINAL_EVAL
 from snapkit.emulator.api import jobspec
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, authorize, route
-from snapkit.emulator.api.jobs import is_periodic_or_parameterized, is_terminal
+from snapkit.emulator.api.jobs import is_parameterized, is_periodic_or_parameterized, is_terminal
 from snapkit.emulator.go import multierror
 from snapkit.emulator.job_diff import diff_jobs
 
@@ -283,12 +284,12 @@ def job_status(api: Api, job: Object, *, evaluated: bool) -> str:
         return "running"
     key = (job["Namespace"], job["ID"])
     deployments = api.of_job("deployments", *key, "Status")
-    if any(deployment["Status"] not in ("failed", "successful", "cancelled") for deployment in deployments):
+    if any(deployment["Status"] in ACTIVE_DEPLOYMENT for deployment in deployments):
         return "running"
     if not all(map(is_terminal, api.of_job("allocs", *key, "DesiredStatus", "ClientStatus"))):
         return "running"
     evals = [eval_.get("Status") for eval_ in api.of_job("evals", *key, "Status")]
-    if evaluated or any(status not in ("complete", "failed", "canceled") for status in evals):
+    if evaluated or any(status not in TERMINAL_EVAL for status in evals):
         return "pending"
     if evals or job["Stop"]:
         return "dead"
@@ -343,7 +344,7 @@ def _put_periodic_launch(api: Api, job: Object) -> None:
     periodic = job.get("Periodic")
     if not periodic or not periodic.get("Enabled") or job["Stop"]:
         return
-    if job.get("ParameterizedJob") and not job.get("Dispatched"):  # only its dispatched children are launched
+    if is_parameterized(job):  # only its dispatched children are launched
         return
     if api.lookup("periodic_launches", job["Namespace"], job["ID"]) is None:
         api.put("periodic_launches", {"ID": job["ID"], "Namespace": job["Namespace"], "Launch": api.time()})

@@ -426,7 +426,8 @@ class Catalog:
         """
         from snapkit.investigate.fleet.growth import job_sizes, table_sizes
 
-        if by not in ("table", "job", "run") or measure not in ("bytes", "count"):
+        is_known_grouping = by in ("table", "job", "run")
+        if not is_known_grouping or measure not in ("bytes", "count"):
             advice = "Use table, job or run, and bytes or count"
             raise SnapshotError(f"Unknown grouping {by!r:.20} or measure {measure!r:.20}", "", advice)
         if by == "table":

@@ -64,8 +64,8 @@ def with_masked_literals(connection: Connection, query: str, tables: Sequence[st
             break
     if not has_changed:
         return query
-    [(query,)] = connection.execute("SELECT json_deserialize_sql(?::JSON)", [json.dumps(tree)]).fetchall()
-    return query
+    [(rewritten,)] = connection.execute("SELECT json_deserialize_sql(?::JSON)", [json.dumps(tree)]).fetchall()
+    return str(rewritten)
 
 
 def _nodes(tree: Any) -> Iterator[dict[str, Any]]:

@@ -24,7 +24,7 @@ import snapkit
 from snapkit._internal.schema.codec import pack, unpack
 from snapkit._internal.schema.types import ANY, BY_BYTE, BY_TABLE, TYPES, RecordType, Type, fields
 from snapkit.errors import ArchiveError, SnapshotError, SourceError, TargetExistsError
-from snapkit.investigate.redact import structs as packed
+from snapkit.investigate.redact import structs
 from snapkit.investigate.redact.batches import Batch
 from snapkit.investigate.redact.profiles import Profile, field_rules, kept_fields, struct_of
 from snapkit.investigate.redact.pseudonym_alphabet import looks_replaced
@@ -474,7 +474,7 @@ def test_unknown_fields_can_have_any_name(name: str, tmp_path: Path) -> None:
 def test_a_full_cache_does_not_change_the_result(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     whole = redacted(FRIDAY, "strict", tmp_path)
     state = forge.untar(whole[0].read_bytes())[1][1]
-    monkeypatch.setattr(packed, "_CACHE_BYTES", 2000)
+    monkeypatch.setattr(structs, "_CACHE_BYTES", 2000)
     again = redacted(FRIDAY, "strict", tmp_path)
     assert forge.untar(again[0].read_bytes())[1][1] == state
     assert again[1].counts == whole[1].counts
