@@ -12,7 +12,8 @@ BRING_KEYS = Procedure(
         Step(
             "add the old servers' `keyring` block to the configuration, and give the server access to that KMS key. "
             "Do this before any restart: a server that can't unwrap a key of its state exits at startup. "
-            'So a server that has run without such a block also needs `keyring "aead" { active = false }`.',
+            'If the server has already run without a `keyring` block, also add `keyring "aead" { active = false }`, '
+            "so that it can still unwrap the keys from that time.",
             condition=Condition("kms", "a KMS wraps the keys"),
         ),
         Step(

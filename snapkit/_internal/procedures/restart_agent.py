@@ -23,8 +23,8 @@ RESTART_AGENT = Procedure(
             "agent that is off for 10 seconds."
         ),
         Step(
-            "take one at a time, and wait until the node serves again.",
-            condition=Condition("several", "there are several"),
+            "take one at a time, and wait until each node serves again before you restart the next.",
+            condition=Condition("several", "there are several nodes"),
         ),
     ),
     {"nodes": "the node"},

@@ -6,10 +6,13 @@ from snapkit._internal.procedures.restart_agent import DRAINS, KILL_AGENT, RESTA
 
 _ALSO_CLIENT = Condition("also_client", "the server is also a client that has tasks or their data")
 _BEHIND = Condition("behind", "a backup is newer than the last entry of these servers")
-_REPLACED = "Nomad replaces its allocations: a task can then run twice, and sticky disks start empty."
+_IF_LATE = (
+    "If you miss that limit, Nomad replaces its allocations: a task can then run twice, and sticky disks start empty."
+)
 _DISABLE_CLIENT = (
-    "set `enabled = false` in its `client` block. Otherwise it stops the tasks that the server does not know, and "
-    f"deletes their data. It may stay disabled until 5 minutes after the restore's upload. Later, {_REPLACED}"
+    "set `enabled = false` in its `client` block. Otherwise the client stops the tasks that the server does not "
+    "know, and deletes their data. The client may stay disabled until 5 minutes after the restore's upload. "
+    f"{_IF_LATE}"
 )
 _ENABLE_CLIENT = f"enable the client again within 5 minutes of the upload, and follow {RESTART_AGENT.page}."
 _NO_DEADLINE = "There is no time limit while the cluster has no leader."
@@ -25,8 +28,8 @@ _AVOID_DRAIN = Step(
 )
 _STOP = "Stop Nomad on the server with `systemctl stop nomad`, even if it has crashed: systemd may start it again."
 _REMOVED_CLIENTS = Step(
-    "its tasks may still run. From the next step on, you have 5 minutes to let it rejoin, which is the last step. "
-    f"Later, {_REPLACED}",
+    "its tasks may still run. Once you start Nomad in the next step, you have 5 minutes to let the removed server "
+    f"rejoin, as the last step describes. {_IF_LATE}",
     condition=Condition("removes_client", "a server that you remove is also a client"),
 )
 # A directory of an earlier incident becomes server.damaged.~1~.
@@ -41,12 +44,12 @@ START_EMPTY_SERVER = Procedure(
     "Start an empty server",
     "Use this to restore a backup when no server has a usable disk.",
     (
-        Step("Restart no client before the restore. It would stop its tasks, and delete their data."),
+        Step("Restart no client before the restore. A restarted client would stop its tasks, and delete their data."),
         _AVOID_DRAIN,
         Step(f"{_STOP} There is no time limit before the restore."),
         Step(_DISABLE_CLIENT, condition=_ALSO_CLIENT),
         Step(
-            "move only that aside:",
+            "move only that subdirectory aside:",
             _EMPTY_DIRECTORY,
             Condition("has_directory", "the data directory still has `server`"),
         ),
@@ -69,7 +72,8 @@ OLD_STICKY_DATA = (
 REJOIN = Procedure(
     "Rejoin a cluster",
     "Use this for one server at a time, and only while `nomad operator raft list-peers` shows a leader among "
-    "the others. Never start a removed server on its old state. A new machine has no directory to move.",
+    "the others. Never start a removed server on its old state. On a new machine, skip the step that moves the "
+    "directory `server`.",
     (
         Step(
             "set it to the number of servers that the cluster should have. Otherwise, the empty server elects itself, "
@@ -77,8 +81,9 @@ REJOIN = Procedure(
             condition=Condition("expects_one", "`bootstrap_expect` is 1 in the server's configuration"),
         ),
         Step(
-            "it may be off for only 10 seconds, or until 5 minutes after an election that it has missed. "
-            f"Later, {_REPLACED} {OLD_STICKY_DATA} Unless you can meet that limit, copy the data before you go on.",
+            "it may be off for only 10 seconds. If a leader was elected while it was off, it has until 5 minutes "
+            f"after that election. {_IF_LATE} {OLD_STICKY_DATA} "
+            "Unless you can meet the limit, copy the data before you go on.",
             condition=_ALSO_CLIENT,
         ),
         _AVOID_DRAIN,
@@ -93,7 +98,9 @@ REJOIN = Procedure(
     {"server": UNKNOWN_SERVER_DIRECTORY},
 )
 
-_BEHIND_CLIENT = Condition("behind_client", "a backup is newer, and a server is also a client")
+_BEHIND_CLIENT = Condition(
+    "behind_client", "a backup is newer than these servers' state, and one of them is also a client"
+)
 _REMOVES = Condition("removes", "you remove servers")
 _REJOIN_REMOVED = Step(
     f"follow {REJOIN.page} on each removed server whose machine still works.",
@@ -108,10 +115,11 @@ INSTALL_PEERS = Procedure(
     (
         _SAVE_NEWER_DATA,
         _AVOID_DRAIN,
-        Step(f"Stop Nomad on <servers> with `systemctl stop nomad`. Keep all other servers off. {_NO_DEADLINE}"),
+        Step(f"Stop Nomad on <servers>: run `systemctl stop nomad`. Keep all other servers off. {_NO_DEADLINE}"),
         Step(_DISABLE_CLIENT, condition=_BEHIND_CLIENT),
         Step(
-            "Copy the file to each, and run this there. The first line keeps the Raft log, which Nomad empties:",
+            "Copy the file to <servers>, and run these commands there. The first line keeps a copy of the Raft log, "
+            "because Nomad empties the log when it reads the file:",
             (
                 'cp -a <server>/. <server>.before-peers-"$(date +%s)"',
                 "cp <file> <server>/raft/peers.json",
@@ -135,7 +143,7 @@ INSTALL_PEERS = Procedure(
         "server": UNKNOWN_SERVER_DIRECTORY,
         "servers": "the servers that the file lists",
         "file": "peers.json",
-        "backup": "it",
+        "backup": "that backup",
     },
 )
 
