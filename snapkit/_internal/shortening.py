@@ -39,8 +39,3 @@ def shorten_to_range(text: str, start: int = 0, end: int | None = None) -> str:
     before = "…" if start else ""
     after = "…" if end is not None and end < len(text) else ""
     return f"{before}{text[start:end]}{after}"
-
-
-def first_clause(text: str, separator: str = "; ") -> str:
-    """Keep the first clause, to quote it in another sentence. A whole clause needs no ellipsis."""
-    return text.partition(separator)[0]

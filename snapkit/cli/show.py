@@ -189,17 +189,19 @@ def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, r
 
 def _show_with_health(snapshot: Snapshot, table: str, frame: pd.DataFrame, limit: int | None) -> None:
     """Print the rows of a table with the most important columns first, such as the health of jobs."""
-    from snapkit.analysis.health.cluster_health import headline
+    from snapkit.analysis.health.cluster_health import ClusterHealth, label_counts
     from snapkit.investigate.overview.health_tables import with_health
 
-    frame = with_health(snapshot, table, frame)
+    workload = ClusterHealth(snapshot)
+    frame = with_health(snapshot, table, frame, workload)
     kind = table_type(table)
     long_ids = [name for name in frame if name in ("AllocID", "NodeID", "EvalID") and kind is None]
     frame = frame[[*frame.columns.drop(long_ids), *long_ids]]  # in a flat table, the other columns are more useful
     first = ["Health", "Why", "Claims", ITEMS, *(kind.columns if kind else ())]
     show_frame(frame, False, limit, first=first, others="for --columns")
     if table == "jobs" and "Health" in frame and len(frame):
-        echo(*wrap(f"Jobs: {headline(frame['Health'])}", width()))
+        shown = [workload.jobs[key] for key in frame.index if key in workload.jobs]
+        echo(*wrap(f"Jobs: {label_counts(shown)}", width()))
 
 
 def _report_locked(variables: pd.DataFrame) -> None:

@@ -39,7 +39,7 @@ WITH_HEALTH = ("jobs", "nodes")  # tables with the columns Health and Why
 HEALTH_CODE = {
     "jobs": (
         "health = snapkit.health(snap)",
-        "rows.insert(0, 'Health', health.State.mask(health.Down, 'down'))",
+        "rows.insert(0, 'Health', health.Label)",
         "rows.insert(1, 'Why', health.Why.mask(health.Why == ''))",
     ),
     "nodes": (

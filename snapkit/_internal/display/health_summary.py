@@ -20,6 +20,8 @@ class Job(Protocol):
     def is_down(self) -> bool: ...
     @property
     def parent(self) -> str: ...
+    @property
+    def type(self) -> str: ...
 
 
 class Node(Protocol):
@@ -38,13 +40,16 @@ def cluster_headline(jobs: Iterable[Job], nodes: Iterable[Node]) -> str:
     """
     counts: Counter[str] = Counter()
     unhealthy_runs = 0
+    failed_types = set()
     for job in jobs:
         tone, word = tone_of(job.state, job.is_down)
         if job.parent:
             unhealthy_runs += tone in ("down", "impaired")
         else:
             counts[word if tone == "down" else tone] += 1
-    clauses = _job_clauses(counts)
+            if word == "failed":
+                failed_types.add(job.type)
+    clauses = _job_clauses(counts, "batch job" if failed_types <= {"batch", "sysbatch"} else "other job")
     if not clauses and unhealthy_runs:
         clauses = [f"{counted(unhealthy_runs, 'run')} of a periodic or dispatched job {_need(unhealthy_runs)}"]
     lost = _lost_nodes(nodes)
@@ -57,13 +62,13 @@ def cluster_headline(jobs: Iterable[Job], nodes: Iterable[Node]) -> str:
     return f"{', '.join(firsts)}, and {last}" if firsts else last
 
 
-def _job_clauses(counts: Counter[str]) -> list[str]:
+def _job_clauses(counts: Counter[str], failed_noun: str) -> list[str]:
     """Return how many jobs are down and how many failed. If none is either, how many need attention."""
     of_all = f"of {counted(counts.total(), 'job')}"
     down, failed, impaired = counts["down"], counts["failed"], counts["impaired"]
     if down:
         clause = f"{down:,} {of_all} {'is' if down == 1 else 'are'} down"
-        return [clause, f"{failed:,} failed"] if failed else [clause]
+        return [clause, f"{counted(failed, failed_noun)} failed"] if failed else [clause]
     if failed:
         return [f"{failed:,} {of_all} failed"]
     return [f"{impaired:,} {of_all} {_need(impaired)}"] if impaired else []

@@ -9,11 +9,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from snapkit._internal.display.frames import typed_frame
-from snapkit._internal.display.theme import tone_of
-from snapkit._internal.model.allocations import Alloc
-from snapkit._internal.model.decoding import read
-from snapkit._internal.model.jobs import Job, JobKey
-from snapkit._internal.model.nodes import Node
+from snapkit._internal.display.text import counted
 from snapkit._internal.time_units import HOUR
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.desired_allocations import live_slot
@@ -51,7 +47,7 @@ def health(snapshot: Source | Snapshot) -> pd.DataFrame:
 
     Returns:
         Index Namespace, ID; State (healthy, degraded, failed, recovering, deploying, waiting, finished, scheduled,
-        stopped, scaled down or unknown), Why (the reason, in at most 12 words), Proof (paths for `snapkit show`,
+        stopped, scaled down or unknown), Why (the reason, the main fact first), Proof (paths for `snapkit show`,
         such as `allocs/8f3c12ab-…`), Type, ParentID (all str); Down (bool; it should run all the time, and no
         allocation does); Label (str; the word of the overview and the charts: `down` if it is down, `failing` for
         recovering, which can last forever, and else the state).
@@ -63,8 +59,7 @@ def health(snapshot: Source | Snapshot) -> pd.DataFrame:
         jobs = ranked(ClusterHealth(enter_snapshot(stack, snapshot)).jobs)
     rows = []
     for key, job in jobs:
-        _, label = tone_of(job.state, job.is_down)
-        rows.append((*key, job.state, job.why, " ".join(job.proof), job.type, job.parent, job.is_down, label))
+        rows.append((*key, job.state, job.why, " ".join(job.proof), job.type, job.parent, job.is_down, job.label))
     texts = dict.fromkeys(("Namespace", "ID", "State", "Why", "Proof", "Type", "ParentID"), "str")
     frame = typed_frame(texts | {"Down": "bool", "Label": "str"}, rows, main=("Namespace", "ID", "Label", "Why"))
     return frame.set_index(["Namespace", "ID"])
@@ -98,6 +93,16 @@ def headline(states: Iterable[str]) -> str:
     count = sum(counts[state] for state in NOT_FINE)
     text = f"{count:,} of {counts.total():,} {'needs' if count == 1 else 'need'} attention: {problems}"
     return f"{text}. The rest: {others}" if others else text
+
+
+def label_counts(jobs: Iterable[JobHealth]) -> str:
+    """Return how many jobs have each label, the worst first: `3 down, 2 healthy`. Runs are counted apart."""
+    worst_first = sorted(jobs, key=rank)
+    labels = Counter(job.label for job in worst_first if not job.parent)
+    parts = [f"{count:,} {label}" for label, count in labels.items()]
+    if runs := len(worst_first) - labels.total():
+        parts.append(f"{counted(runs, 'run')} of periodic or dispatched jobs")
+    return ", ".join(parts)
 
 
 class ClusterHealth:

@@ -50,7 +50,7 @@ def _claim(evidence: ClusterState, volume: str, holder_id: str) -> Fault:
     else:
         node = evidence.nodes.get(holder.NodeID)
         name += f" on {node.Name}" if node is not None else ""
-        status = f"Its desired status is {holder.DesiredStatus}, and its client last reported {holder.ClientStatus}."
+        status = f"Its desired status is {holder.DesiredStatus}, and its node last reported {holder.ClientStatus}."
     summary = f"its CSI volume {volume} is claimed by {name}"
     detail = f"Only one allocation may write to the CSI volume {volume}, and {name} has that claim. {status}"
-    return Fault(Kind.VOLUME_CLAIMED, summary, detail, volume=volume)
+    return Fault(Kind.VOLUME_CLAIMED, summary, detail, volume=volume, has_full_detail=True)

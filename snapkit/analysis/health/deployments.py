@@ -8,11 +8,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from snapkit._internal.display.text import listed
-from snapkit._internal.model.allocations import Alloc
-from snapkit._internal.model.decoding import decoded, nanoseconds
-from snapkit._internal.model.jobs import Job, JobGroup
-from snapkit._internal.model.scheduling import Deployment, Rollout
-from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import DAY, MINUTE
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.desired_allocations import Slot, current_deployment, live_slot
@@ -158,13 +153,13 @@ def _fault_of_new_version(evidence: ClusterState, job: Job, allocs: Sequence[All
     for alloc in live:  # a canary is none of the job's slots
         slot = live_slot(evidence, alloc)
         if _is_broken(slot):
-            return f"{version} fails: {first_clause(slot.why)}", slot.faults[0]
+            return f"{version} fails: {slot.why}", slot.faults[0]
     if unhealthy := [alloc for alloc in live if alloc.was_unhealthy]:
         return f"{version} did not become healthy", _unhealthy(unhealthy[0])
     evals = evidence.evals_of.get(job.key, ())
     for group in job.TaskGroups or ():
         if evals and evals[0].failed and (unplaced := evidence.placement.fault(job, group, evals[:1])):
-            return f"{version} can't start: {first_clause(unplaced.summary)}", unplaced
+            return f"{version} can't start: {unplaced.summary}", unplaced
     return None
 
 
@@ -192,13 +187,13 @@ def _unhealthy(alloc: Alloc) -> Fault:
     task, event = tasks[name], events[name]
     prestart = [other for other in events if hooks.get(other) == "prestart" and tasks[other].State == "dead"]
     was_late = last_start(task) > event.Time and not task.Restarts
-    detail = "It did not become healthy by its healthy_deadline."
+    detail = "The task did not become healthy by its healthy_deadline."
     if was_late and prestart:
         name, detail = prestart[0], f"This prestart task outlasted healthy_deadline, so {name} started too late."
     elif was_late:
-        detail = "It started only after its healthy_deadline."
+        detail = "The task started only after its healthy_deadline."
     elif not task.Restarts and (checks := _checks(alloc)):
-        detail = f"It runs, but its health checks did not pass by healthy_deadline: {listed(checks, 4)}."
+        detail = f"The task runs, but its health checks did not pass by healthy_deadline: {listed(checks, 4)}."
     detail += f" Nomad reports: {quoted(event.DisplayMessage)}."
     return located(fault._replace(detail=detail, task=name), alloc)
 

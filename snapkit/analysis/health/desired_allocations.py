@@ -9,12 +9,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
-from snapkit._internal.model.allocations import Alloc, TaskRun
-from snapkit._internal.model.decoding import nanoseconds
-from snapkit._internal.model.jobs import Job, JobGroup
-from snapkit._internal.model.nodes import Node
-from snapkit._internal.model.scheduling import Deployment, Eval
-from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import HOUR
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import is_in_datacenter, is_in_pool
@@ -22,7 +16,8 @@ from snapkit.analysis.health.csi_claims import blocking_claim
 from snapkit.analysis.health.drains import stopped_by
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.placement import why_ineligible
-from snapkit.analysis.health.reasons import MAX_WORDS, clock_time, reason
+from snapkit.analysis.health.reasons import clock_time, reason
+from snapkit.analysis.health.records import Alloc, Deployment, Eval, Job, JobGroup, Node, TaskRun, nanoseconds
 from snapkit.analysis.health.tasks import (
     failure,
     failure_count,
@@ -345,11 +340,13 @@ def _failed_slot(evidence: ClusterState, job: Job, alloc: Alloc, unplaced: Fault
     why = f"{fault.summary}{_attempts([alloc, *evidence.failed_predecessors(alloc)])}{where}"
     is_blocked = any(each.Status == "blocked" for each in evidence.evals_of.get(job.key, ()))
     if is_blocked and unplaced is not None and alloc.version < job.version:
-        return Slot("failed", reason(first_clause(unplaced.summary), f"before: {why}"), alloc, faults=(unplaced, fault))
+        return Slot(
+            "failed", reason(unplaced.summary, f"an earlier version failed: {why}"), alloc, faults=(unplaced, fault)
+        )
     deployment = current_deployment(evidence, job)
     if deployment is not None and deployment.Status == "failed" and alloc.DeploymentID == deployment.ID:
         # A failed deployment blocks rescheduling, whatever the reschedule policy allows.
-        is_late = "progress deadline" in deployment.StatusDescription and len(f"{why} {TOO_LATE}".split()) <= MAX_WORDS
+        is_late = "progress deadline" in deployment.StatusDescription
         return Slot("failed", reason(why, TOO_LATE if is_late else NO_RESCHEDULE), alloc, faults=(fault,))
     if unplaced is not None and (is_blocked or alloc.reschedule_failed):
         return _retried(evidence, alloc, why, unplaced.summary)._replace(faults=(fault, unplaced))
@@ -368,8 +365,8 @@ def _retried(evidence: ClusterState, alloc: Alloc, why: str, otherwise: str) -> 
 
 
 def _attempts(failed: Sequence[Alloc]) -> str:
-    """Return how often in a row some allocations, the newest first, failed in the same way: ` (2x)`, or "" for once."""
+    """Return how often in a row some allocations, the newest first, failed alike: ` (2 times)`, or "" for once."""
     newest = failure(failed[0].tasks)
     same = takewhile(lambda alloc: failure(alloc.tasks) == newest, failed)
     count = sum(map(failure_count, same))
-    return f" ({count:,}x)" if count > 1 else ""
+    return f" ({count:,} times)" if count > 1 else ""

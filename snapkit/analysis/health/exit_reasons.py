@@ -13,8 +13,7 @@ from snapkit._internal.shortening import shorten_words
 from snapkit.analysis.health.faults import Fault, Kind
 
 MAX_EVENTS = 10  # that Nomad keeps of a task
-MAX_WORDS = 8  # of an error message in a summary
-MAX_QUOTED_WORDS = 60  # of an error message in a detail
+MAX_QUOTED_WORDS = 200  # A task event can contain the whole output of a program
 #: The error fields of a task event, most specific first.
 ERRORS = ("DriverError", "SetupError", "DownloadError", "ValidationError", "VaultError", "Message", "DisplayMessage")
 #: The events after which Nomad ends a task that has not failed by itself.
@@ -102,7 +101,8 @@ def _fault_of(event: TaskEvent) -> Fault:
     cause = _WRONG_CHECKSUM if _WRONG_CHECKSUM in message.lower() else root_cause(message)
     summary = ": ".join(filter(None, (step, cause))) or event.Type.lower()
     lacked_servers = message.startswith("Template failed: nomad.") and bool(_NO_SERVER.search(message))
-    return Fault(kind, summary, f"Nomad reports: {quoted(message) or event.Type}", lacked_servers=lacked_servers)
+    detail = f"Nomad reports: {quoted(message) or event.Type}"
+    return Fault(kind, summary, detail, lacked_servers=lacked_servers, has_full_detail=True)
 
 
 def _step(event: TaskEvent, message: str) -> tuple[Kind, str]:
@@ -118,7 +118,9 @@ def _step(event: TaskEvent, message: str) -> tuple[Kind, str]:
         return Kind.DRIVER, ""
     step = ""
     if separator and event.Type in ("Killing", "Task hook failed"):
-        step = shorten_words(heading.lower(), MAX_WORDS)
+        step = quoted(heading.lower())
+        if step.isidentifier():  # only the name of a hook, such as `volumes`
+            step = f"{step} error"
     if _VAULT.search(message):
         return Kind.VAULT, step
     return Kind.TEMPLATE if message.lower().startswith("template") else Kind.SETUP, step
@@ -127,11 +129,11 @@ def _step(event: TaskEvent, message: str) -> tuple[Kind, str]:
 def _failed_check(event: TaskEvent) -> Fault:
     name, check = "", "its health check"
     if match := _CHECK.fullmatch(event.RestartReason):
-        name = shorten_words(match["service"] or match["name"] or "", 2)
+        name = quoted(match["service"] or match["name"] or "")
         check = f"the health check of its service {name}" if match["service"] else f"its health check {name}"
     summary = " ".join(filter(None, ("killed by Nomad: health check", name, "failed")))
     detail = f"Nomad restarts the task because {check} fails (check_restart)."
-    return Fault(Kind.CHECK_FAILED, summary, detail, started=True)
+    return Fault(Kind.CHECK_FAILED, summary, detail, started=True, has_full_detail=True)
 
 
 def _exit(event: TaskEvent) -> Fault:
@@ -159,7 +161,7 @@ def root_cause(message: str) -> str:
     is_pull = bool(_PULL.search(message))
     while parts and len(cause.split()) < 2 and not (is_pull and cause):  # a single word is too little context
         cause = f"{parts.pop()}: {cause}"
-    return shorten_words(cause, MAX_WORDS)
+    return quoted(cause)
 
 
 def quoted(message: str) -> str:

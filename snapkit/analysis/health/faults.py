@@ -63,3 +63,4 @@ class Fault(NamedTuple):
     blockers: tuple[str, ...] = ()
     exit_code: str = ""  # of the kind EXITED, as Nomad recorded it. Empty if a signal ended the process
     lacked_servers: bool = False  # of the kind TEMPLATE: whether the client got no answer from the servers
+    has_full_detail: bool = False  # whether `detail` has all facts of `summary`, and so can replace it

@@ -24,9 +24,12 @@ REQUIREMENTS = (
     Requirement("attr.consul.*version", "semver", "reaches Consul", 'a service lacks provider = "nomad"'),
     Requirement("attr.vault.*version", "semver", "reaches Vault", "a task has a vault block"),
     Requirement(
-        "attr.plugins.cni.version.consul-cni", "semver", "has the consul-cni plugin", "it uses a transparent proxy"
+        "attr.plugins.cni.version.consul-cni",
+        "semver",
+        "has the consul-cni plugin",
+        "a service uses a transparent proxy",
     ),
-    Requirement("attr.plugins.cni.version.*", "semver", "has the CNI plugins", 'its network has mode = "bridge"'),
+    Requirement("attr.plugins.cni.version.*", "semver", "has the CNI plugins", 'a network has mode = "bridge"'),
     Requirement("attr.plugins.secrets.*.version", "is_set", "has its secrets provider", "a task has a secret block"),
     Requirement(
         "attr.nomad.service_discovery", "=", "has Nomad service discovery enabled", 'a service has provider = "nomad"'

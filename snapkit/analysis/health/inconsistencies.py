@@ -66,7 +66,7 @@ def missing_registrations(evidence: ClusterState, job: Job, allocs: Sequence[All
             is_settled = alloc.was_healthy or alloc.ModifyTime < evidence.now - SETTLED
             if is_settled and (names := _nomad_services(group, alloc)):
                 why = f"allocation {alloc.ID[:8]} runs, but its service {names[0]} is not registered"
-                return JobHealth("degraded", reason(why), (f"allocs/{alloc.ID}",))
+                return JobHealth("degraded", why, (f"allocs/{alloc.ID}",))
     return None
 
 
@@ -92,7 +92,7 @@ def lost_address(evidence: ClusterState, allocs: Sequence[Alloc]) -> JobHealth |
         present = list(dict.fromkeys(each.Address for each in node.addresses))
         detail = f"Node {node.Name} now reports {listed(present, 4)}."
         fault = Fault(Kind.LOST_ADDRESS, why, detail, group=alloc.TaskGroup, alloc=alloc.ID)
-        return JobHealth("degraded", reason(why), (f"allocs/{alloc.ID}",), faults=(fault,))
+        return JobHealth("degraded", why, (f"allocs/{alloc.ID}",), faults=(fault,))
     return None
 
 

@@ -15,8 +15,6 @@ from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import nanoseconds
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.schema.credentials import mask_credentials
-from snapkit._internal.shortening import first_clause
-from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.deployments import outdated_version, rollout_health
 from snapkit.analysis.health.desired_allocations import Slot, slots
 from snapkit.analysis.health.faults import Fault, Kind
@@ -76,7 +74,7 @@ def _turned_off(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> Jo
     if not delayed:
         return health
     count = counted(len(delayed), "delayed evaluation")
-    note = Fault(Kind.OTHER, count, f"It is waiting for {count}. Nomad collects the job only after that.")
+    note = Fault(Kind.OTHER, count, f"Nomad garbage-collects the job only after its {count}.")
     return health._replace(notes=(note,))
 
 
@@ -87,8 +85,6 @@ def _with_notes(evidence: ClusterState, health: JobHealth, job: Job, job_slots: 
     if not notes or not health.works:
         return health._replace(notes=notes)
     why = reason(health.why, *(note.summary for note in notes))
-    if why == health.why:  # the last reason for the restarts is too long
-        why = reason(why, first_clause(notes[0].summary, ", "))
     return health._replace(why=why, notes=notes)
 
 
@@ -127,7 +123,7 @@ def _summary(job: Job, slots: Sequence[Slot]) -> JobHealth:
     worst = min(slots, key=lambda slot: slot.rank)
     state, why, lead = worst.state, worst.why, ""
     if len({slot.group for slot in slots}) > 1:
-        why = f"{worst.group}: {why}"
+        why = f"group {worst.group}: {why}"
     if state == "starting":  # if a batch job has other allocations, some of its work is done or under way
         state = "healthy" if job.is_batch and working else "deploying"
     elif working or state == "degraded":
@@ -135,7 +131,7 @@ def _summary(job: Job, slots: Sequence[Slot]) -> JobHealth:
         if len(slots) > 1:
             lead = _counted(job, slots)
     works = {"healthy": True, "deploying": None, "unknown": None}.get(state, False)
-    return JobHealth(state, reason(why, lead=lead), worst.proof, works=works, faults=_faults(slots))
+    return JobHealth(state, reason(lead, why), worst.proof, works=works, faults=_faults(slots))
 
 
 def _faults(slots: Sequence[Slot]) -> tuple[Fault, ...]:
@@ -148,7 +144,7 @@ def _faults(slots: Sequence[Slot]) -> tuple[Fault, ...]:
 
 
 def _counted(job: Job, slots: Sequence[Slot]) -> str:
-    """Summarize the healthy allocations of a job: `3 of 4 run`, `runs on 3 nodes`, or `2 of 2 finished`."""
+    """Summarize the healthy allocations of a job: `3 of 4 running`, `runs on 3 nodes`, or `2 of 2 finished`."""
     count = sum(slot.works for slot in slots)
     finished = sum(slot.state == "finished" for slot in slots)
     if finished == len(slots) == 1:
@@ -159,7 +155,7 @@ def _counted(job: Job, slots: Sequence[Slot]) -> str:
     if job.is_system and len({slot.group for slot in slots}) == 1:  # there is one on each node
         nodes = counted(count, "node") if count == len(slots) else f"{count:,} of {len(slots):,} nodes"
         return f"{state or 'runs'} on {nodes}"
-    return f"{count:,} of {len(slots):,} {state or ('run' if len(slots) > 1 else 'runs')}"
+    return f"{count:,} of {len(slots):,} {state or 'running'}"
 
 
 def _still_run(allocs: Sequence[Alloc]) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from snapkit._internal.display.theme import tone_of
 from snapkit.analysis.health.faults import Fault
 
 #: The states of a job, the worst first.
@@ -16,7 +17,7 @@ NOT_FINE = STATES[:5]
 
 class JobHealth(NamedTuple):
     state: str  # one of `STATES`, such as `degraded`
-    why: str  # the reason, in at most 12 words
+    why: str  # the reason, with the main fact first
     proof: tuple[str, ...] = ()  # the supporting records, such as `allocs/8f3c12ab-…`
     type: str = ""  # service, batch, system or sysbatch
     parent: str = ""  # the ID of its periodic or parameterized parent job, or ""
@@ -27,6 +28,11 @@ class JobHealth(NamedTuple):
     missing: float = 0  # the share of its desired allocations that does not work
     is_down: bool = False  # whether it should run all the time, and no allocation does
     awaits_promotion: bool = False  # whether all its allocations run, and only healthy canaries have the new version
+
+    @property
+    def label(self) -> str:
+        """The word that people see, such as `down`. Programs read `state`."""
+        return tone_of(self.state, self.is_down)[1]
 
     @property
     def is_critical(self) -> bool:

@@ -34,7 +34,7 @@ def restart_note(evidence: ClusterState, allocs: Sequence[Alloc]) -> Fault | Non
         return None
     count, last = max(notes, key=lambda note: (note[0], note[1].time))
     summary = f"restarted {count:,} times"
-    detail = f"It was restarted {count:,} times"
+    detail = f"A task of the job was restarted {count:,} times"
     if last.time:
         detail += f", last at {clock_time(last.time, evidence.now)}"
     if last.detail:

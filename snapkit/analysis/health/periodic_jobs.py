@@ -15,9 +15,6 @@ from zoneinfo import ZoneInfo
 from cronsim import CronSim, CronSimError
 
 from snapkit._internal.display.text import counted
-from snapkit._internal.model.decoding import NIL, decoded
-from snapkit._internal.model.jobs import Job, Periodic
-from snapkit._internal.shortening import first_clause
 from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.faults import Fault, Kind
@@ -26,6 +23,7 @@ from snapkit.analysis.health.reasons import clock_time, reason, waiting_time
 
 GRACE = MINUTE  # the time in which a new run needs no allocation yet
 ACTIVE = ("healthy", "deploying")  # the states of a run that is in progress
+SKIPS_LAUNCHES = "new launches are skipped until that run ends"  # with prohibit_overlap
 #: Predefined schedules -> their cron expressions.
 NAMED_SCHEDULES = {
     "@hourly": "0 * * * *",
@@ -93,16 +91,16 @@ def _periodic_health(evidence: ClusterState, job: Job, children: Sequence[tuple[
         return JobHealth("degraded", why, faults=(Fault(Kind.OTHER, why, job=job.ID),))
     last = runs[-1]
     if last.state in ("failed", "degraded"):
-        return JobHealth(last.state, reason(f"the last run failed: {first_clause(last.why)}", upcoming))
+        return JobHealth(last.state, reason(f"the last run failed: {last.why}", upcoming))
     if stuck := _stuck_run(children, now):
-        return stuck._replace(why=reason(stuck.why, "launches are skipped" if schedule.ProhibitOverlap else upcoming))
+        return stuck._replace(why=reason(stuck.why, SKIPS_LAUNCHES if schedule.ProhibitOverlap else upcoming))
     if hung := _hung_run(evidence, schedule, children):
         return hung
     ended = [(run, health) for run, health in children if health.state in ("finished", "failed")]
     if last.state in ACTIVE and ended:
         run, previous = ended[-1]
         if previous.state == "failed" and run.SubmitTime >= job.SubmitTime:  # nobody has changed the job since
-            why = reason(f"the previous run failed: {first_clause(previous.why)}", LAST_RUNS[last.state])
+            why = reason(f"the previous run failed: {previous.why}", LAST_RUNS[last.state])
             return JobHealth("recovering", why, faults=previous.faults, missing=previous.missing)
     if active > 1:
         return JobHealth("scheduled", reason(upcoming, f"{active:,} runs overlap"))
@@ -130,10 +128,10 @@ def _hung_run(
     why = f"a run has not ended after {waiting_time(age)}"
     detail = f"The run {run.ID} was launched at {clock_time(run.SubmitTime, evidence.now)}, and has not ended."
     if schedule.ProhibitOverlap:
-        why = reason(why, "launches are skipped")
+        why = reason(why, SKIPS_LAUNCHES)
         since = clock_time(first, evidence.now)
         detail += f" Because of prohibit_overlap, Nomad has skipped every launch since {since}."
-    fault = Fault(Kind.HUNG_RUN, why, detail, job=run.ID, started=True)
+    fault = Fault(Kind.HUNG_RUN, why, detail, job=run.ID, started=True, has_full_detail=True)
     for alloc in evidence.allocs_of.get(run.key, ()):
         if alloc.is_live:
             fault = fault._replace(group=alloc.TaskGroup, alloc=alloc.ID)
@@ -149,14 +147,14 @@ def _stuck_run(children: Sequence[tuple[Job, JobHealth]], now: int) -> JobHealth
     if not stuck:
         return None
     run, health = stuck[-1]
-    age = f"run launched {waiting_time(max(now - run.SubmitTime, 0))} ago" if run.SubmitTime else ""
-    return JobHealth(health.state, reason(first_clause(health.why), age), faults=health.faults, missing=health.missing)
+    age = f"the affected run was launched {waiting_time(max(now - run.SubmitTime, 0))} ago" if run.SubmitTime else ""
+    return JobHealth(health.state, reason(health.why, age), faults=health.faults, missing=health.missing)
 
 
 def _parameterized_health(runs: Sequence[JobHealth]) -> JobHealth:
     failed = sum(run.state == "failed" for run in runs)
     if runs and failed == len(runs):
-        return JobHealth("degraded", f"all its runs failed; the last one: {first_clause(runs[-1].why)}")
+        return JobHealth("degraded", f"all its runs failed; the last one: {runs[-1].why}")
     past = f"{counted(len(runs), 'run')} recorded, none failed" if runs else "no runs recorded"
     if failed:
         past = f"{failed:,} of its {len(runs):,} runs failed"

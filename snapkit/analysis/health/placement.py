@@ -68,18 +68,22 @@ class Placement:
         summary = "" if eligible else self._why_none_eligible(job, ineligible)
         detail = ""
         blockers: tuple[str, ...] = ()
+        lacks_only_resources = False
         failed = next((each for each in evals if group.Name in each.failed), None)
         if failed is not None and (eligible or ineligible):
             metric = failed.failed[group.Name]
             recorded, detail = self._explain(job, group, metric)
-            # Such as `memory exhausted; client1 is draining`. Identical reasons appear once.
+            # Such as `port 80 is in use; client1 is draining`. Identical reasons appear once.
             summary = reason(*dict.fromkeys([recorded, summary]))
             blockers = _blockers(metric)
+            exhausted = set(metric.DimensionExhausted or ())
+            lacks_only_resources = bool(exhausted) and exhausted <= _DIMENSIONS.keys()
         elif not summary:
             summary = self._why_given_up(group, evals, eligible)
         if not summary:
             return None
-        return Fault(Kind.UNPLACED, summary, detail, group=group.Name, blockers=blockers)
+        is_full = lacks_only_resources and bool(detail)
+        return Fault(Kind.UNPLACED, summary, detail, group=group.Name, blockers=blockers, has_full_detail=is_full)
 
     def _why_given_up(self, group: JobGroup, evals: Sequence[Eval], nodes: Sequence[Node]) -> str:
         for each in evals:
@@ -166,35 +170,35 @@ class Placement:
         return f"{full[0].Name} allows {counted(full[0].NodeMaxAllocs, 'allocation')} (node_max_allocs)", detail
 
     def _resource_shortage(self, job: Job, group: JobGroup, dimensions: Sequence[str]) -> tuple[str, str]:
-        names = [each for each in dimensions if " " not in each]
+        names = [_DIMENSIONS.get(each, each) for each in dimensions if " " not in each]
         phrases = [each for each in dimensions if " " in each]  # such as `devices: no devices match request`
-        summary = reason(f"{' and '.join(names)} exhausted" if names else "", *phrases)
+        shortage = f"not enough free {' or '.join(names)} to place an allocation" if names else ""
         ask = self._resources.ask(group)
         asked = [_DIMENSIONS[each] for each in dimensions if ask.get(_DIMENSIONS.get(each, ""))]
         eligible, _ = self._nodes_for(job)
         if not asked or not eligible:
-            return summary, ""
-        nodes = [node for node in self._allowed_nodes(job, group) if node.is_ready]
+            return reason(shortage, *phrases), ""
+        nodes = [node for node in self._allowed_nodes(job, group) if node.is_eligible]
         if group.volumes:
             nodes = [node for node in nodes if not lacking(group, node)]
         needs = " and ".join(f"{ask[resource]:,} {UNITS[resource]}" for resource in asked)
-        sentences = [self._amounts(group, resource, ask[resource], nodes) for resource in asked]
-        return reason(summary, f"needs {needs}"), " ".join(
-            [*sentences, "Nomad counts reserved resources, not actual usage."]
-        )
+        sentences = [f'Nomad can\'t place an allocation of task group "{group.Name}".']
+        sentences += [self._amounts(resource, ask[resource], nodes) for resource in asked]
+        sentences.append("Nomad counts reserved resources, not actual usage.")
+        return reason(f"{shortage} (needs {needs})", *phrases), " ".join(sentences)
 
-    def _amounts(self, group: JobGroup, resource: str, ask: int, nodes: Sequence[Node]) -> str:
+    def _amounts(self, resource: str, ask: int, nodes: Sequence[Node]) -> str:
         """Compare what a task group asks for with what its nodes have. A figure that contradicts Nomad is omitted."""
         unit = UNITS[resource]
-        asks = f"Group {group.Name} requests {ask:,} {unit}" + ("" if resource == CORES else f" of {resource}")
+        asks = f"The group requests {ask:,} {unit}" + ("" if resource == CORES else f" of {resource}")
         largest = max((capacity(node, resource) for node in nodes), default=UNLIMITED)
         if largest < ask:
             which = "only" if len(nodes) == 1 else "largest"
-            return f"{asks}, and the {which} feasible node has {largest:,} {unit}."
+            return f"{asks}, and the {which} feasible node has {largest:,} {unit} in total."
         best = max(nodes, key=lambda node: self._resources.free(node, resource), default=None)
         if best is None or (free := self._resources.free(best, resource)) >= ask:
-            return f"{asks}."
-        return f"{asks}, and at most {max(free, 0):,} {unit} are free on a feasible node ({best.Name})."
+            return f"{asks}, and the scheduler found too little free."
+        return f"{asks}, and the best feasible node, {best.Name}, has {max(free, 0):,} {unit} free."
 
     def _why_filtered(self, job: Job, group: JobGroup, filter_reasons: Sequence[str]) -> str:
         """Return why no node is feasible, unless constraints or equipment are the cause."""

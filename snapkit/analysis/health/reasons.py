@@ -1,4 +1,4 @@
-"""Formats the reasons for a job's health: short, and with the main fact first."""
+"""Formats the reasons for a job's health, with the main fact first."""
 
 from __future__ import annotations
 
@@ -6,27 +6,12 @@ from datetime import UTC, datetime, timedelta
 
 from snapkit._internal.display.dates import format_clock, format_time
 from snapkit._internal.display.text import counted, duration_text
-from snapkit._internal.shortening import shorten_words
 from snapkit._internal.time_units import HOUR, SECOND
 
-MAX_WORDS = 12  # the maximum length of a reason
 
-
-def reason(*parts: str, lead: str = "") -> str:
-    """Join the parts of a reason with semicolons, most important first. Parts beyond the word limit are omitted.
-
-    `lead` is an optional prefix, added only if it fits.
-    """
-    first, *others = list(filter(None, "; ".join(parts).split("; "))) or [""]  # a part can be a whole reason itself
-    text = shorten_words(first, MAX_WORDS)
-    if lead and len(f"{lead} {text}".split()) > MAX_WORDS:
-        return text
-    text = "; ".join(filter(None, (lead, text)))
-    for part in others:
-        if len(f"{text} {part}".split()) > MAX_WORDS:
-            break
-        text = f"{text}; {part}"
-    return text
+def reason(*facts: str) -> str:
+    """Join the facts of a reason with semicolons. Empty ones are skipped."""
+    return "; ".join(filter(None, facts))
 
 
 def clock_time(time: int, now: int) -> str:

@@ -14,14 +14,13 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
-from snapkit._internal.display.text import listed
-from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.display.text import joined
+from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.records.changed_fields import is_set_by_users
 from snapkit.analysis.records.packed import json_of
 from snapkit.snapshot import Snapshot
 
 Record = Mapping[str, Any]  # a version of a job with Nomad's field names, from a snapshot or from the API
-MAX_LISTED = 4  # versions or groups in a sentence
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,19 +160,26 @@ def _lost_scaling(versions: Sequence[_Version], causes: Collection[int]) -> str:
 def _deleted_versions(versions: Sequence[_Version]) -> str:
     """Describe a gap in the history that can hide a good release. Nomad never deletes the newest stable version."""
     target, later = versions[0], versions[1:]
-    has_gap = versions[-1].number - target.number > len(later)
     is_newest_stable = target.is_stable and not any(version.is_stable for version in later)
-    return "versions that Nomad has deleted" if has_gap and not is_newest_stable else ""
+    return "versions that Nomad has deleted" if _has_gap(versions) and not is_newest_stable else ""
+
+
+def _has_gap(versions: Sequence[_Version]) -> bool:
+    """Whether Nomad has deleted a version between the first and the last."""
+    return versions[-1].number - versions[0].number >= len(versions)
 
 
 def _other_releases(versions: Sequence[_Version], causes: Collection[int]) -> str:
     """Name the releases that a revert undoes, except for the only cause."""
+    target, current = versions[0], versions[-1]
+    if _has_gap(versions):
+        return f"The revert undoes everything since version {target.number}. The current version is {current.number}."
     numbers = [version.number for version in _releases(versions)]
     if len(causes) == 1:
         numbers = [number for number in numbers if number not in causes]
     if not numbers:
         return ""
-    names = listed([str(number) for number in numbers], MAX_LISTED)
+    names = joined([str(number) for number in numbers], "and")
     names = f"version {names}" if len(numbers) == 1 else f"versions {names}"
     if len(causes) > 1:
         return f"The revert undoes {names}."
@@ -186,8 +192,8 @@ def _other_counts(target: _Version, current: _Version) -> str:
     for group, count in current.counts.items():
         restored = target.counts.get(group, 0)
         if restored != count:
-            changes.append(f"{group} from {count} to {restored}")
-    return f"It changes the count of group {listed(changes, MAX_LISTED)}." if changes else ""
+            changes.append(f"of group {group} from {count} to {restored}")
+    return f"The revert changes the count {joined(changes, 'and')}." if changes else ""
 
 
 # -- reading versions

@@ -90,7 +90,7 @@ def located(fault: Fault, alloc: Alloc) -> Fault:
     """Add the allocation to a fault, and name the task in its texts."""
     summary, detail = fault.summary, fault.detail
     if fault.kind == Kind.OUT_OF_MEMORY and (task := alloc.allocated.tasks.get(fault.task)):
-        detail += f" Its limit is {max(task.Memory.MemoryMB, task.Memory.MemoryMaxMB):,} MB."
+        detail += f" The task's limit is {max(task.Memory.MemoryMB, task.Memory.MemoryMaxMB):,} MB."
     if fault.task and detail:
         detail = f'Task "{fault.task}": {detail}'
     if fault.task and _needs_name(fault, alloc):
@@ -148,13 +148,16 @@ def _missing(events: Sequence[TaskEvent], created: _Created) -> Fault | None:
         # A client reports the same while its requests are refused.
         if noun == "Vault secret":
             kind, summary = Kind.VAULT, f"{summary} or forbidden"
-            detail = f"A template waits for the Vault secret {name}. It is missing, or its Vault policy forbids it."
+            detail = f"A template waits for the Vault secret {name}, which is missing, or forbidden by a Vault policy."
         elif since is not None and since > event.Time:
             return None
         elif since is not None:
-            summary = f"its variable {name} exists, but it can't read it"
-            detail = f"A template waits for the variable {name}. It exists, so the servers deny the task access to it."
-        return Fault(kind, summary, detail, time=event.Time)
+            summary = f"a task can't read variable {name}, although the variable exists"
+            detail = (
+                f"A template waits for the variable {name}. "
+                "The variable exists, so the task probably lacks permission to read it."
+            )
+        return Fault(kind, summary, detail, time=event.Time, has_full_detail=True)
     return None
 
 
@@ -170,12 +173,12 @@ def start_delay(tasks: Mapping[str, TaskRun], now: int) -> Fault | None:
         since = clock_time(step.Time, now)
         others = [other for other, run in tasks.items() if run.State == "running"]
         if others and step.Type == "Received":
-            detail = f"It still runs, and {name} has waited for it since {since}."
+            detail = f"The task still runs, and task {name} has waited for its end since {since}."
             summary = f"{name} waits until {others[0]} ends"
             return Fault(Kind.SLOW_START, summary, detail, task=others[0], time=step.Time, started=True)
         summary = f"stuck since {since}: {root_cause(step.DisplayMessage)}"
-        detail = f"It has not started. Its last event, at {since}: {quoted(step.DisplayMessage)}"
-        return Fault(Kind.SLOW_START, summary, detail, task=name, time=step.Time)
+        detail = f"The task has not started. Its last event, at {since}: {quoted(step.DisplayMessage)}"
+        return Fault(Kind.SLOW_START, summary, detail, task=name, time=step.Time, has_full_detail=True)
     return None
 
 

@@ -131,7 +131,7 @@ class StartCheck:
             return self._no_node(demand)
         tightest = min(room, key=lambda constraint: room[constraint])
         rule = tightest.operand if tightest.operand == "distinct_hosts" else f"{tightest.operand} {tightest.attribute}"
-        reason = f"only {room[tightest]:,} of {wanted:,} would: {rule}"
+        reason = f"{rule} allows only {room[tightest]:,} of {wanted:,} allocations"
         return Obstacle(ObstacleKind.TOO_FEW, reason, f"more nodes for {rule}")
 
     def _no_node(self, demand: _Demand) -> Obstacle:
@@ -198,7 +198,7 @@ class StartCheck:
                     yield Obstacle(ObstacleKind.NO_VARIABLE, reason, f"the variable {name}")
                 elif not self._may_read(job, read):
                     releases = " on Nomad 1.10.2 or later" if self._may_read_by_prefix(job, read) else ""
-                    reason = f"it may not read the variable {name}{releases}"
+                    reason = f"it lacks permission to read the variable {name}{releases}"
                     yield Obstacle(ObstacleKind.NO_PERMISSION, reason, f"permission to read {name}{releases}")
 
 

@@ -66,7 +66,7 @@ def allocation_chart(snapshot: Source | Snapshot, job: str | None = None, *, mos
     name = short("/".join(key), 50)
     allocs = allocs[(allocs["Namespace"] == key[0]) & (allocs["JobID"] == key[1]) & allocs["CreateTime"].notna()]
     if allocs.empty:
-        reason = f"It is {tone_of(health.state, health.is_down)[1]}: {health.why}" if health else ""
+        reason = f"{capitalized(health.label)}: {health.why}" if health else ""
         return empty_chart(f"{name} has no allocations", reason, allocs.reindex(columns=COLUMNS))
     shown = _selected(allocs, most, taken)
     is_restart = (events["Type"] == "Restarting") & events["AllocID"].isin(shown.index)

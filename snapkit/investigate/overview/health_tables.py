@@ -34,7 +34,7 @@ _OF_THEME: Mapping[str, Tone] = {"down": "bad", "impaired": "warn", "healthy": "
 TONES: Mapping[str, Tone] = {
     **{state: _OF_THEME[tone_of(state, is_down=False)[0]] for state in STATES},
     **dict.fromkeys(("lost", "down", "disconnected", "error"), "bad"),
-    **dict.fromkeys(("pending", "blocked", "draining", "ineligible", "paused", "warning"), "warn"),
+    **dict.fromkeys(("failing", "pending", "blocked", "draining", "ineligible", "paused", "warning"), "warn"),
     **dict.fromkeys(("running", "ready", "eligible"), "good"),
     # A deployment that was successful says nothing about the job now.
     **dict.fromkeys(("successful", "complete", "dead", "cancelled", "canceled"), "quiet"),
@@ -68,14 +68,14 @@ def add_health(
 ) -> pd.DataFrame:
     """Return the table `jobs` or `nodes` with the columns Health and Why in front.
 
-    With `down`, Health is `down` for a job that is down, as in the explorer. Otherwise it is the job's state.
+    With `down`, Health is the label of a job, such as `down`, as on every screen. Otherwise it is the job's state.
     """
     known = [health.get(key) for key in table.index]
     reasons = [(item and item.why) or None for item in known]
     states: list[str | None] = []
     for item in known:
-        if down and isinstance(item, JobHealth) and item.is_down:
-            states.append("down")
+        if down and isinstance(item, JobHealth):
+            states.append(item.label)
         else:
             states.append(item.state if item else None)
     table.insert(0, "Why", pd.Series(reasons, table.index, dtype=STR))
@@ -90,14 +90,16 @@ def worst_first(table: pd.DataFrame, health: Mapping[JobKey, JobHealth]) -> pd.D
     return table.iloc[order.argsort(kind="stable").to_numpy()]
 
 
-def with_health(snapshot: Snapshot, name: str, table: pd.DataFrame) -> pd.DataFrame:
+def with_health(
+    snapshot: Snapshot, name: str, table: pd.DataFrame, workload: ClusterHealth | None = None
+) -> pd.DataFrame:
     """Return a table with added columns: health for jobs and nodes, and claims for CSI volumes."""
+    workload = workload or ClusterHealth(snapshot)
     with suppress(SnapshotError):  # a damaged record of another table does not hide this one
         if name == "jobs":
-            jobs = ClusterHealth(snapshot).jobs
-            return worst_first(add_health(table.copy(), jobs), jobs)
+            return worst_first(add_health(table.copy(), workload.jobs, down=True), workload.jobs)
         if name == "nodes":
-            return add_health(table.copy(), ClusterHealth(snapshot).nodes)
+            return add_health(table.copy(), workload.nodes)
         if name == "csi_volumes":
             claims = volume_claims(snapshot)
             return table.assign(Claims=[claims.get(key, "") for key in table.index])

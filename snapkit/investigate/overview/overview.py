@@ -8,7 +8,7 @@ from __future__ import annotations
 import html
 import json
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime, timedelta
@@ -29,8 +29,7 @@ from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.access.possible_actors import PossibleActor, possible_actors, possible_anonymous
 from snapkit.analysis.access.scopes import MANAGEMENT, SECRET_READS, explain, required_right
-from snapkit.analysis.health.cluster_health import ClusterHealth, headline, ranked
-from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
+from snapkit.analysis.health.cluster_health import ClusterHealth, headline, label_counts, ranked
 from snapkit.analysis.health.tasks import exit_code
 from snapkit.analysis.starting.working_jobs import jobs_at_risk, risk_headline
 from snapkit.errors import SnapshotError
@@ -245,7 +244,7 @@ def cluster_overview(
         alerts += _alert(sorted(down), "node", "down or disconnected")
     if jobs.rows:
         critical = {key: job for key, job in workload.jobs.items() if job.is_critical}
-        state = "down or failed" if any(job.state != "failed" for job in critical.values()) else "failed"
+        state = " or ".join(sorted({job.label for job in critical.values()}))
         alerts += _alert(["/".join(key) for key, _ in ranked(critical)], "job", state)
     return Overview(
         meta.source,
@@ -317,21 +316,7 @@ def _jobs(workload: ClusterHealth) -> OverviewPart:
         rows.append(OverviewRow(state, cells, ("jobs", *key), job.state, job.is_critical, job.is_down))
     summary = headline(job.state for job in jobs.values())
     columns = ("Health", "Job", "Type", "Why")
-    return OverviewPart("Jobs", summary, columns, tuple(rows), len(jobs), "jobs", _jobs_caption(jobs))
-
-
-def _jobs_caption(jobs: Mapping[JobKey, JobHealth]) -> str:
-    """Return how many jobs are in each state, counted as in the headline. Empty if none needs attention."""
-    if not any(job.state in NOT_FINE for job in jobs.values()):
-        return ""
-    words: Counter[str] = Counter()
-    for _, job in ranked(jobs):
-        if not job.parent:
-            words[tone_of(job.state, job.is_down)[1]] += 1
-    parts = [f"{count:,} {word}" for word, count in words.items()]
-    if runs := len(jobs) - words.total():
-        parts.append(f"{counted(runs, 'run')} of periodic or dispatched jobs")
-    return ", ".join(parts)
+    return OverviewPart("Jobs", summary, columns, tuple(rows), len(jobs), "jobs", label_counts(jobs.values()))
 
 
 def _nodes(workload: ClusterHealth) -> OverviewPart:
@@ -398,7 +383,9 @@ def _managers(snapshot: Snapshot, now: datetime | None) -> OverviewPart:
     summary, caption = "none", ""
     if rows:
         summary = f"{len(rows):,} with full access"
-        caption = f"{summary}, if ACLs are enabled"  # a snapshot does not record whether ACLs were switched off
+        holders = counted(len(rows), "token" if all(row.link for row in rows) else "identity")
+        verb = "has" if len(rows) == 1 else "have"
+        caption = f"{holders} {verb} full access. A snapshot does not show whether ACLs are still enabled."
     anonymous = _anonymous_access(access)
     if anonymous.permissions:
         reason = (

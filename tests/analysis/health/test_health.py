@@ -14,7 +14,7 @@ import snapkit
 from snapkit._internal.model.jobs import Periodic
 from snapkit._internal.schema.credentials import MASKED
 from snapkit.analysis.health.periodic_jobs import next_run
-from snapkit.analysis.health.reasons import MAX_WORDS
+from snapkit.analysis.health.records import Periodic
 from snapkit.investigate.overview.health_tables import failures
 from tests.support import samples
 
@@ -36,7 +36,6 @@ def test_a_real_cluster_is_judged_as_an_expert_would(moment: str) -> None:
     ours = {"/".join(key): row for key, row in table.iterrows()}
     wrong = {job: (ours[job].State, states) for job, states in STATES[moment].items() if ours[job].State not in states}
     assert wrong == {}
-    assert max(len(why.split()) for why in table.Why) <= MAX_WORDS
     assert table.State.iloc[0] == "failed", "the worst is first"
 
 
@@ -46,7 +45,6 @@ def test_jobs_with_one_fault_each_have_the_right_reason(cluster: str) -> None:
         table = snapkit.health(snapshot)
     found = {job: MASKED.sub("masked", f"{row.State}: {row.Why}") for (_, job), row in table.iterrows()}
     assert found == REASONS[cluster]
-    assert max(len(why.split()) for why in table.Why) <= MAX_WORDS
 
 
 def test_the_reasons_have_the_decisive_fact() -> None:
@@ -88,7 +86,6 @@ def judged(**tables: Any) -> tuple[str, str]:
     content = {"nodes": [NODE], "jobs": [job()]} | tables
     with snapkit.open(samples.archive(content)) as snapshot:
         row = snapkit.health(snapshot).loc[("default", "web")]
-    assert len(row.Why.split()) <= MAX_WORDS
     return row.State, row.Why
 
 
