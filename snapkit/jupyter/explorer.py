@@ -254,7 +254,9 @@ class SnapshotBrowser(Browser):
         self._update_static()
 
     def _fill_overview(self, summary: Overview) -> None:
-        headline = with_links(summary.alerts_html(), self._workload)
+        rows = [row for part in summary.parts for row in part.rows]
+        lost_nodes = ["/".join(row.link) for row in rows if row.state in ("down", "disconnected")]
+        headline = with_links(summary.alerts_html(), self._workload, lost_nodes)
         self.page.value = headline + summary.tables_html(datetime.now(UTC), links=True)
         self._draw_chart()
 

@@ -121,10 +121,12 @@ class RowReader:
         with ExitStack() as stack:
             opened = filter(None, (open_neighbour(path, snapshot) for path in earlier[-MAX_TRIAGED:]))
             snapshots = [*map(stack.enter_context, opened), snapshot]
-            html = why((namespace, job), *snapshots, reveal=self._reveal)._repr_html_()
+            explanation = why((namespace, job), *snapshots, reveal=self._reveal)
+        html = explanation._repr_html_()
         if skipped := len(earlier) + 1 - len(snapshots):
             html += f"<p>Skipped {counted(skipped, 'earlier file')} (damaged, from another cluster, or too many).</p>"
-        return with_links(html, self._workload)
+        subjects = [f"jobs/{explanation.job}", *(change.place for change in explanation.changes)]
+        return with_links(html, self._workload, subjects)
 
     def _placements(self) -> ShownRows:
         """Return how many allocations of each job run on each node."""

@@ -6,8 +6,10 @@ import html
 import json
 import re
 from collections import Counter
+from collections.abc import Collection
 from contextlib import suppress
 
+from snapkit._internal.display.incident_picture import short_job_name
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.errors import SnapshotError
 
@@ -15,15 +17,19 @@ from snapkit.errors import SnapshotError
 _TOKEN = re.compile(r"<[^>]*>|&[^;\s]*;|[\w/@+-]+(?:\.[\w/@+-]+)*")
 
 
-def with_links(fragment: str, workload: ClusterHealth) -> str:
-    """Return HTML in which each word that names one job, such as `shop/web`, or one node is a button."""
+def with_links(fragment: str, workload: ClusterHealth, subjects: Collection[str] = ()) -> str:
+    """Return HTML in which each word that names one job, such as `shop/web`, or one node is a button.
+
+    `subjects` are the paths of the objects that the text is about, such as `nodes/ID`. A name that may be an English
+    word is a button only for these.
+    """
     targets = _targets(workload)
 
     def link(token: re.Match[str]) -> str:
         name = token[0]
         if name not in targets or name.startswith(("<", "&")):
             return name
-        if name.isalpha() and not fragment.endswith("node ", 0, token.start()):  # such as `a`: it may be English
+        if (name.isalpha() or name.isdigit()) and "/".join(targets[name]) not in subjects:
             return name
         target = html.escape(json.dumps(targets[name]))
         return f'<button type="button" class="snapkit-open" data-open="{target}">{name}</button>'
@@ -36,6 +42,8 @@ def _targets(workload: ClusterHealth) -> dict[str, tuple[str, ...]]:
     named: list[tuple[str, tuple[str, ...]]] = []
     with suppress(SnapshotError):  # the overview reports damaged records
         named += [(node.name, ("nodes", id_)) for id_, node in workload.nodes.items()]
-        named += [("/".join(key), ("jobs", *key)) for key in workload.jobs]
+        for key in workload.jobs:
+            full_name = "/".join(key)
+            named += [(name, ("jobs", *key)) for name in {full_name, short_job_name(full_name)}]
     counts = Counter(name for name, _ in named)
     return {name: target for name, target in named if counts[name] == 1}

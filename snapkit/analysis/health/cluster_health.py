@@ -10,6 +10,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.text import counted
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import Job, JobKey
+from snapkit._internal.model.nodes import Node
 from snapkit._internal.time_units import HOUR
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.desired_allocations import live_slot

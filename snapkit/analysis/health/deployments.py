@@ -8,6 +8,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import decoded, nanoseconds
+from snapkit._internal.model.jobs import Job, JobGroup
+from snapkit._internal.model.scheduling import Deployment, Rollout
 from snapkit._internal.time_units import DAY, MINUTE
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.desired_allocations import Slot, current_deployment, live_slot

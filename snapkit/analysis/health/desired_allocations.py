@@ -9,6 +9,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
+from snapkit._internal.model.allocations import Alloc, TaskRun
+from snapkit._internal.model.decoding import nanoseconds
+from snapkit._internal.model.jobs import Job, JobGroup
+from snapkit._internal.model.nodes import Node
+from snapkit._internal.model.scheduling import Deployment, Eval
 from snapkit._internal.time_units import HOUR
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import is_in_datacenter, is_in_pool
@@ -17,7 +22,6 @@ from snapkit.analysis.health.drains import stopped_by
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.placement import why_ineligible
 from snapkit.analysis.health.reasons import clock_time, reason
-from snapkit.analysis.health.records import Alloc, Deployment, Eval, Job, JobGroup, Node, TaskRun, nanoseconds
 from snapkit.analysis.health.tasks import (
     failure,
     failure_count,

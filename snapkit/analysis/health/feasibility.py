@@ -13,7 +13,7 @@ from snapkit._internal.model.jobs import Job, JobGroup
 from snapkit._internal.model.nodes import Node
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import constraints_of, is_in_datacenter, is_in_pool
-from snapkit.analysis.health.node_requirements import lacking
+from snapkit.analysis.health.node_requirements import lacking, with_article
 
 
 class Check(IntEnum):
@@ -31,6 +31,7 @@ class Need(NamedTuple):
     check: Check
     name: str  # without a value, such as `meta.rack` or `host volume data`
     text: str  # continues `it needs`, such as `meta.rack=r1`. It is not masked
+    is_scope: bool = False  # whether it is the job's node pool or datacenter
 
 
 class Feasibility:
@@ -46,9 +47,10 @@ class Feasibility:
         """Yield the needs that a node does not meet. Those that are quick to check come first."""
         job = self.job
         if not is_in_pool(job, node):
-            yield Need(Check.CONSTRAINT, "node.pool", f"the node pool {job.NodePool}")
+            yield Need(Check.CONSTRAINT, "node.pool", f"the node pool {job.NodePool}", is_scope=True)
         if not is_in_datacenter(job, node):
-            yield Need(Check.CONSTRAINT, "node.datacenter", f"the datacenter {' or '.join(job.Datacenters or ())}")
+            datacenters = " or ".join(job.Datacenters or ())
+            yield Need(Check.CONSTRAINT, "node.datacenter", f"the datacenter {datacenters}", is_scope=True)
         for constraint in self.constraints:
             if not constraint.fits(node):
                 text = f"the {constraint}" if constraint.driver else str(constraint)
@@ -67,4 +69,4 @@ class Feasibility:
 
 
 def _equipment(name: str) -> Need:
-    return Need(Check.EQUIPMENT, name, f"the {name}")
+    return Need(Check.EQUIPMENT, name, with_article(name))

@@ -15,6 +15,7 @@ from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import nanoseconds
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.schema.credentials import mask_credentials
+from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.deployments import outdated_version, rollout_health
 from snapkit.analysis.health.desired_allocations import Slot, slots
 from snapkit.analysis.health.faults import Fault, Kind

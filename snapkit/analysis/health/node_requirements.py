@@ -35,6 +35,12 @@ def lacking(group: JobGroup, node: Node, volumes: Mapping[str, HostVolume] | Non
     return missing
 
 
+def with_article(equipment: str) -> str:
+    """Return a name from `lacking()` for a sentence: `the host volume data`, or `a healthy docker driver`."""
+    driver = equipment.removeprefix(f"{HEALTHY_DRIVER} ")
+    return f"the {equipment}" if driver == equipment else f"a healthy {driver} driver"
+
+
 def _host_volume(request: VolumeRequest, node: Node, volumes: Mapping[str, HostVolume] | None) -> Iterator[str]:
     if request.Type != "host":
         return

@@ -15,6 +15,8 @@ from zoneinfo import ZoneInfo
 from cronsim import CronSim, CronSimError
 
 from snapkit._internal.display.text import counted
+from snapkit._internal.model.decoding import NIL, decoded
+from snapkit._internal.model.jobs import Job, Periodic
 from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.faults import Fault, Kind

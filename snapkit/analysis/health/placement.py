@@ -22,7 +22,7 @@ from snapkit._internal.model.volumes import CsiVolume, HostVolume
 from snapkit.analysis.health.constraints import Constraint, constraints_of, is_in_datacenter, is_in_pool, resolve, unmet
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.implicit_constraints import requirement
-from snapkit.analysis.health.node_requirements import lacking
+from snapkit.analysis.health.node_requirements import lacking, with_article
 from snapkit.analysis.health.reasons import name_or_count, reason
 from snapkit.analysis.health.resources import CORES, CPU, DISK, MEMORY, UNITS, UNLIMITED, Resources, capacity
 from snapkit.snapshot import Snapshot
@@ -178,7 +178,7 @@ class Placement:
         eligible, _ = self._nodes_for(job)
         if not asked or not eligible:
             return reason(shortage, *phrases), ""
-        nodes = [node for node in self._allowed_nodes(job, group) if node.is_eligible]
+        nodes = [node for node in self._allowed_nodes(job, group) if node.is_ready]
         if group.volumes:
             nodes = [node for node in nodes if not lacking(group, node)]
         needs = " and ".join(f"{ask[resource]:,} {UNITS[resource]}" for resource in asked)
@@ -219,7 +219,7 @@ class Placement:
         allowed = self._allowed_nodes(job, group)
         for nodes, subject in ((eligible + ineligible, "no node"), (allowed, "no allowed node")):
             if missing := _lacking_everywhere(group, nodes):
-                return f"{subject} has the {missing}"
+                return f"{subject} has {with_article(missing)}"
         return self._unknown_volume(job, group, allowed)
 
     def _no_node_meets(self, job: Job, constraints: Sequence[Constraint]) -> tuple[str, str]:

@@ -15,7 +15,7 @@ from itertools import pairwise
 from typing import Any
 
 from snapkit._internal.display.text import joined
-from snapkit.analysis.health.evidence import JobKey
+from snapkit._internal.model.jobs import JobKey
 from snapkit.analysis.records.changed_fields import is_set_by_users
 from snapkit.analysis.records.packed import json_of
 from snapkit.snapshot import Snapshot

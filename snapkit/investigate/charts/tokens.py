@@ -28,7 +28,7 @@ MAX_LANES = 10
 COLUMNS = {
     "Token": "str", "Action": "str", "TimeEarliest": TIME, "TimeLatest": TIME, "Finding": "Int64", "Severity": "str"
 }  # fmt: skip
-SEVERITIES = {"error": "urgent finding", "warning": "finding", "note": "note"}  # as the legend names them
+SEVERITIES = ("error", "warning", "note")
 INDENT = 34  # pixels before an action, for the number of its finding
 _UUID = re.compile(r"\b([0-9a-f]{8})(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b")
 
@@ -208,9 +208,9 @@ def _draw_marks(canvas: Canvas, plot: TimePlot, y: float, marks: Sequence[Action
 
 def _legend(marks: Sequence[ActionMark]) -> list[Key]:
     keys = []
-    for severity, text in SEVERITIES.items():
+    for severity in SEVERITIES:
         if any(mark.severity == severity for mark in marks):
-            keys.append(Key(text, "soft" if severity == "note" else "change", "o", is_filled=severity == "error"))
+            keys.append(Key(severity, "soft" if severity == "note" else "change", "o", is_filled=severity == "error"))
     if any(mark.earliest == mark.latest for mark in marks):
         keys.append(Key("exact time (larger: more actions)", "faint", "o"))
     if any(mark.earliest != mark.latest for mark in marks):

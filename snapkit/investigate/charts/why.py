@@ -15,11 +15,13 @@ from snapkit.investigate.charts.chart import Chart, canvas_chart
 from snapkit.investigate.charts.labels import capitalized, snapshot_name
 
 if TYPE_CHECKING:
-    from snapkit.investigate.why.explanation import Change, Explanation, Moment
+    from snapkit.investigate.why.explanation import Change, Explanation
+    from snapkit.investigate.why.moments import Moment
 
 TEXT_WIDTH = 340  # pixels for the description of a change
 LANE = LEFT + TEXT_WIDTH + GAP  # where the columns of the snapshots start
 MAX_STEP, MIN_LABEL_STEP = 130, 80  # pixels between two snapshots, and between two that have a label
+MAX_LINES = 6  # of one text in a row. Names can be of any length
 CAUSES = ("cause", "likely cause")  # the roles whose marker is filled
 
 
@@ -56,12 +58,9 @@ def why_chart(explanation: Explanation) -> Chart:
 
     data = typed_frame({"Source": "str", "Time": TIME, "State": "str", "Why": "str"}, moments)
     subtitle = "Health in each snapshot, UTC"
-    if moments[-1].why not in explanation.answer:
+    if explanation.symptoms and moments[-1].why != explanation.diagnosis:
         subtitle += f". In the last one: {moments[-1].why}"
-    title = explanation.answer.removesuffix(".")
-    if explanation.cause is not None:  # its row has the difference
-        title = title.removesuffix(f" ({explanation.cause.difference})")
-    return canvas_chart(draw, title, subtitle, data)
+    return canvas_chart(draw, explanation.headline.removesuffix("."), subtitle, data)
 
 
 def _name_snapshots(canvas: Canvas, moments: Sequence[Moment], step: float) -> None:
@@ -96,15 +95,15 @@ def _draw_health(canvas: Canvas, y: float, moments: Sequence[Moment], step: floa
 
 def _describe(canvas: Canvas, top: float, change: Change) -> float:
     """Write what changed, and return the height of its row."""
-    headline = f"{capitalized(change.role)}: {change.headline or change.summary}"
+    headline = f"{capitalized(change.role)}: {change.headline}"
     parts = (
         (headline, "ink", LABEL.bold if change.role in CAUSES else LABEL),
-        (change.difference or change.link, "soft", SMALL),
+        (change.difference or " ".join(change.dependency), "soft", SMALL),
     )
     canvas.rule((LEFT, top), (RIGHT, top))
     height = 6
     for text, colour, font in parts:
-        for line in font.wrap(text, TEXT_WIDTH, 2):
+        for line in font.wrap(text, TEXT_WIDTH, MAX_LINES):
             canvas.text(LEFT, top + height + LINE / 2, line, colour, font)
             height += LINE + 1
     return height + 4

@@ -2,8 +2,8 @@
 
 `outage.py` establishes both sides from the `observations.py` of each snapshot. `causes.py` ranks their differences: in
 `versions.py`, `hosts.py`, `inputs.py` and `providers.py` for a task that fails, and in `placement.py` for one that has
-no node. `diagnoses.py` has the causes that are no writes. `caveats.py` says what was compared, and `advice.py`
-adds the next step.
+no node. `diagnoses.py` has the causes that are no writes. `symptoms.py` says what is wrong, `caveats.py` what was
+compared, and `advice.py` adds the next step.
 """
 
 from __future__ import annotations
@@ -27,15 +27,17 @@ from snapkit.archive.copy_marks import kind_of_copy
 from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError
 from snapkit.investigate.why.advice import next_step
 from snapkit.investigate.why.causes import suspects_of
-from snapkit.investigate.why.caveats import caveats, evidence
+from snapkit.investigate.why.caveats import caveats
 from snapkit.investigate.why.changes import described_changes
 from snapkit.investigate.why.diagnoses import diagnoses_of
-from snapkit.investigate.why.explanation import Explanation, Moment, utc_time
+from snapkit.investigate.why.explanation import Explanation, utc_time
+from snapkit.investigate.why.moments import Moment
 from snapkit.investigate.why.observations import Observation
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import SnapshotSeries, is_off
 from snapkit.investigate.why.survey import survey_of, worst_job
 from snapkit.investigate.why.suspects import Rank
+from snapkit.investigate.why.symptoms import evidence, first_symptom, symptom_lines
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
 from snapkit.snapshot.ids import job_of_run, key_named, split_key
 
@@ -132,9 +134,10 @@ def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
     is_failing = outage.first_bad.works is False and not works and not is_off(outage.now.spec)
     diagnoses = diagnoses_of(outage)
     diagnosis = diagnoses[0] if diagnoses and diagnoses[0].outranks(suspects) else None
-    obstacle = "".join(job.reason for job in jobs_at_risk(series.latest, outage.now.family))
-    remarks = [f"It would not start again: {obstacle}."] if obstacle else []
-    remarks += [f"Also, {each.clause}." for each in diagnoses if each is not diagnosis]
+    at_risk = list(jobs_at_risk(series.latest, outage.now.family))
+    obstacles = dict.fromkeys(obstacle.reason for job in at_risk for _, obstacle in job.obstacles)
+    remarks = [f"The job would not start again because {reason}." for reason in obstacles]
+    remarks += [f"Another possible cause is that {each.clause}." for each in diagnoses if each is not diagnosis]
     remarks += caveats(outage, suspects, is_diagnosed=diagnosis is not None)
     step = next_step(outage, suspects, diagnosis)
     step_lines = [f"Next step: {step.text}", step.command_line] if step.text else []
@@ -155,7 +158,9 @@ def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
         needs_attention=has_fault,
         is_new=outage.is_new and not works,
         diagnosis=diagnosis.clause if diagnosis else "",
-        start_obstacle=obstacle,
+        start_obstacle="; ".join(obstacles),
+        symptoms=symptom_lines(outage),
+        first_symptom=first_symptom(outage),
     )
 
 

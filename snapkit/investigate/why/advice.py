@@ -16,6 +16,7 @@ from snapkit.investigate.why.diagnoses import Diagnosis
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.inputs import InputComparison
 from snapkit.investigate.why.job_repairs import job_step
+from snapkit.investigate.why.names import job_name
 from snapkit.investigate.why.nodes import node_step
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import Outage
@@ -37,7 +38,7 @@ def next_step(outage: Outage, suspects: Sequence[SuspectChange], diagnosis: Diag
     if outage.spec.ParentID and is_off(outage.now.spec):
         return _stopped_run(outage)
     if fault.kind == Kind.AWAITS_PROMOTION:
-        text = "If the new version is right, promote its canary:"
+        text = f"If the new version of job {outage.name} is right, promote its canary:"
         return NextStep(text, ("nomad", "deployment", "promote", _namespace(outage), fault.deployment))
     if fault.kind == Kind.HUNG_RUN:
         return _investigate(outage, fault)
@@ -46,9 +47,9 @@ def next_step(outage: Outage, suspects: Sequence[SuspectChange], diagnosis: Diag
         return suspects[0].step or _undo(outage, suspects)
     if is_off(outage.now.spec):
         return NextStep("")
-    for key, provided in outage.down_providers.items():
+    for key, link in outage.down_providers.items():
         sources = [seen.source for seen in outage.observations]
-        text = f"{key_text(key)} provides {provided}, and is down. Find out why:"
+        text = f"{link} To find out why:"
         return NextStep(text, ("snapkit", "why", "--", key_text(key), *sources))
     return _investigate(outage, fault)
 
@@ -75,11 +76,14 @@ def _investigate(outage: Outage, fault: Fault) -> NextStep:
         # A slow start can be that of a prestart task, which has logs.
         is_of_process = fault.kind == Kind.SLOW_START or not facts_of(fault.kind).is_before_start
         if fault.started and is_of_process:
-            return NextStep("Snapshots have no logs. To see them:", _logs_command(outage, fault))
+            return NextStep(
+                "Snapshots contain no task logs. Read the logs on the live cluster:", _logs_command(outage, fault)
+            )
         return _events_step(outage, fault.alloc)
     if Kind.COLLECTED in outage.now.kinds and not outage.spec.is_batch:
         return NextStep(
-            "Its allocations were garbage-collected with their logs. Reschedule it, and read the new logs:",
+            "The logs were garbage-collected with the allocations. "
+            f"Reschedule job {outage.name}, and read the new logs:",
             outage.command("eval", flags=["-force-reschedule"]),
         )
     return _status_step(outage)
@@ -88,28 +92,31 @@ def _investigate(outage: Outage, fault: Fault) -> NextStep:
 def _status_step(outage: Outage) -> NextStep:
     if outage.now.spec is None:
         return NextStep("")
-    return NextStep("To see its current status:", outage.command("status"))
+    return NextStep(f"To see the current status of job {outage.name}:", outage.command("status"))
 
 
 def _events_step(outage: Outage, alloc_id: str) -> NextStep:
-    return NextStep("To see the events:", ("nomad", "alloc", "status", _namespace(outage), "--", alloc_id))
+    text = f"To see the task events of allocation {alloc_id[:8]}:"
+    return NextStep(text, ("nomad", "alloc", "status", _namespace(outage), "--", alloc_id))
 
 
 def _permission_step(outage: Outage, read: Read) -> NextStep:
     own_path = f"nomad/jobs/{outage.owner[1]}"
     if read.path == own_path or read.path.startswith(f"{own_path}/"):
-        return NextStep(f"Its policies don't let the task {read.task} read {read.path}.")
-    fact = f"No policy lets it read {read.path}"
+        return NextStep(f"The policies of job {outage.name} don't let task {read.task} read variable {read.path}.")
+    fact = f"No policy lets job {outage.name} read variable {read.path}"
     if read.path.startswith("nomad/jobs/"):
         fact += f", the path of a job named {read.path.split('/')[2]}"
-    return NextStep(f"{fact}. Attach a policy to the job, or copy the items to {own_path} and read them there.")
+    advice = f"Attach a policy to job {outage.name}, or copy the items to variable {own_path} and read them there."
+    return NextStep(f"{fact}. {advice}")
 
 
 def _stopped_run(outage: Outage) -> NextStep:
     """Return the step for a stopped run. It has no command that dispatches: the payload and metadata can be secret."""
     if outage.now.spec is None or not outage.spec.Dispatched:
         return NextStep("")
-    text = f"If its work is still needed, dispatch {outage.spec.ParentID} again. To see the metadata and the payload:"
+    parent = job_name(outage.owner)
+    text = f"If the run is still needed, dispatch job {parent} again. To see the run's metadata and payload:"
     return NextStep(text, outage.command("inspect"))
 
 
@@ -130,7 +137,7 @@ def _undo(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep:
     if action.table == "nodes":
         return _undo_departure(outage, action)
     if action.table == "acl_policies" and action.action == Verb.CREATED:
-        text = "To see the policy:"
+        text = f"To see the rules of policy {key_text(action.key)}:"
         return NextStep(text, ("nomad", "acl", "policy", "info", "--", *action.key))
     step = job_step(outage, suspects) if action.table == "jobs" else recovery_step(outage, suspects)
     return step or _status_step(outage)
@@ -141,10 +148,11 @@ def _undo_departure(outage: Outage, action: Action) -> NextStep:
     if node is None:
         return _status_step(outage)
     if node.is_unresponsive or node.is_ready:
-        return node_step(node)
+        return node_step(node, f"To see the status and the events of node {node.Name}:")
     was_restarted = node.drain_message == _OWN_DRAIN and not node.is_draining
     if action.action == Verb.DRAINED and node.drain_message and not was_restarted:
-        return node_step(node, "The drain has a message, so the node may be unfit for work.")
+        text = f"Node {node.Name} was drained with a message, and so may be unfit for work. To see the node's status:"
+        return node_step(node, text)
     undo = ("drain", "-disable") if node.is_draining else ("eligibility", "-enable")
     goal = "end its drain" if node.is_draining else "make it eligible again"
-    return NextStep(f"If {node.Name} is fit for work, {goal}:", ("nomad", "node", *undo, node.ID))
+    return NextStep(f"If node {node.Name} is fit for work, {goal}:", ("nomad", "node", *undo, node.ID))

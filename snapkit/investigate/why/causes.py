@@ -12,6 +12,7 @@ from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.hosts import HostComparison
 from snapkit.investigate.why.inputs import InputComparison
 from snapkit.investigate.why.job_fields import reads_templates, replaces_allocations
+from snapkit.investigate.why.names import version_name
 from snapkit.investigate.why.nodes import EVACUATIONS
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import Outage
@@ -22,7 +23,7 @@ from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange, rank
 from snapkit.investigate.why.versions import VersionComparison, awaiting_promotion
 
 _RESUME = NextStep(
-    "Unless it was paused on purpose, resume the scheduler:",
+    "Unless the scheduler was paused on purpose, resume it:",
     ("nomad", "operator", "scheduler", "set-config", "-pause-eval-broker=false"),
 )
 
@@ -51,8 +52,8 @@ def _with_earlier_failure(outage: Outage, stops: list[SuspectChange]) -> list[Su
         return stops
     earlier = []
     for suspect in _differences(outage, outage.failures[0]):
-        link = f"it was failing before it was turned off: {suspect.link}"
-        earlier.append(suspect.at_best(Rank.FITS)._replace(link=link))
+        links = [f"Job {outage.name} was already failing before it was turned off.", *suspect.links]
+        earlier.append(suspect.at_best(Rank.FITS)._replace(links=links))
     return [*stops, *earlier]
 
 
@@ -132,7 +133,9 @@ def _placement(outage: Outage) -> Iterator[SuspectChange]:
     if not now.works and evidence.is_paused and (is_queued or now.unplaced):
         action = outage.switched("PauseEvalBroker", to=True)
         if action is not None:
-            yield SuspectChange(action, Rank.PROVEN if is_queued else Rank.LATE, "it needs the scheduler", step=_RESUME)
+            link = f"Job {outage.name} waits for the scheduler."
+            suspect = SuspectChange(action, Rank.PROVEN if is_queued else Rank.LATE, [link], step=_RESUME)
+            yield suspect.because("the scheduler was paused")
     lacks_evidence = any(not facts_of(kind).has_evidence for kind in now.kinds)
     for group in job.TaskGroups or ():
         if group.Name in now.unplaced or (lacks_evidence and group.Count > 0):
@@ -147,7 +150,9 @@ def _placement(outage: Outage) -> Iterator[SuspectChange]:
 def _restores(outage: Outage) -> Iterator[SuspectChange]:
     for action in outage.actions("cluster_metadata", ()):
         if outage.last_good is not None and outage.is_untested(action) and not outage.is_late(action):
-            yield SuspectChange(action, Rank.WEAK, "a restore replaced the state that it ran with")
+            yield SuspectChange(
+                action, Rank.WEAK, [f"The restore replaced the state in which job {outage.name} worked."]
+            )
 
 
 def _merge_removals(outage: Outage, suspects: Sequence[SuspectChange]) -> list[SuspectChange]:
@@ -160,10 +165,10 @@ def _merge_removals(outage: Outage, suspects: Sequence[SuspectChange]) -> list[S
         merged.setdefault(key, []).append(suspect)
     result = []
     for first, *others in merged.values():
-        link = first.link
+        links = list(first.links)
         if others and first.action.key[0] not in outage.node_history.replacements:
-            link += f"; {counted(len(others), 'more node')} left at about the same time"
-        result.append(first._replace(link=link))
+            links.append(f"{counted(len(others), 'more node')} left at about the same time.")
+        result.append(first._replace(links=links))
     return result
 
 
@@ -203,7 +208,8 @@ def _releases(outage: Outage, failure: Attempt) -> Iterator[SuspectChange]:
     for edit in outage.edits if not outage.spec.is_batch else ():
         is_new = outage.passed_version < edit.version <= (failure.version or edit.version)
         if is_new and edit.action.action == Verb.REGISTERED and replaces_allocations(edit):
-            yield SuspectChange(edit.action, Rank.TRIGGER, "this version replaced its allocations")
+            link = f"Nomad had to start new allocations of job {outage.name} for {version_name(edit.action)}."
+            yield SuspectChange(edit.action, Rank.TRIGGER, [link])
 
 
 def _moves(outage: Outage) -> Iterator[SuspectChange]:
@@ -215,13 +221,13 @@ def _moves(outage: Outage) -> Iterator[SuspectChange]:
             continue
         replacement = history.replacements.get(node_id)
         if replacement is None:
-            yield SuspectChange(action, Rank.TRIGGER, "it ran on this node")
+            yield history.evacuation(action, Rank.TRIGGER, outage.spec)
         elif (arrival := history.joined(replacement.after.ID)) and outage.passed_version < arrival.latest_index:
-            yield history.suspect(replacement, Rank.TRIGGER, "it ran on this node", outage.spec)
+            yield history.suspect(replacement, Rank.TRIGGER, history.ran_on(node_id, outage.spec), outage.spec)
 
 
 def _alloc_stops(outage: Outage) -> Iterator[SuspectChange]:
     """Yield the actions on the allocations that last worked. Only a Raft log has them."""
     for alloc in dict.fromkeys(attempt.alloc for attempt in outage.last_successes):
         for action in outage.actions("allocs", (alloc,)):
-            yield SuspectChange(action, Rank.TRIGGER, "this was its allocation")
+            yield SuspectChange(action, Rank.TRIGGER, [f"Job {outage.name} last worked in allocation {alloc[:8]}."])

@@ -1,11 +1,12 @@
-"""Writes what an answer says beside its changes: the evidence, what was compared, and what snapshots can't tell."""
+"""Writes what an answer says beside its changes: what was compared, and what snapshots can't tell."""
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 
-from snapkit._internal.display.text import listed
+from snapkit._internal.display.text import joined
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import time_text
@@ -13,23 +14,11 @@ from snapkit.analysis.health.drains import blocking_jobs, describe_drain
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.reasons import clock_time
 from snapkit.analysis.health.tasks import failure_of
-from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import JobEdit, is_off
-from snapkit.investigate.why.suspects import Rank, SuspectChange
+from snapkit.investigate.why.suspects import Rank, SuspectChange, sentence
 
-NOTHING = "No cause was found in the job's versions, nodes, variables and services."
-MAX_RANGES = 4  # of versions that are not listed
-
-
-def evidence(outage: Outage) -> str:
-    """Return Nomad's evidence of the worst fault. After a garbage collection, an earlier snapshot has it."""
-    for seen in () if is_off(outage.now.spec) else reversed(outage.since_good):
-        reverts = [note for note in seen.health.notes if note.kind == Kind.ROLLED_BACK and seen is not outage.now]
-        for fault in (*seen.health.faults, *reverts):
-            if facts_of(fault.kind).has_evidence:
-                return fault.detail if seen is outage.now else f"{fault.detail or fault.summary} (from {seen.source})"
-    return ""
+NOTHING = "The search for a cause covered the job's versions, nodes, variables and services."
 
 
 def caveats(outage: Outage, suspects: Sequence[SuspectChange], *, is_diagnosed: bool = False) -> Iterator[str]:
@@ -43,7 +32,7 @@ def caveats(outage: Outage, suspects: Sequence[SuspectChange], *, is_diagnosed: 
     if now.works and not suspects:
         down = [seen for seen in outage.observations if seen.works is False and seen.spec is not None]
         if down:
-            yield f"To explain its last outage, use the snapshots up to {down[-1].source}."
+            yield f"To explain the job's last outage, use the snapshots up to {down[-1].source}."
         else:
             yield "A snapshot has no results of health checks."
         return
@@ -51,7 +40,7 @@ def caveats(outage: Outage, suspects: Sequence[SuspectChange], *, is_diagnosed: 
         return
     causes = [suspect for suspect in suspects if suspect.rank < Rank.LATE]
     if now.works is None and not outage.failures:
-        yield "The last snapshot does not show whether it works."
+        yield "The last snapshot does not show whether the job works."
     elif not now.works or outage.reverted:
         yield from _comparison(outage, suspects, is_explained=bool(causes))
     if any(snapshot.salvage is not None for snapshot in outage.series.snapshots):
@@ -74,14 +63,15 @@ def _replaced_without_servers(outage: Outage) -> Iterator[str]:
     faults = [failure_of(alloc) for alloc in allocs if alloc.ClientStatus == "failed"]
     if times := [fault.time for fault in faults if fault.lacked_servers]:
         when = clock_time(max(times), outage.evidence.now)
-        yield f"Its template failed at {when}, while the servers were unreachable. It was killed, and replaced."
+        yield f"A template failed at {when}, while the servers were unreachable. Nomad replaced the failed allocation."
 
 
 def _blocked_drains(outage: Outage) -> Iterator[str]:
     for node_id in sorted(set(outage.now.allocs.values())):
         node = outage.evidence.nodes.get(node_id)
         if node is not None and outage.key in blocking_jobs(outage.evidence, node):
-            yield f"It still runs on {node.Name}; {describe_drain(outage.evidence, node)}."
+            yield f"Job {outage.name} still runs on node {node.Name}, which is draining."
+            yield sentence(describe_drain(outage.evidence, node))
 
 
 def _history_notes(outage: Outage) -> Iterator[str]:
@@ -92,7 +82,8 @@ def _history_notes(outage: Outage) -> Iterator[str]:
         reverts = [edit for edit in outage.edits if edit.action.action == Verb.ROLLED_BACK]
         reverts = [edit for edit in reverts if edit.version > outage.observations[0].index]
         if reverts:
-            yield f"Nomad rolled it back {reverts[-1].action.detail}."
+            text = outage.series.formatter.format(reverts[-1].action)
+            yield " ".join([text.sentence, *text.notes])
 
 
 # -- what was compared
@@ -106,9 +97,9 @@ def _comparison(outage: Outage, suspects: Sequence[SuspectChange], *, is_explain
         yield "A single snapshot has little history. Add one from a time when the job worked."
     elif outage.is_new:
         absent = [seen for seen in outage.observations if seen.spec is None]
-        yield f"It was registered after {absent[-1].source}, and no snapshot shows it working."
+        yield f"The job was registered after {absent[-1].source}, and no snapshot shows it fully working."
     elif good is None:
-        yield "No snapshot shows it working. If it ever did, add a snapshot from that time."
+        yield "No snapshot shows the job fully working. If it ever did, add a snapshot from that time."
     elif not is_explained:
         yield NOTHING
     if good is None:
@@ -120,11 +111,12 @@ def _comparison(outage: Outage, suspects: Sequence[SuspectChange], *, is_explain
     for seen in outage.since_good:
         stops += [time for time in seen.stops if time > good.time]
     if stops and not outage.reverted and all(each.rank != Rank.TRIGGER for each in suspects):
-        yield f"Trigger: somebody stopped an allocation of it at {time_text(min(stops), min(stops))} UTC."
+        when = time_text(min(stops), min(stops))
+        yield f"A user stopped an allocation of the job at {when} UTC, which may have triggered the outage."
 
 
 def _versions_ruled_out(outage: Outage, suspects: Sequence[SuspectChange], *, is_explained: bool) -> Iterator[str]:
-    """Yield one line for the versions since the job last worked that are no row."""
+    """Yield why each version since the job last worked is no suspect. Versions with one reason share a line."""
     listed_actions = {suspect.action for suspect in suspects}
     good_index = outage.last_good.index if outage.last_good else 0
     failed_version = outage.failures[0].version if outage.failures else 2**64
@@ -133,21 +125,24 @@ def _versions_ruled_out(outage: Outage, suspects: Sequence[SuspectChange], *, is
         if edit.action in listed_actions:
             return ""
         if edit.version in outage.stable_versions:
-            return "passed the deployment"
+            return "passed deployment"
         if edit.version <= outage.deployed_version:
-            return "the job worked afterwards"
+            return "came before the job last worked"
         if edit.version > failed_version or outage.is_late(edit.action):
-            return "after the first failure"
-        return "routine, or unrelated to the fault"
+            return "came after the first failure"
+        return "made only routine changes, or changes unrelated to the fault"
 
     edits = []
     for edit in outage.edits:
         if edit.version > good_index and edit.after is not None and edit.action.action != Verb.ROLLED_BACK:
             edits.append(edit)
-    parts = [f"{_version_range(list(same))} ({text})" for text, same in groupby(edits, reason) if text]
-    if parts:
-        yield f"Other job versions: {listed(parts, MAX_RANGES)}."
-    elif not is_explained and not edits:
+    ranges = defaultdict(list)
+    for text, same in groupby(edits, reason):
+        if text:
+            ranges[text].append(_version_range(list(same)))
+    for text, versions in ranges.items():
+        yield f"Unlikely to be the cause: {joined(versions, 'and')}, which {text}."
+    if not is_explained and not edits:
         yield f"The job is unchanged: version {outage.spec.Version} worked before."
 
 
@@ -160,9 +155,9 @@ def _nodes_ruled_out(outage: Outage) -> Iterator[str]:
     if not outage.failures or (node := outage.node_history.node(outage.failures[0].node)) is None:
         return
     if any(each.node == node.ID for each in outage.successes):
-        yield f"It first failed on {node.Name}, where it had run successfully before."
+        yield f"The job first failed on node {node.Name}, where it had run successfully before."
     elif outage.successes:
         yield (
-            f"It first failed on {node.Name}. No snapshot shows it working there. Snapshots do not contain a node's "
-            "files, so compare this node with the earlier ones."
+            f"The job first failed on node {node.Name}, and no snapshot shows it working there. "
+            f"Snapshots do not contain a node's files, so compare {node.Name} with the nodes on which the job worked."
         )

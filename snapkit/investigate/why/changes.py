@@ -2,32 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 
 from snapkit._internal.display.text import key_text, told_apart
 from snapkit._internal.raftlog.verbs import BY_NOMAD, Verb
 from snapkit._internal.schema.codec import Mask
 from snapkit._internal.schema.credentials import mask_credentials
-from snapkit._internal.shortening import shorten
 from snapkit._internal.time_units import SECOND
-from snapkit.analysis.access.scopes import summarize_acl
-from snapkit.analysis.actions import Action, describe_actions, name_of
-from snapkit.analysis.actions.objects import capabilities_of
-from snapkit.analysis.records.changed_fields import describe_change
+from snapkit.analysis.access.permission_changes import compare_policies
+from snapkit.analysis.actions import Action, action_clause, author_phrase, describe_actions, name_of
 from snapkit.investigate.why.explanation import Change, utc_time
+from snapkit.investigate.why.names import field_names, job_name, version_name
 from snapkit.investigate.why.outage import Outage
-from snapkit.investigate.why.suspects import SuspectChange
-
-MAX_DIFFERENCE = 52  # characters
-#: The verbs that have no plain passive form -> a clause about the object.
-_CLAUSES = {
-    Verb.LOST_CONTACT: "Nomad lost contact with {}",
-    Verb.REGAINED_CONTACT: "Nomad regained contact with {}",
-    Verb.FORCED_RUN: "a run of {} was forced",
-    Verb.PURGED_RUN: "a run of {} was purged",
-    Verb.ENDED_DRAIN: "the drain of {} was ended",
-}
+from snapkit.investigate.why.suspects import SuspectChange, sentence
 
 
 def described_changes(outage: Outage, suspects: Sequence[SuspectChange], actions: Sequence[Action]) -> Iterator[Change]:
@@ -36,16 +25,29 @@ def described_changes(outage: Outage, suspects: Sequence[SuspectChange], actions
     texts = describe_actions(actions, series.tokens, series.times)
     windows = series.times.windows(actions)
     token_names = told_apart(series.tokens)
+
+    def masked(text: str) -> str:
+        return mask_credentials(text, series.mask, free_text=True)
+
     for suspect, action, (when, token, summary), (earliest, latest) in zip(
         suspects, actions, texts, windows, strict=True
     ):
-        link = mask_credentials(suspect.link, series.mask, free_text=True)
+        headline = _headline(action, token_names)
+        dependency = [masked(link) for link in suspect.links]
+        link = " ".join(dependency) or sentence(headline)
         place = f"{action.table}/{key_text(action.key)}" if action.key else ""
         change = Change(suspect.rank.role, link, when, token, summary, series.position(action), place)
         change.verb = action.action.value
         change.object = name_of(action, series.tokens)
-        change.headline = _headline(outage, action, change.object)
-        change.difference = _difference(suspect, action, series.mask)
+        change.headline = headline
+        change.reason = masked(suspect.reason or _changed_fields(outage, suspect)) or headline
+        change.dependency = dependency
+        change.author = author_phrase(action, token_names)
+        # A release after a stop also starts the job, which is never what broke it.
+        first = suspect.fields or [field.path for field in action.changes if field.path != "Stop"]
+        text = series.formatter.format(action, first)
+        change.details = text.details
+        change.difference = masked(suspect.difference) or _main_difference(action, text.changes, series.mask)
         if latest is not None and latest != earliest:
             latest += SECOND - 1  # round up, as in `when`
         change.earliest, change.latest = _time(earliest), _time(latest)
@@ -60,47 +62,32 @@ def _time(nanoseconds: int | None) -> datetime | None:
     return None if nanoseconds is None else utc_time(nanoseconds)
 
 
-def _headline(outage: Outage, action: Action, name: str) -> str:
-    """Return an action as a short clause: `policy db was changed`."""
-    if action.table == "jobs" and len(action.key) == 2:
-        name = f"job {action.key[1]}" if action.key[0] == "default" else name
-        is_own_job = action.key == outage.owner
-        if action.action == Verb.REGISTERED and action.version is not None and is_own_job:
-            name = f"version {action.version}"
-        elif action.action == Verb.REGISTERED and action.version:
-            name = f"version {action.version} of {name}"
-    clause = _CLAUSES.get(action.action, f"{{}} was {action.action.value}")
-    return clause.format(name)
+def _headline(action: Action, tokens: Mapping[str, str]) -> str:
+    """Return an action as a clause, in which a job has the same name as in the links."""
+    if action.table == "jobs" and action.key:
+        action = replace(action, key=(job_name(action.key),))
+    return action_clause(action, tokens)
 
 
-def _difference(suspect: SuspectChange, action: Action, mask: Mask) -> str:
-    """Return the difference that matters most, or "" if there is no short one."""
-    if suspect.difference:
-        text = mask_credentials(suspect.difference, mask, free_text=True)
-    elif action.was_overwritten:
-        text = ""
-    elif action.table == "acl_policies":
-        text = mask_credentials(_changed_rule(action), mask)
-    elif action.table == "variables":
-        text = action.detail
-    elif action.action in (Verb.REGISTERED, Verb.SCALED, Verb.CHANGED) and action.changes:
-        relevant = [change for change in action.changes if change.path in suspect.fields]
-        # A release after a stop also starts the job, which is never what broke it.
-        others = sorted(action.changes, key=lambda change: change.path == "Stop")
-        text = describe_change((relevant or others)[0], mask)
-    else:
-        text = ""
-    if len(text) <= MAX_DIFFERENCE:
-        return text
-    # The text begins with the field, and `changed` says nothing without it.
-    return shorten(text, 2 * MAX_DIFFERENCE) if action.action == Verb.CHANGED else ""
-
-
-def _changed_rule(action: Action) -> str:
-    """Return `old → new` if one word of a policy's capabilities has changed, such as a path."""
-    was = capabilities_of(action.before, summarize_acl).split()
-    now = capabilities_of(action.after, summarize_acl).split()
-    if len(was) != len(now):
+def _changed_fields(outage: Outage, suspect: SuspectChange) -> str:
+    """Return a clause with the suspected fields of a job's version, or "" if there are none."""
+    action = suspect.action
+    changes = [change for change in action.changes if change.path in suspect.fields]
+    if action.table != "jobs" or action.action != Verb.REGISTERED or not changes:
         return ""
-    changed = [f"{old.rstrip(':;')} → {new.rstrip(':;')}" for old, new in zip(was, now, strict=True) if old != new]
-    return changed[0] if len(changed) == 1 else ""
+    version = version_name(action)
+    if action.key != outage.key:
+        version += f" of job {job_name(action.key)}"
+    return f"{version} changed {field_names(changes)}"
+
+
+def _main_difference(action: Action, lines: Sequence[str], mask: Mask) -> str:
+    """Return what matters most among the lines of a change. Of a policy, that is a lost permission."""
+    if not lines:
+        return ""
+    if action.table == "variables":
+        return ", ".join(lines)
+    permissions = compare_policies(action.before, action.after) if action.table == "acl_policies" else None
+    if permissions and permissions.lost:
+        return permissions.lost[0].line("No longer allowed", mask)
+    return lines[0]

@@ -70,7 +70,7 @@ def _replacement_step(outage: Outage, alloc: Alloc, purpose: str) -> NextStep | 
         return None
     if _is_held_back(outage):
         return None
-    text = f"To {purpose}, replace the allocation. Files in its directory can be lost:"
+    text = f"To {purpose}, replace allocation {alloc.ID[:8]}. Files in its directory can be lost:"
     return NextStep(text, ("nomad", "alloc", "stop", "-detach", f"-namespace={alloc.Namespace}", "--", alloc.ID))
 
 
@@ -88,9 +88,9 @@ def _absent_servers(outage: Outage) -> Iterator[Diagnosis]:
     step = None
     # A service follows its reschedule block. If that allows no attempt, -force-reschedule starts nothing either.
     if outage.spec.Type == "system" and not _is_held_back(outage):
-        text = "Nomad does not reschedule the failed allocation of a system job by itself. Reschedule it:"
+        text = f"Nomad does not reschedule the failed allocation of a system job. Reschedule job {outage.name}:"
         step = NextStep(text, outage.command("eval", flags=["-force-reschedule", "-detach"]))
-    yield Diagnosis(f"the servers were unreachable when its template failed {_at(fault.time)}", Rank.FITS, step)
+    yield Diagnosis(f"the servers were unreachable when a template failed {_at(fault.time)}", Rank.FITS, step)
 
 
 def _expired_tokens(outage: Outage) -> Iterator[Diagnosis]:
@@ -105,7 +105,7 @@ def _expired_tokens(outage: Outage) -> Iterator[Diagnosis]:
         if last_start < expiry <= failure.ended + SKEW and not was_deleted:
             name = held.token.Name or held.key[0][:8]
             step = NextStep(f"Create a new token with the same permissions, and put it into {held.place}.")
-            yield Diagnosis(f"the token {name} in {held.place} expired {_at(expiry)}", Rank.UNUSUAL, step)
+            yield Diagnosis(f'token "{name}" in {held.place} expired {_at(expiry)}', Rank.UNUSUAL, step)
 
 
 def _restarted_node(outage: Outage) -> Iterator[Diagnosis]:
@@ -130,7 +130,7 @@ def _restarted_node(outage: Outage) -> Iterator[Diagnosis]:
     may_be_soon = outage.last_good is not None and len(events) >= MAX_EVENTS and events[0].Time > restart + SOON
     skipped = _prestart_before(alloc, restart)
     if skipped and (is_soon or may_be_soon):
-        step = _replacement_step(outage, alloc, f"run {skipped} again")
+        step = _replacement_step(outage, alloc, f"run task {skipped} again")
         yield Diagnosis(f"{clause}, and the prestart task {skipped} did not run again", Rank.ROUTINE, step)
     elif is_soon:
         yield Diagnosis(clause, Rank.WEAK)

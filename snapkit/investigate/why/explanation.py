@@ -6,47 +6,24 @@ import json
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from itertools import groupby
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit._internal.display import html
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.incident_picture import Axis, Column, Mark, State, short_job_name
-from snapkit._internal.display.text import counted
+from snapkit._internal.display.text import capitalized, counted
 from snapkit._internal.display.theme import tone_of
 from snapkit._internal.time_units import SECOND
-from snapkit.analysis.health.job_states import state_word
 from snapkit.errors import as_sentence
+from snapkit.investigate.why.moments import Moment, Row, history_rows, predicate
 from snapkit.investigate.why.survey import Survey
+from snapkit.investigate.why.suspects import sentence
 
 if TYPE_CHECKING:
     import pandas as pd
 
-#: A state -> what a sentence says of the job, unless that is `is STATE`.
-_PREDICATES = {
-    "absent": "does not exist",
-    "failed": "has failed",
-    "finished": "has finished",
-    "unknown": "is in an unknown state",
-}
 
-
-# Programs unpack moments and changes. So later facts are attributes beside the tuple, as in `os.stat_result`.
-
-
-class _MomentFields(NamedTuple):
-    source: str
-    time: datetime
-    state: str  # as in `health()`, or `absent`
-    why: str
-
-
-class Moment(_MomentFields):
-    """The health of the job in one snapshot."""
-
-    is_down: bool = False  # as the column Down of `health()`
-
-
+# Programs unpack changes. So later facts are attributes beside the tuple, as in `os.stat_result`.
 class _ChangeFields(NamedTuple):
     role: str  # `cause`, `likely cause`, `further obstacle` or `trigger`
     link: str  # how the job depends on the object
@@ -63,12 +40,16 @@ class Change(_ChangeFields):
     verb: str = ""  # as the column Action of `actions()`
     object: str = ""  # such as `policy db`
     headline: str = ""  # both as a clause: `policy db was changed`
-    difference: str = ""  # such as `MemoryMB 256 → 16`; empty if there is no short one
+    difference: str = ""  # the detail that matters most, such as `MemoryMB: 256 → 16`; empty if there is none
     earliest: datetime | None = None  # to the second; None if it is unknown
     latest: datetime | None = None  # equal to `earliest` if the time is exact
     token_name: str = ""  # empty unless Nomad recorded the token
     by_nomad: bool = False  # whether Nomad itself made the change
     raft_index: int = 0  # of the write, or the highest possible one
+    reason: str = ""  # how it explains the outage, as a clause after `because`
+    details: Sequence[str] = ()  # what changed, one line for each field or permission
+    dependency: Sequence[str] = ()  # the sentences of `link`; none if the job itself was turned off
+    author: str = ""  # such as `with token "ci"`
 
 
 @dataclass(frozen=True, repr=False)
@@ -93,6 +74,8 @@ class Explanation:
     diagnosis: str = ""  # the most likely cause if it is no change, such as `node a was restarted at …`
     start_obstacle: str = ""  # why it would not start again, although it runs
     survey: Survey | None = None  # the jobs that need attention, if the caller named no job
+    symptoms: Sequence[str] = ()  # the reason for its state and `evidence`, unless one repeats the other
+    first_symptom: str = ""  # the reason in `first_failed`, if the fault was another one then
 
     @property
     def cause(self) -> Change | None:
@@ -103,41 +86,52 @@ class Explanation:
 
     @property
     def answer(self) -> str:
-        """The state of the job, and its most likely cause."""
+        """The state of the job, and its most likely cause. Without a cause, the symptom follows."""
+        if self._is_unexplained and self.symptoms:
+            return f"{self.headline} Symptom: {as_sentence(self.moments[-1].why, capital=False)}"
+        return self.headline
+
+    @property
+    def headline(self) -> str:
+        """The answer without the symptom."""
         return f"Job {self.job} {self._verdict()}"
 
+    @property
+    def _is_unexplained(self) -> bool:
+        return self.works is False and self.cause is None and not self.diagnosis
+
+    def _is_own_stop(self, change: Change) -> bool:
+        return change.place == f"jobs/{self.job}" and change.verb in ("stopped", "purged")
+
     def _verdict(self) -> str:
-        """Return the answer without its subject."""
+        """Return the headline without its subject."""
         now, cause = self.moments[-1], self.cause
-        state = "is down" if now.is_down else _PREDICATES.get(now.state, f"is {state_word(now.state)}")
+        state = predicate(now.label)
         if self.works and now.state == "deploying":
             return "works, and its canary awaits a promotion."
         if self.diagnosis == now.why != "":
-            return f"{state}: {self.diagnosis}."
+            return f"{state} because {self.diagnosis}."
         if self.diagnosis:
             return f"{state}, probably because {self.diagnosis}."
-        if cause is None and self.works is not False and self.start_obstacle:
-            return f"{state}, but would not start again."
         if cause is None:
-            return self._without_cause(state) if self.works is False else f"{state}."
-        reason = f"{cause.headline} ({cause.difference})" if cause.difference else cause.headline
-        if cause.place == f"jobs/{self.job}" and cause.verb in ("stopped", "purged"):  # there is no doubt about these
-            return f"{state}: somebody {cause.verb} it."
+            return self._without_cause(state)
+        if self._is_own_stop(cause):  # there is no doubt about these
+            is_gone_since = cause.verb == "stopped" and now.state == "absent"
+            return "was stopped, and no longer exists." if is_gone_since else f"was {cause.verb}."
         if self.works is not False:
-            return f"{state}. A change needs attention: {reason}."
-        return f"{state}, {'because' if cause.role == 'cause' else 'probably because'} {reason}."
+            return f"{state}, but needs attention because {cause.reason}."
+        if cause.role == "cause":
+            return f"{state} because {cause.reason}."
+        return f"{state}, probably because {cause.reason}."
 
     def _without_cause(self, state: str) -> str:
-        """Return the answer for a job that does not work, if no change is a cause."""
-        now = self.moments[-1]
-        if now.state not in ("absent", "stopped"):  # their reason repeats the state
-            state = f"{state}: {now.why}"
-        sentence = as_sentence(state, capital=False)
+        if self.works is not False:
+            return f"{state}, but would not start again." if self.start_obstacle else f"{state}."
         if self.is_new:
-            return f"is new, and {sentence}"
+            return f"is new, and {state}."
         if self.last_worked is None:  # there was nothing to compare with
-            return sentence
-        return f"{sentence} No change in these snapshots explains it."
+            return f"{state}."
+        return f"{state}. No change in these snapshots explains why."
 
     @property
     def place(self) -> str:
@@ -149,7 +143,7 @@ class Explanation:
 
         Returns:
             The columns of `actions()`, and Dependency (str): the role of the change, and how the job depends on its
-            object, such as `cause: it reads this variable`.
+            object, such as `cause: Job web needs variable default/db.`.
         """
         frame = self._actions()
         frame["Dependency"] = [f"{change.role}: {change.link}" for change in self.changes]
@@ -179,24 +173,27 @@ class Explanation:
             values["survey"] = {"summary": self.survey.summary, "jobs": [job._asdict() for job in self.survey.jobs]}
         return values
 
-    def _facts(self) -> Iterator[tuple[str, str]]:
-        now = self.moments[-1]
-        yield "Now", f"{state_word(now.state)}: {now.why} ({_named(now)})"
-        if self.evidence:
-            yield "Evidence", self.evidence
-        if self.last_worked is not now:
-            yield "Last worked", _named(self.last_worked) if self.last_worked else "in none of these snapshots"
-        first = self.first_failed
-        if first is not None and first is not now:
-            yield "First failed", f"{_named(first)} ({state_word(first.state)}: {first.why})"
-        if len(self.moments) > 1:
-            states = [state_word(moment.state) for moment in self.moments]
-            runs = [(state, len(list(same))) for state, same in groupby(states)]
-            yield "By snapshot", ", ".join(state if count == 1 else f"{state} ({count}x)" for state, count in runs)
+    def _symptom_rows(self) -> list[Row]:
+        lines = [line for line in self.symptoms if line != self.diagnosis]
+        return [("Symptom" if self.works is False else "Status", lines)] if lines else []
 
-    def _ending(self) -> list[str]:
-        more = [f"{counted(self.left_out, 'less likely change')} left out."] if self.left_out else []
-        return [*more, *self.notes]
+    def _history_rows(self) -> list[Row]:
+        return list(history_rows(self.moments, self.last_worked, self.first_failed, self.first_symptom))
+
+    def _links(self, change: Change) -> list[str]:
+        """Return how the job depends on a change, without what the headline says."""
+        in_headline = sentence(change.reason) if change is self.cause else ""
+        return [link for link in change.dependency if link != in_headline]
+
+    def _change_row(self, change: Change) -> Row:
+        details = [f"- {detail}" for detail in change.details]
+        origin = f"{_when(change)}, {change.author}"
+        if change is self.cause and self._is_own_stop(change):
+            return capitalized(change.verb), [origin, *details, *self._links(change)]
+        return capitalized(change.role), [sentence(change.headline), *details, *self._links(change), origin]
+
+    def _left_out_lines(self) -> list[str]:
+        return [f"Not shown: {counted(self.left_out, 'less likely change')}."] if self.left_out else []
 
     def to_text(self) -> str:
         """Return the explanation for a terminal."""
@@ -209,21 +206,22 @@ class Explanation:
         return "".join(f"{html.plain_line(line)}\n" for line in lines)
 
     def _job_lines(self) -> list[str]:
-        lines = [f"Job {self.job}"]
-        for label, text in (("Answer", f"It {self._verdict()}"), *self._facts()):
-            lines.append(f"{label + ':':<13} {text}")
-        for number, change in enumerate(self.changes, 1):
-            lines += ["", f"{number}. {change.role.upper()}: {change.summary}"]
-            lines += [f"   Why:   {change.link}", f"   When:  {change.when}", f"   Token: {change.token}"]
-        if ending := self._ending():
-            lines += ["", *ending]
+        blocks = [self._symptom_rows(), self._history_rows()]
+        blocks += [[self._change_row(change)] for change in self.changes]
+        if notes := [*self._left_out_lines(), *self.caveats]:
+            blocks.append([("Note" if len(notes) == 1 else "Notes", notes)])
+        lines = [self.headline, *_labelled(blocks)]
+        if self.advice:
+            lines += ["", f"Next step: {self.advice}"]
+        if self.command:
+            lines.append(self.command)
         return lines
 
     def __repr__(self) -> str:
         return self.to_text().rstrip("\n")
 
     def _repr_html_(self) -> str:
-        """Return the answer, the picture, the facts, one command, and the evidence in a fold."""
+        """Return the answer, the picture, the facts, one command, and the rest in a fold."""
         if self.survey is not None and not self.survey.jobs:
             return html.display(f"<p>{html.escaped(self.survey.summary)}</p>")
         axis = Axis([Column(moment.source, moment.time) for moment in self.moments])
@@ -236,9 +234,10 @@ class Explanation:
             verdict=self._verdict(),
             axis=axis,
             lane=axis.job_lane(states, marks_of(self)),
-            changes=changes,
+            changes=[(change, self._links(change)) for change in changes],
+            symptoms=self._symptom_rows(),
             others=len(self.changes) - len(changes) + self.left_out,
-            evidence=self._evidence_html(),
+            folded=self._folded_html(changes),
         )
         return html.display(body + self._other_jobs_html())
 
@@ -249,17 +248,12 @@ class Explanation:
         table = html.table(rows, ("Job", "Health", "Why"))
         return f'<details><summary class="sk-small">{self.survey.others_heading}</summary>{table}</details>'
 
-    def _evidence_html(self) -> str:
-        facts = [(html.label(label), html.escaped(text)) for label, text in (("Job", self.job), *self._facts())]
-        parts = [html.table(facts)]
-        rows = [
-            [str(number), *map(html.escaped, (change.role, change.summary, change.link, change.when, change.token))]
-            for number, change in enumerate(self.changes, 1)
-        ]
-        if rows:
-            parts.append(html.table(rows, ("", "Role", "Change", "Why", "When (UTC)", "Token")))
-        parts += [f"<p>{html.escaped(line)}</p>" for line in self._ending()]
-        return "\n".join(parts)
+    def _folded_html(self, shown: Sequence[Change]) -> str:
+        rows = self._history_rows()
+        rows += [self._change_row(change) for change in self.changes if change not in shown]
+        cells = [(html.label(label), "<br>".join(map(html.escaped, lines))) for label, lines in rows]
+        paragraphs = [f"<p>{html.escaped(line)}</p>" for line in self._left_out_lines()]
+        return "\n".join([html.table(cells), *paragraphs])
 
 
 def utc_time(nanoseconds: int) -> datetime:
@@ -267,8 +261,23 @@ def utc_time(nanoseconds: int) -> datetime:
     return datetime.fromtimestamp(min(nanoseconds, 2**63) // SECOND, UTC)
 
 
-def _named(moment: Moment) -> str:
-    return f"{moment.source}, {format_time(moment.time)} UTC"
+def _when(change: Change) -> str:
+    earliest, latest = (time and format_time(time) for time in (change.earliest, change.latest))
+    if earliest and latest:
+        return f"{earliest} UTC" if earliest == latest else f"Between {earliest} and {latest} UTC"
+    if earliest:
+        return f"After {earliest} UTC"
+    return f"Before {latest} UTC" if latest else "At an unknown time"
+
+
+def _labelled(blocks: Sequence[Sequence[Row]]) -> Iterator[str]:
+    """Yield the lines of some blocks of rows, with an empty line before each block, and the labels in one column."""
+    width = max(len(label) for block in blocks for label, _ in block) + len(":  ")
+    for block in filter(None, blocks):
+        yield ""
+        for label, (first, *others) in block:
+            yield f"{label}:".ljust(width) + first
+            yield from (" " * width + line for line in others)
 
 
 def leading_changes(explanation: Explanation) -> list[Change]:

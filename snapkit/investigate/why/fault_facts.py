@@ -36,9 +36,9 @@ class FaultFacts:
     step_fields: tuple[str, ...] = ()
     #: The prefixes of the only properties of the node that the failing step uses. None: it can use any.
     node_properties: tuple[str, ...] | None = None
-    #: The fields that Nomad's report points to, and the evidence against a version that changed one.
+    #: The fields that Nomad's report points to, and a clause with the evidence against a version that changed one.
     reported_fields: tuple[str, ...] = ()
-    version_evidence: str = "this version changed a setting that Nomad's error points to"
+    version_evidence: str = "{version} changed a setting of job {job} that Nomad's error points to"
 
 
 def facts_of(kind: Kind | None) -> FaultFacts:
@@ -56,17 +56,17 @@ _FACTS = {
     ),
     Kind.OUT_OF_MEMORY: FaultFacts(
         reported_fields=("Resources.MemoryMB", "Resources.MemoryMaxMB"),
-        version_evidence="this version lowered its memory, and it runs out of memory",
+        version_evidence="{version} lowered the memory limit of job {job}, and a task runs out of memory",
     ),
     Kind.CHECK_FAILED: FaultFacts(
         is_health_check=True,
         reported_fields=HEALTH_FIELDS,
-        version_evidence="this version changed its check or port, and the check fails",
+        version_evidence="{version} changed a health check or port of job {job}, and the check fails",
     ),
     Kind.UNHEALTHY: FaultFacts(
         is_health_check=True,
         reported_fields=HEALTH_FIELDS,
-        version_evidence='this version changed how its health is checked, and Nomad reports "Alloc Unhealthy"',
+        version_evidence="{version} changed how the health of job {job} is checked, and an allocation is unhealthy",
     ),
     Kind.IMAGE: FaultFacts(
         is_before_start=True,
@@ -74,7 +74,7 @@ _FACTS = {
         step_fields=("Config.image",),
         node_properties=("attr.cpu.arch", "attr.kernel.name"),
         reported_fields=("Config.image",),
-        version_evidence="the registry does not have the image of this version",
+        version_evidence="the registry does not have the image that job {job} uses since {version}",
     ),
     Kind.REGISTRY_AUTH: FaultFacts(
         is_before_start=True,
@@ -84,7 +84,7 @@ _FACTS = {
         step_fields=("Config.auth", "Config.image"),
         node_properties=(),
         reported_fields=("Config.auth", "Config.image"),
-        version_evidence="this version changed how its image is pulled, and the pull fails",
+        version_evidence="{version} changed how job {job} pulls its image, and the pull fails",
     ),
     Kind.REGISTRY_DOWN: FaultFacts(
         is_before_start=True,
@@ -102,7 +102,7 @@ _FACTS = {
         step_fields=("Vault", "Identities", "Templates", "Secrets"),
         node_properties=("attr.vault.",),
         reported_fields=("Vault", "Identities"),
-        version_evidence="this version changed its access to Vault, which fails",
+        version_evidence="{version} changed how job {job} accesses Vault, and that access fails",
     ),
     Kind.TEMPLATE: FaultFacts(
         is_before_start=True,
@@ -115,7 +115,7 @@ _FACTS = {
         step_fields=("Artifacts",),
         node_properties=("attr.kernel.landlock",),
         reported_fields=("Artifacts",),
-        version_evidence="this version changed its artifact, and the download fails",
+        version_evidence="{version} changed an artifact of job {job}, and the download fails",
     ),
     Kind.DRIVER: FaultFacts(
         is_before_start=True,

@@ -8,7 +8,7 @@ from functools import cached_property
 
 from snapkit._internal.model.nodes import Node
 from snapkit.analysis.health.faults import Kind
-from snapkit.analysis.health.node_requirements import HEALTHY_DRIVER, HOST_VOLUME
+from snapkit.analysis.health.node_requirements import HEALTHY_DRIVER, HOST_VOLUME, with_article
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import reads_templates
 from snapkit.investigate.why.nodes import NodeChange, differing, node_step, properties
@@ -117,7 +117,9 @@ class HostComparison:
     def _blame(self, node: Node, name: str, rank: Rank) -> Iterator[SuspectChange]:
         """Yield the action that gave a node its value of a property, or that moved the job to this node."""
         outage, history = self._outage, self._history
-        uses = f"it reads {name}" if name in self._interpolated else f"its task depends on {name}"
+        verb = "reads" if name in self._interpolated else "may depend on"
+        needed = with_article(name) if " " in name else f"the node property {name}"
+        uses = f"Job {outage.name} {verb} {needed}."
         good_values = self._good.of(name)
         for change in history.changes(node):
             if properties(change.before).get(name) not in good_values:
@@ -135,5 +137,6 @@ class HostComparison:
         if action is not None and action.latest_index > outage.last_placement:
             change = NodeChange(action, last_good, node)
             differences = history.describe(change, [name], outage.spec)
-            link = f"it worked on {last_good.Name}, and fails on {node.Name}, which {differences}"
-            yield SuspectChange(action, rank, link, step=node_step(node))
+            link = f"Job {outage.name} worked on node {last_good.Name}, and fails on node {node.Name}."
+            step = node_step(node, f"To see the attributes of node {node.Name}:")
+            yield SuspectChange(action, rank, [link, f"Node {node.Name} {differences}."], step=step)

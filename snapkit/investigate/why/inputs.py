@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from snapkit._internal.display.text import joined, key_text
 from snapkit._internal.model.decoding import NIL, decoded
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.model.variables import Variable
@@ -30,10 +31,11 @@ from snapkit.analysis.access.task_reads import (
     variables_read,
     workload_policies,
 )
-from snapkit.analysis.actions import Action
+from snapkit.analysis.actions import Action, object_name
 from snapkit.analysis.health.faults import Kind
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import paths_in, reads_templates
+from snapkit.investigate.why.names import version_name
 from snapkit.investigate.why.observations import Attempt, TaskKey
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.suspects import Rank, SuspectChange
@@ -62,7 +64,7 @@ class HeldToken(NamedTuple):
     key: tuple[str, ...]
     token: Token
     task: TaskKey
-    place: str  # such as `its variable nomad/jobs/web`
+    place: str  # such as `variable shop/nomad/jobs/web`
 
 
 class Role(msgspec.Struct, gc=False):
@@ -87,6 +89,7 @@ class InputComparison:
     def __init__(self, outage: Outage, failure: Attempt) -> None:
         self._outage = outage
         self._failure = failure
+        self._name = outage.name
         self._spec = outage.spec
         self._variables = outage.series.variables
         self._messages: set[str] = set()
@@ -116,9 +119,7 @@ class InputComparison:
         for read in self._reads:
             if read.kind == "required" and not self._can_get(self._spec, read):
                 rank = Rank.PROVEN if read.key in reported else Rank.FITS
-                for action, link in self._blocked_by(read):
-                    fields = paths_in(action.changes, "Templates", "Secrets") if action.table == "jobs" else ()
-                    yield SuspectChange(action, rank, link, fields)
+                yield from self._blocked_by(read, rank)
 
     @cached_property
     def _policies(self) -> dict[tuple[str, ...], Buffer | None] | None:
@@ -138,7 +139,7 @@ class InputComparison:
         actions = [*self._outage.actions("root_keys", key), *self._outage.actions("root_key_meta", key)]
         return [action for action in actions if action.action == Verb.DELETED]
 
-    def _blocked_by(self, read: Read) -> Iterator[tuple[Action, str]]:
+    def _blocked_by(self, read: Read, rank: Rank) -> Iterator[SuspectChange]:
         def fails(job: Job) -> bool:
             reads = (each for each in variables_read(job, self._messages) if each.key == read.key)
             return any(each.kind == "required" and not self._can_get(job, each) for each in reads)
@@ -147,19 +148,30 @@ class InputComparison:
         edit = self._outage.introduced(fails)
         is_new_version = edit is not None and edit.version > self._outage.passed_version
         if edit is not None and is_new_version:
-            yield (
-                edit.action,
-                f"this version of it {'may not read' if exists else 'reads the missing'} variable {read.path}",
-            )
+            problem = "which the job has no access to" if exists else "which does not exist"
+            reason = f"{version_name(edit.action)} of job {self._name} needs variable {read.path}, {problem}"
+            fields = paths_in(edit.action.changes, "Templates", "Secrets")
+            yield SuspectChange(edit.action, rank, [], fields).because(reason)
         if exists:
             for action in self._key_deletions(read):
-                yield action, f"this key encrypts its variable {read.path}"
+                link = f"Job {self._name} needs variable {read.path}, which is encrypted with the deleted key."
+                yield SuspectChange(action, rank, [link])
         else:
             deletions = [each for each in self._outage.actions("variables", read.key) if each.action == Verb.DELETED]
             for action in deletions[-1:]:
-                yield action, "it reads this variable"
+                yield SuspectChange(action, rank, [f"Job {self._name} needs variable {key_text(read.key)}."])
         for action in self._revocations(read):
-            yield action, f"this policy decides whether it may read {read.path}"
+            yield SuspectChange(action, rank, []).because(self._denial(action, read))
+
+    def _denial(self, action: Action, read: Read) -> str:
+        """Return what the change of a policy means for a read, as a clause."""
+        policy = f"policy {key_text(action.key)}"
+        access = f"job {self._name} to read variable {read.path}"
+        if action.action == Verb.DELETED:
+            return f"{policy}, which allowed {access}, was deleted"
+        if action.before is None:
+            return f"{policy} does not allow {access}"
+        return f"{policy} no longer allows {access}"
 
     def _revocations(self, read: Read) -> Iterator[Action]:
         """Yield the changes of policies without which a task could read a variable."""
@@ -205,24 +217,28 @@ class InputComparison:
                     yield suspect
 
     def _changed_variable(self, action: Action, read: Read) -> SuspectChange | None:
-        link = "it can read this variable" if read.kind == "possible" else "it reads this variable"
+        variable = f"variable {key_text(action.key)}"
+        link = f"Job {self._name} {'possibly reads' if read.kind == 'possible' else 'reads'} {variable}."
         was, new = self._variables.items(action.before), self._variables.items(action.after)
         if was is None or new is None:
-            return SuspectChange(action, Rank.UNUSUAL if action.action == Verb.DELETED else Rank.ROUTINE, link)
+            return SuspectChange(action, Rank.UNUSUAL if action.action == Verb.DELETED else Rank.ROUTINE, [link])
         now = self._variables.items(self._record(action.key)) or {}
         # An item that has its old value again can't be why the job still fails.
         items = [name for name in {*was, *new} if was.get(name) not in (new.get(name), now.get(name))]
         items = sorted(filter(read.uses, items))
         if removed := [name for name in items if name not in now and name not in new]:
-            return SuspectChange(action, Rank.FITS, f"it reads the item {removed[0]} of this variable")
+            names = joined([f'"{name}"' for name in removed], "and")
+            noun = "item" if len(removed) == 1 else "items"
+            link = f"Job {self._name} reads the {noun} {names} of {variable}."
+            return SuspectChange(action, Rank.FITS, [link]).because(f"{variable} no longer has the {noun} {names}")
         if not items:
             return None
         earlier = [
             each for each in self._outage.actions("variables", action.key) if each.latest_index < action.latest_index
         ]
         if any(self._changed_items(each) >= set(items) for each in earlier):
-            return SuspectChange(action, Rank.ROUTINE, f"{link}; earlier changes of the same items caused no outage")
-        return SuspectChange(action, Rank.UNUSUAL, link)
+            return SuspectChange(action, Rank.ROUTINE, [link, "Earlier changes of the same items caused no outage."])
+        return SuspectChange(action, Rank.UNUSUAL, [link])
 
     def _changed_items(self, action: Action) -> set[str]:
         was, new = self._variables.items(action.before), self._variables.items(action.after)
@@ -236,24 +252,29 @@ class InputComparison:
             for task in tasks:
                 was, now = (rules_for(each, self._spec, *task) for each in (action.before, action.after))
                 if was != now and self._may_explain(action, task):
-                    yield SuspectChange(action, Rank.UNUSUAL, "this policy is attached to it")
+                    verb = "was" if now is None else "is"
+                    link = f"Policy {key_text(action.key)} {verb} attached to job {self._name}."
+                    yield SuspectChange(action, Rank.UNUSUAL, [link])
 
     def _oversubscription(self) -> Iterator[SuspectChange]:
         for group, task in tasks_of(self._spec):
             action = task.resources.MemoryMaxMB and self._outage.switched("MemoryOversubscriptionEnabled", to=False)
             if action and self._may_explain(action, (group, task.Name)):
                 rank = Rank.PROVEN if self._failure.fault == Kind.OUT_OF_MEMORY else Rank.WEAK
-                yield SuspectChange(action, rank, "its memory_max needs memory oversubscription")
+                link = f"Job {self._name} sets memory_max, which has no effect without memory oversubscription."
+                yield SuspectChange(action, rank, [link]).because("memory oversubscription was disabled")
 
     # -- ACL tokens in its variables or its specification
 
     def _changed_tokens(self) -> Iterator[SuspectChange]:
         """Yield the changes of the tokens that a task holds, and of their roles and policies."""
         for held in self.held_tokens():
-            for action, subject in self._token_changes(held.key, held.token):
+            for action, relation in self._token_changes(held.key, held.token):
                 # Nomad collects a token only after it has expired.
                 if action.action not in (Verb.CREATED, Verb.COLLECTED) and self._may_explain(action, held.task):
-                    yield SuspectChange(action, Rank.FITS, f"{subject} in {held.place}")
+                    changed = object_name(action, self._outage.series.tokens)
+                    links = [f"Job {self._name} gets an ACL token from {held.place}.", relation.format(changed)]
+                    yield SuspectChange(action, Rank.FITS, links)
 
     def held_tokens(self) -> Iterator[HeldToken]:
         """Yield the tokens that the tasks hold now, each from the first snapshot that has it."""
@@ -270,23 +291,24 @@ class InputComparison:
         for group in self._spec.TaskGroups or ():
             for match in _UUID.findall(bytes(group.Tasks)):
                 task = self._failure.task if self._failure.task[1] else (group.Name, group.tasks[0].Name)
-                secrets[match.decode()] = task, "its specification"
+                secrets[match.decode()] = task, "the job's specification"
         for read in self._reads:
             for name, value in (self._variables.items(self._record(read.key)) or {}).items():
                 if read.uses(name) and _UUID.fullmatch(value.strip().encode(errors="replace")):
-                    secrets[value.strip()] = (read.group, read.task), f"its variable {read.path}"
+                    secrets[value.strip()] = (read.group, read.task), f"variable {key_text(read.key)}"
         return secrets
 
     def _token_changes(self, key: tuple[str, ...], token: Token) -> Iterator[tuple[Action, str]]:
+        """Yield the actions that affect a token, each with a sentence that has a gap for the action's object."""
         outage = self._outage
         policies = list(token.Policies or ())
         for action in outage.actions("acl_tokens", key):
-            yield action, "it has this token"
+            yield action, "That is {}."
         for link in token.Roles or ():
             for action in outage.actions("acl_roles", (link.ID,)):
                 role: Role = decoded(action.after or b"", Role) or Role()
                 policies += [each.Name for each in role.Policies or ()]
-                yield action, "this is a role of the token"
+                yield action, "That token has the {}."
         for name in dict.fromkeys(policies):
             for action in outage.actions("acl_policies", (name,)):
-                yield action, "this is a policy of the token"
+                yield action, "That token has the {}."

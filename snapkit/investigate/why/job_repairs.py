@@ -4,17 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from snapkit._internal.display.text import key_text
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.health.reverts import Revert, choose_revert, stored_versions
+from snapkit.investigate.why.names import job_name
 from snapkit.investigate.why.outage import MARGIN, Outage
 from snapkit.investigate.why.readiness import missing_node, missing_variable
 from snapkit.investigate.why.recoveries import job_recovery_step
 from snapkit.investigate.why.series import JobEdit, is_off
 from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
-
-_BLOCKED = "Undoing this change is not enough, because of the further obstacle."
 
 
 def job_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep | None:
@@ -24,20 +22,21 @@ def job_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep | No
         return None
     key = action.key[0], action.key[1]
     if key == outage.owner and outage.reverted:
-        return _inspection_step(outage.spec, "Nomad has already rolled the job back.")
+        return _inspection_step(outage.spec, f"Nomad has already rolled job {job_name(key)} back.")
     changed = outage if key == outage.key else Outage(outage.series, key)
     edits = _edits_to_undo(changed, suspects)
     if not edits:
         return None
     job = changed.now.spec
     is_blocked = any(suspect.rank == Rank.LATE and suspect.action.key != key for suspect in suspects)
+    not_enough = f"Undoing the change to job {changed.name} is not enough, because there is a further obstacle."
     if job is None:
-        return NextStep(_BLOCKED) if is_blocked else job_recovery_step(changed, edits[0])
+        return NextStep(not_enough) if is_blocked else job_recovery_step(changed, edits[0])
     if key != outage.owner and (changed.now.works or changed.now.has_healthy_allocation):
-        text = f"{key_text(key)} runs, and other jobs may rely on the change."
+        text = f"Job {changed.name} is running, and other jobs may rely on its new version."
         return _inspection_step(job, text)
     if is_blocked:
-        return _inspection_step(job, _BLOCKED)
+        return _inspection_step(job, not_enough)
     earlier = edits[0].before
     if is_off(job) and earlier is not None:
         lack = missing_node(changed, earlier) or missing_variable(changed, earlier)
@@ -69,7 +68,9 @@ def _command(verb: str, job: Job, *arguments: str, flags: Sequence[str] = ()) ->
 
 
 def _inspection_step(job: Job, text: str) -> NextStep:
-    return NextStep(f"{text} To see what each version changed:", _command("history", job, flags=["-p"]))
+    return NextStep(
+        f"{text} To see what each version of job {job_name(job.key)} changed:", _command("history", job, flags=["-p"])
+    )
 
 
 # -- scaling up again
@@ -88,7 +89,7 @@ def _scaling(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep | 
     if changed.last_good is not None and changed.last_good.spec is not None:  # groups are scaled one at a time
         counts = _counts_before_zero(job, changed.last_good.spec) | counts
     first, *others = [_command("scale", job, group, str(count)) for group, count in counts.items()]
-    return NextStep("Unless it was scaled to 0 on purpose, scale it up again:", first, tuple(others))
+    return NextStep(f"Unless job {changed.name} was scaled to 0 on purpose, scale it up again:", first, tuple(others))
 
 
 def _counts_before_zero(job: Job, earlier: Job) -> dict[str, int]:
@@ -118,12 +119,13 @@ def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep:
     target = next(version for version in versions if (version.get("Version") or 0) == revert.version)
     if _has_failed(changed, target.get("JobModifyIndex") or 0) or _was_rescheduling(changed, edits, revert.version):
         return _inspection_step(
-            job, f"It has also failed with version {revert.version}, so a revert may not repair it."
+            job, f"Job {changed.name} has also failed with version {revert.version}, so a revert may not help."
         )
-    lead = "Fix this change, or revert"
+    advice = f"Register a corrected version of job {changed.name}, or revert the job to version {revert.version}"
     if edits[-1].action.action == Verb.STOPPED or (len(edits) == 1 and is_off(edits[0].after)):
-        lead = "Unless it was turned off on purpose, revert"
-    return _revert_step(job, revert, lead)
+        verb = "stopped" if job.Stop else "turned off"
+        advice = f"Unless job {changed.name} was {verb} on purpose, revert it to version {revert.version}"
+    return _revert_step(job, revert, advice)
 
 
 def _worked(changed: Outage, job: Job) -> list[int]:
@@ -157,9 +159,8 @@ def _was_rescheduling(changed: Outage, edits: Sequence[JobEdit], version: int) -
     return False
 
 
-def _revert_step(job: Job, revert: Revert, lead: str) -> NextStep:
-    text = f"{lead} {job.ID} to version {revert.version}"
-    text += f". {revert.remark}" if revert.remark else ":"
+def _revert_step(job: Job, revert: Revert, advice: str) -> NextStep:
+    text = f"{advice}. {revert.remark}" if revert.remark else f"{advice}:"
     # Otherwise the command waits for the promotion. For a system job, Nomad 1.11.3 monitors the failed deployment of
     # the bad version, and exits with 1 although the revert has worked.
     flags = ["-detach"] if revert.has_canaries or job.is_system else []

@@ -13,7 +13,7 @@ from functools import cached_property
 from itertools import product
 from typing import NamedTuple
 
-from snapkit._internal.display.text import counted, listed
+from snapkit._internal.display.text import listed
 from snapkit._internal.model.decoding import decoded
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.model.nodes import Node
@@ -21,8 +21,9 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.constraints import constraints_of
-from snapkit.analysis.health.node_requirements import HEALTHY_DRIVER, HOST_NETWORK, HOST_VOLUME, WRITABLE
+from snapkit.analysis.health.node_requirements import HEALTHY_DRIVER, HOST_NETWORK, HOST_VOLUME, WRITABLE, with_article
 from snapkit.analysis.health.resources import CPU, MEMORY, UNLIMITED, capacity
+from snapkit.investigate.why.names import job_name
 from snapkit.investigate.why.series import SnapshotSeries
 from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 
@@ -41,7 +42,7 @@ _INCIDENTAL = (
 )
 #: The properties that tell groups of nodes apart.
 _GROUP = ("node.class", "node.pool")
-MAX_DIFFERENCES = 3  # in a sentence
+MAX_DIFFERENCES = 3  # in a sentence. A new machine image can differ in hundreds of attributes
 Properties = Mapping[str, str]
 
 
@@ -179,30 +180,44 @@ class NodeHistory:
 
     # -- descriptions
 
+    def name(self, node_id: str) -> str:
+        node = self.node(node_id)
+        return node.Name if node is not None and node.Name else node_id[:8]
+
+    def ran_on(self, node_id: str, job: Job) -> str:
+        return f"Job {job_name(job.key)} had been running on node {self.name(node_id)}."
+
+    def evacuation(self, action: Action, rank: Rank, job: Job) -> SuspectChange:
+        """Return the row for an action that took away a node on which a job ran."""
+        links = [self.ran_on(action.key[0], job)]
+        if job.Type == "service" and action.action in (Verb.DRAINED, Verb.REMOVED):
+            links.append("Nomad had to look for another node, to start the job again.")
+        return SuspectChange(action, rank, links)
+
     def suspect(
-        self, change: NodeChange, rank: Rank, need: str, job: Job, first: Collection[str] = ()
+        self, change: NodeChange, rank: Rank, link: str, job: Job, first: Collection[str] = ()
     ) -> SuspectChange:
         """Return the row for a change or replacement. `first` are the properties that matter to the job."""
         names = differing(properties(change.before), properties(change.after))
         main = [name for name in names if name in first or f"{WRITABLE} {name}" in first]
+        step = node_step(change.after, f"To see the attributes and resources of node {change.after.Name}:")
+        suspect = SuspectChange(change.action, rank, [link], step=step)
         if not change.is_replacement:
-            difference = f"now {self.describe(change, main, job)}" if main else ""
-            link = f"{need}; this node {difference}" if main else need
-            paths = _paths(change.action, first)
-            return SuspectChange(change.action, rank, link, paths, node_step(change.after), difference)
-        count = self._batch_sizes[self._batch(change)]
-        link = f"{need}; this node was replaced by {change.after.Name}"
-        if count > 1:
-            link = f"{need}; {counted(count, 'node')} were replaced, this one by {change.after.Name}"
+            difference = f"node {change.after.Name} now {self.describe(change, main, job)}" if main else ""
+            suspect = suspect._replace(fields=_paths(change.action, first), difference=difference)
+            return suspect.because(difference) if main else suspect
         main = main or [name for name in names if not name.startswith("meta.")]
-        others = listed([name for name in names if name not in main], MAX_DIFFERENCES)
+        reason = f"node {change.before.Name} was replaced by node {change.after.Name}"
         if main:
-            link += f", which {self.describe(change, main, job)}" + (f" (also different: {others})" if others else "")
-        elif others:
-            link += f", which differs in {others}"
-        elif not first:
-            link += ", which has the same attributes and metadata"
-        return SuspectChange(change.action, rank, link, step=node_step(change.after))
+            reason += f", which {self.describe(change, main, job)}"
+        suspect = suspect.because(reason)
+        if others := listed([name for name in names if name not in main], MAX_DIFFERENCES):
+            suspect.links.append(f"The old and the new node {'also differ' if main else 'differ'} in {others}.")
+        elif not main and not first:
+            suspect.links.append("The old and the new node have the same attributes and metadata.")
+        if (count := self._batch_sizes[self._batch(change)]) > 1:
+            suspect.links.append(f"In all, {count:,} nodes were replaced at about that time.")
+        return suspect
 
     @cached_property
     def _batch_sizes(self) -> Counter[tuple[int, str, str]]:
@@ -221,14 +236,12 @@ class NodeHistory:
         parts = []
         for name in names:
             is_secret = name.startswith("meta.") and name not in public and not self._series.reveal
-            if name not in now and name.startswith(HEALTHY_DRIVER):
-                parts.append(f"has no {name}")
-            elif name not in now:
-                parts.append(f"lacks the {name}" if " " in name else f"lacks {name}")
+            if name not in now:
+                parts.append(f"lacks {with_article(name)}" if " " in name else f"lacks {name}")
             elif is_secret:
                 parts.append(f"has another {name}" if name in was else f"has {name}")
             elif name not in was:
-                parts.append(f"has the {name}" if " " in name else f"has {name}={now[name]}")
+                parts.append(f"has {with_article(name)}" if " " in name else f"has {name}={now[name]}")
             elif name in (MEMORY, CPU):
                 parts.append(f"has {now[name]} of {name} instead of {was[name]}")
             else:
@@ -302,6 +315,6 @@ def differing(was: Properties, now: Properties) -> list[str]:
     return sorted(name for name in {*was, *now} if was.get(name) != now.get(name))
 
 
-def node_step(node: Node, fact: str = "") -> NextStep:
-    """Return the step that shows a node, after a sentence about it."""
-    return NextStep(f"{fact} To see node {node.Name}:".lstrip(), ("nomad", "node", "status", "-verbose", node.ID))
+def node_step(node: Node, text: str) -> NextStep:
+    """Return the step that shows a node. `text` says what to look for."""
+    return NextStep(text, ("nomad", "node", "status", "-verbose", node.ID))

@@ -17,6 +17,7 @@ from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.analysis.records.packed import Key
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import replaces_allocations
+from snapkit.investigate.why.names import job_name
 from snapkit.investigate.why.nodes import NodeHistory
 from snapkit.investigate.why.observations import Attempt, Observation
 from snapkit.investigate.why.series import JobEdit, SnapshotSeries, is_off
@@ -40,6 +41,7 @@ class Outage:
     def __init__(self, series: SnapshotSeries, key: JobKey, dependents: Sequence[JobKey] = ()) -> None:
         self.series = series
         self.key = key
+        self.name = job_name(key)
         self.dependents = dependents  # the jobs whose outages led to this one, because they need the job
         self.evidence = series.latest.evidence
         self.observations = series.observations(key)
@@ -49,7 +51,7 @@ class Outage:
         #: The job whose specification users write: for a run, its parent.
         self.owner = self.spec.Namespace, self.spec.ParentID or self.spec.ID
         self.node_history = NodeHistory(series)
-        #: The jobs that the search found to be down, and what each provides to this one.
+        #: The jobs that the search found to be down, each with a sentence that says why this job needs it.
         self.down_providers: dict[JobKey, str] = {}
 
     @cached_property

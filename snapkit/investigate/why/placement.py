@@ -11,19 +11,20 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
-from snapkit._internal.display.text import key_text
+from snapkit._internal.display.text import counted
 from snapkit._internal.model.decoding import decoded
 from snapkit._internal.model.jobs import Job, JobGroup
 from snapkit._internal.model.nodes import Node
 from snapkit._internal.model.volumes import HostVolume
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit.analysis.actions import Action
+from snapkit.analysis.actions import Action, action_clause
 from snapkit.analysis.health.constraints import constraints_of
 from snapkit.analysis.health.feasibility import Check
 from snapkit.analysis.health.node_requirements import HOST_VOLUME, WRITABLE
-from snapkit.analysis.health.resources import capacity
+from snapkit.analysis.health.resources import UNITS, capacity
 from snapkit.investigate.why.capacity import Taker
 from snapkit.investigate.why.job_fields import PLACEMENT, paths_in, replaces_allocations
+from snapkit.investigate.why.names import job_name, version_name
 from snapkit.investigate.why.nodes import EVACUATIONS, NodeChange, differing, node_step, properties
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.scheduler_checks import Obstacle, Obstacles
@@ -50,6 +51,7 @@ class PlacementComparison:
     def __init__(self, outage: Outage, job: Job, group: JobGroup) -> None:
         self._outage = outage
         self._history = outage.node_history
+        self._name = outage.name
         self._job = job
         self._group = group
         self._obstacles = Obstacles(outage, job, group)
@@ -92,9 +94,12 @@ class PlacementComparison:
         for node_id in sorted(left):
             action = self._history.departure(node_id)
             if action is not None and not self._outage.is_late(action):
-                fact = f"its host volume {volumes[0]} is sticky"
-                link = f"{fact}, which binds it to this node. Another node's volume of that name does not have its data"
-                yield SuspectChange(action, Rank.PROVEN, link, difference=f"it has the sticky volume {volumes[0]}")
+                node = self._history.name(node_id)
+                event = action_clause(action, self._outage.series.tokens)
+                reason = f"{event}, and the sticky host volume {volumes[0]} binds job {self._name} to that node"
+                link = f"A volume named {volumes[0]} on another node does not have the data of job {self._name}."
+                difference = f"node {node} has the sticky volume {volumes[0]}"
+                yield SuspectChange(action, Rank.PROVEN, [link], difference=difference).because(reason)
 
     def _is_demand_the_cause(self, causes: Sequence[SuspectChange], fixes: Sequence[NodeFix], missing: int) -> bool:
         """Whether the loss of its node, or its new count, explains the outage better than what keeps it from others."""
@@ -148,9 +153,10 @@ class PlacementComparison:
             if action is None or action.action not in EVACUATIONS:
                 continue
             if replacement := self._history.replacements.get(node_id):
-                suspects.append(self._history.suspect(replacement, Rank.WEAK, "it ran on this node", self._job))
+                link = self._history.ran_on(node_id, self._outage.spec)
+                suspects.append(self._history.suspect(replacement, Rank.WEAK, link, self._job))
             else:
-                suspects.append(SuspectChange(action, Rank.PROVEN, "it ran on this node"))
+                suspects.append(self._history.evacuation(action, Rank.PROVEN, self._outage.spec))
         return sorted(suspects, key=lambda each: (self._outage.is_late(each.action), -each.action.latest_index))
 
     @cached_property
@@ -170,15 +176,18 @@ class PlacementComparison:
         edit = self._outage.introduced(lambda job: self._obstacles.group_in(job).Count > running)
         if edit is None or edit.action not in self._new_versions or self._job.is_system or not running:
             return []
-        link = f"its count is {self._group.Count:,}, and its nodes have room for {running:,}"
+        reason = (
+            f"group {self._group.Name} of job {self._name} now needs {counted(self._group.Count, 'allocation')}, "
+            f"and the nodes have room for only {running:,}"
+        )
         step: NextStep | None = NextStep(
-            "If fewer allocations are enough, lower the count:",
+            f"If fewer allocations are enough, lower the count of job {self._name}:",
             self._outage.command("scale", self._group.Name, str(running)),
         )
         deployment = self._outage.evidence.deployments.get(self._job.key)
         if deployment is not None and deployment.is_active:  # Nomad refuses to scale then
             step = None
-        return [SuspectChange(edit.action, Rank.PROVEN, link, _placement_paths(edit), step)]
+        return [SuspectChange(edit.action, Rank.PROVEN, [], _placement_paths(edit), step).because(reason)]
 
     @cached_property
     def _is_record_count(self) -> bool:
@@ -208,8 +217,10 @@ class PlacementComparison:
                 continue
             is_own_node = not outage.nodes.isdisjoint(history.lineage(node))
             if departure is not None and departure not in evacuations:
-                link = "it ran on this node" if node.ID in outage.nodes else "it could use this node"
-                suspects.append(SuspectChange(departure, Rank.PROVEN, link))
+                link = f"Job {self._name} could otherwise use node {node.Name}."
+                if node.ID in outage.nodes:
+                    link = history.ran_on(node.ID, outage.spec)
+                suspects.append(SuspectChange(departure, Rank.PROVEN, [link]))
             if suspects:
                 fixes.append(NodeFix(suspects, is_own_node))
         if self._has_free_node:  # Nomad disagrees, so it only matters what happened to the nodes that it ran on
@@ -235,17 +246,19 @@ class PlacementComparison:
         """Return the changes that created an obstacle, the last one first."""
         outage = self._outage
         if obstacle.check == Check.EQUIPMENT and (deletion := self._deleted_volume(obstacle, node)):
-            return [SuspectChange(deletion, Rank.PROVEN, "it mounts this volume")]
+            return [SuspectChange(deletion, Rank.PROVEN, [f"Job {self._name} mounts the {obstacle.name}."])]
         suspects = []
         edit = outage.introduced(lambda job: obstacle in self._obstacles.of(job, node))
         if edit is not None and edit.version > since:
-            link = f"since this version it needs {self._obstacles.need(obstacle, node)}, and no node fits"
+            need = self._obstacles.need(obstacle, node)
+            outcome = f"node {node.Name} does not fit" if self._job.is_system else "no available node fits"
+            link = f"Job {self._name} now needs {need}, and {outcome}."
             rank = Rank.PROVEN if edit.action in self._new_versions else Rank.WEAK
-            suspects.append(SuspectChange(edit.action, rank, link, _placement_paths(edit)))
+            suspects.append(SuspectChange(edit.action, rank, [link], _placement_paths(edit)))
         change = self._node_change(obstacle, node)
         if change is not None and change.action.latest_index > since:
-            need = f"it needs {self._obstacles.need(obstacle, node)}"
-            suspects.append(self._history.suspect(change, Rank.PROVEN, need, self._job, [obstacle.name]))
+            link = f"Job {self._name} needs {self._obstacles.need(obstacle, node)}."
+            suspects.append(self._history.suspect(change, Rank.PROVEN, link, self._job, [obstacle.name]))
         suspects.sort(key=lambda each: each.action.latest_index, reverse=True)
         return self._with_takers(suspects, obstacle.name, node) if obstacle.check == Check.RESOURCE else suspects
 
@@ -286,7 +299,7 @@ class PlacementComparison:
             if sum(each.amount for each in later if not self._outage.is_late(each.action)) < shortage:
                 takers = []
         if takers:
-            return [_taken(taker, resource, node) for taker in takers]
+            return [self._taken(taker, resource, node) for taker in takers]
         if any(each.rank == Rank.PROVEN for each in suspects):
             return suspects
         return [
@@ -295,15 +308,26 @@ class PlacementComparison:
             *suspects,
         ]
 
+    def _taken(self, taker: Taker, resource: str, node: Node) -> SuspectChange:
+        other = job_name(taker.job)
+        links = []
+        if taker.action.table == "nodes":
+            links.append(f"Job {other} moved from node {self._history.name(taker.action.key[0])} to node {node.Name}.")
+        suspect = SuspectChange(taker.action, Rank.PROVEN, links, step=_holders_step(node, resource))
+        taken = f"the {resource} that" if resource in UNITS else f"{resource}, which"
+        return suspect.because(f"job {other} reserved {taken} job {self._name} needs on node {node.Name}")
+
     def _blocked_canary(self, resource: str, node: Node, shortage: int) -> Iterator[SuspectChange]:
         """Yield the release whose canary would fit without the allocations that it is meant to replace."""
         if self._obstacles.capacity.held_by_old_versions(node, resource) < shortage:
             return
         for edit in self._outage.edits:
             if edit.action in self._new_versions and replaces_allocations(edit):
-                link = f"its canary needs {resource} on {node.Name}, which the old version holds"
-                step = node_step(node)
-                yield SuspectChange(edit.action, Rank.PROVEN, link, _placement_paths(edit), step)
+                reason = (
+                    f"the canary of job {self._name} needs {resource} that the old version holds on node {node.Name}"
+                )
+                step = _holders_step(node, resource)
+                yield SuspectChange(edit.action, Rank.PROVEN, [], _placement_paths(edit), step).because(reason)
                 return
 
     def _lost_preemption(self, resource: str, node: Node, shortage: int) -> Iterator[SuspectChange]:
@@ -313,11 +337,13 @@ class PlacementComparison:
             return self._obstacles.capacity.could_preempt(job.Priority, node, resource, shortage)
 
         if edit := self._outage.introduced(lambda job: not could_preempt(job)):
-            link = f"its priority is now too low to get {resource} on {node.Name}"
-            yield SuspectChange(edit.action, Rank.FITS, link, ("Priority",))
+            link = f"Job {self._name} now has too low a priority to get {resource} on node {node.Name} by preemption."
+            yield SuspectChange(edit.action, Rank.FITS, [link], ("Priority",))
         flag = f"PreemptionConfig.{_SCHEDULERS.get(self._job.Type)}SchedulerEnabled"
         if could_preempt(self._job) and (switch := self._outage.switched(flag, to=False)):
-            yield SuspectChange(switch, Rank.PROVEN, f"it needs preemption to get {resource}")
+            link = f"Job {self._name} can get {resource} on node {node.Name} only by preempting another job."
+            suspect = SuspectChange(switch, Rank.PROVEN, [link])
+            yield suspect.because(f"preemption was disabled for {self._job.Type} jobs")
 
     # -- what the checks can't explain
 
@@ -331,8 +357,9 @@ class PlacementComparison:
             blockers.update(fault.blockers)
         for edit in outage.edits:
             if edit.action in self._new_versions and (paths := _placement_paths(edit)):
-                link = "it has had no node since this version changed what it needs"
-                yield SuspectChange(edit.action, Rank.NEW_VERSION, link, paths)
+                version = version_name(edit.action)
+                link = f"Job {self._name} has lacked a node since {version} changed the job's requirements."
+                yield SuspectChange(edit.action, Rank.NEW_VERSION, [link], paths)
         for node in self._history.current.values():
             if outage.nodes.isdisjoint(self._history.lineage(node)):
                 continue
@@ -344,7 +371,9 @@ class PlacementComparison:
                     if blockers and not is_blocker:
                         continue
                     rank = Rank.FITS if is_blocker else Rank.WEAK
-                    yield self._history.suspect(change, rank, "it ran on this node", self._job, blockers)
+                    used = node.ID if node.ID in outage.nodes else min(outage.nodes & self._history.lineage(node))
+                    link = self._history.ran_on(used, outage.spec)
+                    yield self._history.suspect(change, rank, link, self._job, blockers)
 
     def _can_affect_placement(self, name: str) -> bool:
         """Whether the scheduler may read a property of a node. It reads metadata only if the job refers to it."""
@@ -360,12 +389,8 @@ def _placement_paths(edit: JobEdit) -> tuple[str, ...]:
     return paths_in(edit.action.changes, *PLACEMENT)
 
 
-def _taken(taker: Taker, resource: str, node: Node) -> SuspectChange:
-    job = key_text(taker.job)
-    link = f"it needs {resource} on {node.Name}, which this job took"
-    if taker.action.table == "nodes":
-        link = f"{job} moved from this node to {node.Name}, where it needs {resource}"
-    return SuspectChange(taker.action, Rank.PROVEN, link, step=node_step(node))
+def _holders_step(node: Node, resource: str) -> NextStep:
+    return node_step(node, f"To see the allocations that compete for {resource} on node {node.Name}:")
 
 
 def _fewest(fixes: Sequence[NodeFix]) -> list[SuspectChange]:

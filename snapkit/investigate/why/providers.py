@@ -7,13 +7,14 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from snapkit._internal.display.text import key_text
 from snapkit._internal.model.jobs import Job, JobGroup, JobKey
 from snapkit._internal.model.volumes import CsiVolume
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.access.task_reads import services_read, tasks_of
 from snapkit.investigate.why.inputs import may_explain
 from snapkit.investigate.why.job_fields import paths_in
+from snapkit.investigate.why.moments import predicate
+from snapkit.investigate.why.names import job_name, version_name
 from snapkit.investigate.why.observations import Attempt, observe
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import is_off
@@ -49,13 +50,16 @@ class ProviderComparison:
         if len(outage.dependents) >= MAX_HOPS:
             return
         others = [key for key in providers if key not in outage.dependents]
-        down = [key for key in others if observe(outage.series.latest, key).works is False]
+        seen = {key: observe(outage.series.latest, key) for key in others}
+        down = [key for key in others if seen[key].works is False]
         for key in down[:MAX_PROVIDERS]:
-            outage.down_providers[key] = provided
+            state = predicate(seen[key].health.label)
+            link = f"Job {outage.name} uses {provided} from job {job_name(key)}, which {state}."
+            outage.down_providers[key] = link
             for suspect in self._explain(Outage(outage.series, key, [*outage.dependents, outage.key])):
                 if suspect.rank < Rank.LATE:
-                    link = f"{key_text(key)} provides {provided}, and is down: {suspect.link}"
-                    yield suspect._replace(link=link, step=None if suspect.action.table == "jobs" else suspect.step)
+                    step = None if suspect.action.table == "jobs" else suspect.step
+                    yield suspect._replace(links=[link, *suspect.links], step=step)
 
     # -- services
 
@@ -72,13 +76,13 @@ class ProviderComparison:
                     was, now = endpoints(edit.before), endpoints(edit.after)
                     is_known = edit.before is not None or edit.is_first
                     if was != now and is_known and may_explain(outage, edit.action, task, failure):
-                        link = f"it reads the service {name} of this job"
+                        link = f'Job {outage.name} uses the service "{name}" from job {job_name(key)}.'
                         is_withdrawn = not now and key in failed
-                        yield SuspectChange(edit.action, rank if is_withdrawn else Rank.UNUSUAL, link)
+                        yield SuspectChange(edit.action, rank if is_withdrawn else Rank.UNUSUAL, [link])
             # A task that started well while a provider was down does not need it.
             started = max((each.started for each in outage.successes if each.task == task), default=0)
             needed = [key for key in failed[:MAX_PROVIDERS] if Outage(outage.series, key).first_bad.time >= started]
-            for suspect in self._causes(needed, f"its service {name}"):
+            for suspect in self._causes(needed, f'the service "{name}"'):
                 if outage.has_worked and outage.precedes(suspect.action, failure):
                     yield suspect._replace(rank=max(rank, min(suspect.rank, Rank.UNUSUAL)))
 
@@ -98,12 +102,13 @@ class ProviderComparison:
             key = outage.spec.Namespace, request.first_source
             edit = outage.introduced(partial(_requests, request.Source))
             if edit is not None and edit.version > outage.passed_version:
-                link = f"this version of it mounts the volume {request.Source}"
-                yield SuspectChange(edit.action, Rank.FITS, link, paths_in(edit.action.changes, "Volumes"))
+                link = f"Job {outage.name} mounts volume {request.Source} since {version_name(edit.action)}."
+                yield SuspectChange(edit.action, Rank.FITS, [link], paths_in(edit.action.changes, "Volumes"))
             volume = outage.evidence.csi_volumes.get(key)
             if volume is None:
                 deletions = [action for action in outage.actions("csi_volumes", key) if action.action == Verb.DELETED]
-                yield from (SuspectChange(action, Rank.PROVEN, "it mounts this volume") for action in deletions[-1:])
+                for action in deletions[-1:]:
+                    yield SuspectChange(action, Rank.PROVEN, [f"Job {outage.name} mounts volume {request.Source}."])
             else:
                 yield from self._plugin_outages(volume.PluginID, key[1])
         yield from self.csi_claims(group)
@@ -118,7 +123,7 @@ class ProviderComparison:
             runs_in_part = observe(outage.series.latest, key).has_healthy_allocation
             if runs_in_part and is_on_a_node:
                 continue
-            for suspect in self._causes([key], f"the plugin of its volume {volume}"):
+            for suspect in self._causes([key], f"the CSI plugin for volume {volume}"):
                 is_other_node = suspect.action.table == "nodes" and outage.nodes.isdisjoint(suspect.action.key)
                 if not (runs_in_part and is_other_node):
                     yield suspect
@@ -137,13 +142,15 @@ class ProviderComparison:
         for job in sorted({(alloc.Namespace, alloc.JobID) for alloc in writers} - {self._outage.key}):
             for edit in self._outage.series.edits(job):
                 if _mounts(source, edit.after) and not _mounts(source, edit.before):
-                    yield SuspectChange(edit.action, Rank.PROVEN, f"this job claims its volume {source}", step=step)
+                    link = f"Job {self._outage.name} needs to write to volume {source}, which allows only one writer."
+                    suspect = SuspectChange(edit.action, Rank.PROVEN, [link], step=step)
+                    yield suspect.because(f"job {job_name(job)} has claimed volume {source}")
 
 
 def claims_step(namespace: str, volume: str) -> NextStep:
     """Return a step that only reads. A snapshot can't prove that a writer has ended, and two can corrupt a volume."""
     command = "nomad", "volume", "status", "-type=csi", f"-namespace={namespace}", "--", volume
-    return NextStep("To see the claims:", command)
+    return NextStep(f"To see which allocations claim volume {volume}:", command)
 
 
 def _endpoints(query: str, namespace: str, job: Job | None) -> list[Endpoint]:

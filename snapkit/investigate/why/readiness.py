@@ -30,7 +30,7 @@ def missing_node(outage: Outage, job: Job) -> str:
             continue
         obstacles = Obstacles(outage, restarted, group)
         if not any(next(obstacles.of(restarted, node), None) is None for node in nodes):
-            return f"No node has what its group {group.Name} needs."
+            return f"No node has what group {group.Name} of job {outage.name} needs."
     return ""
 
 
@@ -39,5 +39,5 @@ def missing_variable(outage: Outage, job: Job) -> str:
     existing = outage.evidence.snapshot.records("variables")
     for reading in variables_read(job):
         if reading.kind == "required" and reading.key not in existing:
-            return f"Its variable {reading.path} is missing."
+            return f"Job {outage.name} needs variable {reading.path}, which is missing."
     return ""

@@ -12,9 +12,11 @@ from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.procedures import BRING_KEYS
+from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.access.task_reads import variables_read
-from snapkit.analysis.actions import Action
+from snapkit.analysis.actions import Action, object_name
 from snapkit.archive.copy_marks import kind_of_copy
+from snapkit.investigate.why.names import job_name
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.readiness import missing_node
 from snapkit.investigate.why.series import JobEdit, is_off
@@ -24,7 +26,7 @@ from snapkit.snapshot import Snapshot
 MAX_LISTED = 4  # jobs in a sentence
 #: The tables whose objects `snapkit recover` can bring back, apart from jobs -> who else depends on one.
 _AFFECTED = {
-    "variables": "every job that reads it",
+    "variables": "every job that reads the variable",
     "namespaces": "every job in the namespace",
     "acl_policies": "every job and token that has the policy",
     "acl_roles": "every token that has the role",
@@ -44,7 +46,12 @@ def recovery_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep
         return _use_original(source, action)
     if action.table == "variables":
         return _variable_step(outage, suspects, source)
-    text = f"If this change is wrong, undo it. That affects {_AFFECTED[action.table]}. {_PREVIEW}"
+    name = object_name(action, outage.series.tokens)
+    verb = "deleted" if action.action == Verb.DELETED else "changed"
+    text = (
+        f"If {name} was {verb} by mistake, recover it from {source.meta.source}. "
+        f"The recovery affects {_AFFECTED[action.table]}. {_PREVIEW}"
+    )
     return NextStep(text, _preview(source, action))
 
 
@@ -82,24 +89,31 @@ def _preview(source: Snapshot, action: Action) -> tuple[str, ...]:
 
 def _variable_step(outage: Outage, suspects: Sequence[SuspectChange], source: Snapshot) -> NextStep:
     action = suspects[0].action
+    name = f"variable {key_text(action.key)}"
+    file = source.meta.source
     if outage.series.variables.needs_kms(source.records("variables").get(action.key)):
         return NextStep(
-            f"{source.meta.source} has the earlier variable, and a KMS wraps its root key. To read it, restore the "
+            f"{file} has the earlier value of {name}, but a KMS wraps the root key. To read the value, restore the "
             f"file into a separate server that has the `keyring` block, and no clients. {BRING_KEYS.reference}"
         )
     if not _can_decrypt(outage, source, action.key):
-        text = f"{source.meta.source} has the earlier variable, but not its root key."
+        text = f"{file} has the earlier value of {name}, but not the root key that decrypts it."
         return NextStep(f"{text} `snapkit recover` needs a copy of server/keystore as --keystore.")
     if action.key in outage.evidence.snapshot.records("variables"):
         readers = _other_readers(outage, action)
-        text = f"If the new value is wrong, recover the old one. That affects {_AFFECTED['variables']}"
-        text += f", also {listed(readers, MAX_LISTED)}." if readers else ". No other running job names it."
-        return NextStep(f"{text} {_PREVIEW}", _preview(source, action))
+        text = f"If {name} was changed by mistake, recover it from {file}."
+        affected = "No other running job names the variable in its specification."
+        if readers:
+            affected = f"The recovery affects {_AFFECTED['variables']}, including {listed(readers, MAX_LISTED)}."
+        return NextStep(f"{text} {affected} {_PREVIEW}", _preview(source, action))
     keys = [
         suspect.action.key for suspect in suspects if suspect.rank < Rank.WEAK and suspect.action.table == "variables"
     ]
     paths = _deleted_variables(outage, source, keys) or [_path("variables", action.key)]
-    return NextStep(f"Unless it was deleted on purpose, recover it. {_ASKS}", _recover(source, *paths))
+    text = f"Unless {name} was deleted on purpose, recover it from {file}."
+    if len(paths) > 1:
+        text = f"Unless the {len(paths):,} variables were deleted on purpose, recover them from {file}."
+    return NextStep(f"{text} {_ASKS}", _recover(source, *paths))
 
 
 def _can_decrypt(outage: Outage, source: Snapshot, key: tuple[str, ...]) -> bool:
@@ -121,7 +135,7 @@ def _other_readers(outage: Outage, variable: Action) -> list[str]:
         if job.key == outage.owner or job.ParentID or job.Stop:
             continue
         if any(reading.covers(variable.key) for reading in variables_read(job)):
-            readers.append(key_text(job.key))
+            readers.append(f"job {job_name(job.key)}")
     return sorted(readers)
 
 
@@ -145,16 +159,18 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> NextStep | None:
     if outage.now.spec is None:
         doubt = doubt or missing_node(outage, seen.spec or outage.spec)
     if has_failed:
-        doubt = "It was failing before it was purged, so a recovery may not repair it."
+        doubt = f"Job {outage.name} did not fully work before it was purged, so a recovery may not repair it."
     if doubt:
         return NextStep(f"{doubt} {_PREVIEW}", _preview(source, cause.action))
     path = _path("jobs", outage.key)
     if outage.now.spec is not None:
-        text = f"Fix this change, or recover the job as it was before the purge. {_ASKS}"
+        text = (
+            f"Register a corrected version of job {outage.name}, or recover the job as it was before the purge. {_ASKS}"
+        )
         return NextStep(text, _recover(source, path, "--overwrite"))
     needs = _deleted_needs(outage, source, seen.spec or outage.spec)
-    text = f"Unless it was purged on purpose, recover it. Changes after {seen.source} are lost. {_ASKS}"
-    return NextStep(text, _recover(source, *needs, path))
+    text = f"Unless job {outage.name} was purged on purpose, recover it from {seen.source}."
+    return NextStep(f"{text} Any later change to the job is lost. {_ASKS}", _recover(source, *needs, path))
 
 
 def _doubt(outage: Outage, since: int, cause: JobEdit) -> str:
@@ -164,13 +180,13 @@ def _doubt(outage: Outage, since: int, cause: JobEdit) -> str:
             continue
         is_switch = all(change.path == "Stop" or change.path.endswith(".Enabled") for change in edit.action.changes)
         if edit.before is None or not is_switch:
-            return "It has changed since the last snapshot in which it ran, and a recovery undoes that too."
+            return f"Job {outage.name} has changed since the last snapshot in which it ran. A recovery undoes that too."
     if _has_lost_writes(outage, since):
-        return "It was changed after the last snapshot in which it ran, and no snapshot has that version."
+        return f"Job {outage.name} was changed after the last snapshot in which it ran. No snapshot has that version."
     if cause.before is not None and cause.after is not None and outage.now.spec is not None:
         was, now = ({group.Name: group.Count for group in job.TaskGroups or ()} for job in (cause.before, cause.after))
         if was != now:
-            return "A recovery also brings back the counts from before the purge."
+            return f"A recovery also brings back the counts that job {outage.name} had before the purge."
     return ""
 
 

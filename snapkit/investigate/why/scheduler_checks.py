@@ -14,6 +14,7 @@ from snapkit._internal.model.jobs import Job, JobGroup
 from snapkit._internal.model.nodes import Node
 from snapkit.analysis.health.constraints import Constraint, resolve
 from snapkit.analysis.health.feasibility import Check, Feasibility
+from snapkit.analysis.health.resources import CORES, UNITS
 from snapkit.investigate.why.capacity import Capacity
 from snapkit.investigate.why.outage import Outage
 
@@ -52,11 +53,18 @@ class Obstacles:
             yield Obstacle(Check.RESOURCE, name)
 
     def need(self, obstacle: Obstacle, node: Node) -> str:
-        """Describe what the job needs, such as `meta.rack=r1` or `the host volume data`."""
+        """Describe what the job needs, such as `a node with meta.rack=r1` or `1,000 MB of memory`."""
         for need in Feasibility(self._evidence, self._job, self._group).unmet(node):
             if obstacle == (need.check, need.name):
-                return need.text
-        return obstacle.name
+                preposition = "in" if need.is_scope else "with"
+                return f"a node {preposition} {need.text}"
+        if obstacle.check == Check.DISTINCT:
+            return f"another node that its {obstacle.name} constraint allows"
+        if obstacle.name not in UNITS:
+            return obstacle.name
+        amount = self._evidence.resources.ask(self._group, node)[obstacle.name]
+        unit = CORES if obstacle.name == CORES else f"{UNITS[obstacle.name]} of {obstacle.name}"
+        return f"{amount:,} {unit}"
 
     @cached_property
     def occupied(self) -> list[Node]:

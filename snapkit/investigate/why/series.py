@@ -8,10 +8,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
+from snapkit._internal.display.text import told_apart
 from snapkit._internal.model.decoding import decoded, read
 from snapkit._internal.model.jobs import Job, JobKey, Periodic
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit.analysis.actions import Action, ActionTimes, Describer, mask_of, names_of_tokens
+from snapkit.analysis.actions import Action, ActionFormatter, ActionTimes, Describer, mask_of, names_of_tokens
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.health.cluster_health import ClusterHealth
@@ -74,6 +75,10 @@ class SnapshotSeries:
     @cached_property
     def describer(self) -> Describer:
         return Describer(self.snapshots, self.reveal)
+
+    @cached_property
+    def formatter(self) -> ActionFormatter:
+        return ActionFormatter(self.snapshots, told_apart(self.tokens), self.reveal)
 
     @cached_property
     def tokens(self) -> Mapping[str, str]:

@@ -13,9 +13,10 @@ from snapkit._internal.model.jobs import Job
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.access.task_reads import tasks_of
-from snapkit.analysis.actions import Action
+from snapkit.analysis.actions import Action, author_phrase
 from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.investigate.why.job_fields import is_in
+from snapkit.investigate.why.names import job_name, version_name
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import is_off
 from snapkit.investigate.why.suspects import Rank, SuspectChange
@@ -37,14 +38,16 @@ def stops(outage: Outage) -> list[SuspectChange]:
     edits = list(takewhile(lambda edit: is_off(edit.after), reversed(outage.series.edits(outage.key))))
     if not edits or edits[-1].is_first:
         return []
-    stop = SuspectChange(edits[-1].action, Rank.PROVEN, _link_of_stop(outage, edits[-1].action))
+    stop = SuspectChange(edits[-1].action, Rank.PROVEN, _clues_to_stop(outage, edits[-1].action))
     purges = [stop._replace(action=edit.action) for edit in edits[:-1] if edit.action.action == Verb.PURGED]
     for action in reversed(outage.actions("namespaces", (outage.spec.Namespace,))):
         banned = _banned(action.after, outage.spec)
         if not banned:
             break
         if action.before is None or not _banned(action.before, outage.spec):
-            ban = SuspectChange(action, Rank.FITS, f"Nomad refuses to register it again, because it uses {banned}")
+            link = f"Nomad refuses to register job {outage.name} again, because the job uses {banned}."
+            reason = f"namespace {outage.spec.Namespace} forbids {banned}"
+            ban = SuspectChange(action, Rank.FITS, [link]).because(reason)
             if action.latest_index > stop.action.latest_index:
                 return [stop, *purges, ban.at_best(Rank.LATE)]
             # A pipeline that stops a job before it runs the new version leaves the job stopped.
@@ -52,20 +55,19 @@ def stops(outage: Outage) -> list[SuspectChange]:
     return [stop, *purges]
 
 
-def _link_of_stop(outage: Outage, stop: Action) -> str:
-    """Return the link of a stop. That of a run names a release of its parent just before, as a clue to the author."""
+def _clues_to_stop(outage: Outage, stop: Action) -> list[str]:
+    """Name a release of a run's parent just before the run was stopped, as a clue to the author."""
     if not outage.spec.ParentID:
-        return "this is the job itself"
-    link = "this is the run itself"
+        return []
     for edit in reversed(outage.series.edits(outage.owner)):
         release = edit.action
         if release.action != Verb.REGISTERED or edit.version < outage.spec.CreateIndex:
             continue
         if stop.time and release.time and 0 <= stop.time - release.time < MINUTE:
             seconds = max(round((stop.time - release.time) / SECOND), 1)
-            author = outage.series.tokens.get(release.accessor) or "somebody"
-            return f"{link}; it was stopped {seconds} s after {author} registered its parent"
-    return link
+            author = author_phrase(release, outage.series.tokens)
+            return [f"The run's parent, job {job_name(outage.owner)}, was registered {seconds} s earlier {author}."]
+    return []
 
 
 def _banned(record: bytes | None, job: Job) -> str:
@@ -94,7 +96,8 @@ def stopped_groups(outage: Outage) -> Iterator[SuspectChange]:
     for group in outage.spec.TaskGroups or ():
         edit = outage.introduced(partial(_has_no_allocations, group.Name)) if group.Count == 0 else None
         if edit is not None and 0 < outage.baseline < edit.version:
-            yield SuspectChange(edit.action, Rank.FITS, f"the count of its group {group.Name} is 0")
+            reason = f"group {group.Name} of job {outage.name} was scaled to 0"
+            yield SuspectChange(edit.action, Rank.FITS, []).because(reason)
 
 
 def _has_no_allocations(name: str, job: Job) -> bool:
@@ -111,5 +114,6 @@ def new_schedules(outage: Outage) -> Iterator[SuspectChange]:
     for edit in reversed(outage.edits):
         paths = tuple(each.path for each in edit.action.changes if is_in(each, ("Periodic", "ParameterizedJob")))
         if paths and edit.version > since:
-            link = "this version changed how it is launched, and no run has followed"
-            yield SuspectChange(edit.action, Rank.FITS, link, paths)
+            version = version_name(edit.action)
+            link = f"No run of job {outage.name} is recorded since {version} changed how runs are launched."
+            yield SuspectChange(edit.action, Rank.FITS, [link], paths)

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from snapkit._internal.display.text import aligned, counted, key_text
-from snapkit._internal.display.theme import tone_of
 from snapkit._internal.model.jobs import JobKey
 from snapkit.analysis.health.cluster_health import ClusterHealth, ranked
 from snapkit.analysis.health.job_states import NOT_FINE
@@ -66,8 +65,7 @@ def survey_of(health: ClusterHealth) -> Survey:
     for key in _worst_first(health):
         job = health.jobs[key]
         if job.is_down or job.state in NOT_FINE:
-            _, label = tone_of(job.state, job.is_down)
-            jobs.append(UnhealthyJob(key_text(key), label, job.why))
+            jobs.append(UnhealthyJob(key_text(key), job.label, job.why))
     return Survey(health.snapshot.meta.source, jobs)
 
 

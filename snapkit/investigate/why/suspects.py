@@ -7,6 +7,7 @@ from enum import IntEnum, auto
 from typing import NamedTuple
 
 from snapkit._internal.display.shell import shell_line
+from snapkit._internal.display.text import capitalized
 from snapkit.analysis.actions import Action
 
 
@@ -46,14 +47,24 @@ class SuspectChange(NamedTuple):
 
     action: Action
     rank: Rank
-    link: str  # how the job depends on the object, such as `it reads this variable`
+    links: list[str]  # whole sentences that lead from the job to the changed object, and name both
     fields: tuple[str, ...] = ()  # the paths of the changed fields that matter. The summary starts with them
     step: NextStep | None = None  # None: undo the action
     difference: str = ""  # a few words, if they say it better than the first of `fields`
+    reason: str = ""  # a clause after `because`, if it explains the outage better than the action alone
+
+    def because(self, reason: str) -> SuspectChange:
+        """Return the suspect with a reason, which is also its last link."""
+        return self._replace(links=[*self.links, sentence(reason)], reason=reason)
 
     def at_best(self, rank: Rank) -> SuspectChange:
         """Return the suspect with a rank that is no better than this one."""
         return self._replace(rank=max(self.rank, rank))
+
+
+def sentence(clause: str) -> str:
+    """Return a clause as a sentence. It must not begin with a name."""
+    return f"{capitalized(clause)}."
 
 
 def ranked(suspects: Iterable[SuspectChange]) -> list[SuspectChange]:

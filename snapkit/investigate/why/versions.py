@@ -21,10 +21,11 @@ from snapkit.investigate.why.job_fields import (
     is_reported,
     replaces_allocations,
 )
+from snapkit.investigate.why.names import field_names, version_name
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import MARGIN, SKEW, Outage
 from snapkit.investigate.why.series import JobEdit
-from snapkit.investigate.why.suspects import Rank, SuspectChange
+from snapkit.investigate.why.suspects import Rank, SuspectChange, sentence
 
 START_TIME = 30 * SECOND  # in which a new allocation usually starts
 
@@ -136,8 +137,11 @@ class VersionComparison:
         if reported:
             yield self._reported(edit, reported).at_best(Rank.FITS)
         elif unusual := [change for change in changes if not self._routine.has(change)]:
-            link = "it started with this version, but no snapshot shows it working since"
-            yield SuspectChange(edit.action, Rank.WEAK if outage.fails_at_once else Rank.UNUSUAL, link, _paths(unusual))
+            link = (
+                f"Job {outage.name} started successfully after the change, but no later snapshot shows the job working."
+            )
+            rank = Rank.WEAK if outage.fails_at_once else Rank.UNUSUAL
+            yield SuspectChange(edit.action, rank, [link], _paths(unusual))
 
     def _was_cached(self, edit: JobEdit) -> bool:
         """Whether the job may have worked since a version without pulling its image."""
@@ -155,19 +159,22 @@ class VersionComparison:
         if reported := [change for change in changes if is_reported(change, self._failure)]:
             return self._reported(edit, reported)
         unusual = [change for change in changes if not self._routine.has(change)]
-        link = "no snapshot shows it working since this version"
+        if not unusual:
+            return None
+        links = [f"No snapshot shows job {self._outage.name} working since that change."]
         if any(map(self._routine.has, edit.action.changes)):
-            link += ", which has changes beyond a routine release"
-        return SuspectChange(edit.action, Rank.NEW_VERSION, link, _paths(unusual)) if unusual else None
+            links.append(f"The job's routine releases do not change {field_names(unusual, 'or')}.")
+        return SuspectChange(edit.action, Rank.NEW_VERSION, links, _paths(unusual))
 
     def _reported(self, edit: JobEdit, changes: Sequence[FieldChange]) -> SuspectChange:
         """Return a version with changes that Nomad's report of the failure points to."""
         failure = self._failure
+        version, job = version_name(edit.action), self._outage.name
         if new_task := [change for change in changes if adds_task(change, failure)]:
-            link = f"this version added the task {failure.task[1]}, which fails"
-            return SuspectChange(edit.action, Rank.PROVEN, link, _paths(new_task))
-        link = facts_of(failure.fault).version_evidence
-        return SuspectChange(edit.action, Rank.PROVEN, link, _paths(changes))
+            reason = f'{version} added the task "{failure.task[1]}" to job {job}, and that task fails'
+            return SuspectChange(edit.action, Rank.PROVEN, [], _paths(new_task)).because(reason)
+        clause = facts_of(failure.fault).version_evidence.format(version=version, job=job)
+        return SuspectChange(edit.action, Rank.PROVEN, [sentence(clause)], _paths(changes))
 
     def _routine_releases(self, releases: Sequence[JobEdit], unusual: list[SuspectChange]) -> Iterator[SuspectChange]:
         """Yield one row for the routine releases that have never worked."""
@@ -177,16 +184,16 @@ class VersionComparison:
         if not releases or not outage.has_worked or not has_failed or not can_be_cause:
             return
         first = releases[0]
-        link = "no snapshot shows it working since this routine release"
+        links = [f"The release looks routine, but no snapshot shows job {outage.name} working since."]
         if not any(each.ended + SKEW >= (first.action.time or 0) for each in outage.successes):
-            link += "; it may have failed earlier, in allocations that Nomad has deleted"
+            links.append("The job may have failed earlier, in allocations that Nomad has deleted.")
         new_versions = [each.action.latest_index for each in unusual if each.rank <= Rank.NEW_VERSION]
         if not new_versions:
-            yield SuspectChange(first.action, Rank.ROUTINE, link)
+            yield SuspectChange(first.action, Rank.ROUTINE, links)
         elif first.version < min(new_versions):
             # If its deployment failed, the unusual versions after it were attempts at a repair.
             has_failed_alone = self._failed_deployment(first, START_TIME)
-            yield SuspectChange(first.action, Rank.NEW_VERSION if has_failed_alone else Rank.WEAK, link)
+            yield SuspectChange(first.action, Rank.NEW_VERSION if has_failed_alone else Rank.WEAK, links)
 
 
 def awaiting_promotion(outage: Outage) -> Iterator[SuspectChange]:
@@ -195,12 +202,13 @@ def awaiting_promotion(outage: Outage) -> Iterator[SuspectChange]:
     waiting = [edit for edit in outage.edits if edit.version > stable and not edit.is_first]
     for edit in reversed(waiting):
         if changes := [each for each in edit.action.changes if is_in(each, ("Update.AutoPromote", "Update.Canary"))]:
-            link = "since this version, its canaries need a manual promotion"
-            yield SuspectChange(edit.action, Rank.PROVEN, link, _paths(changes))
+            link = f"Since {version_name(edit.action)}, the canaries of job {outage.name} need a manual promotion."
+            yield SuspectChange(edit.action, Rank.PROVEN, [link], _paths(changes))
             return
     for edit in waiting:
         if replaces_allocations(edit):
-            yield SuspectChange(edit.action, Rank.PROVEN, "no canary has been promoted since this version")
+            reason = f"no canary of job {outage.name} has been promoted since {version_name(edit.action)}"
+            yield SuspectChange(edit.action, Rank.PROVEN, []).because(reason)
             return
 
 

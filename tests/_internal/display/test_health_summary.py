@@ -23,7 +23,7 @@ FAILED_RUN = JobHealth("failed", "", parent="backup")
         ([FAILED, FAILED_RUN, DEGRADED], [], "1 of 2 jobs failed"),
         ([HEALTHY, FAILED_RUN], [], "1 run of a periodic or dispatched job needs attention"),
         ([DOWN, DEGRADED], ["disconnected"], "1 of 2 jobs is down, and node a is disconnected"),
-        ([DOWN, DOWN, FAILED], ["down", "down"], "2 of 3 jobs are down, 1 failed, and 2 nodes are down"),
+        ([DOWN, DOWN, FAILED], ["down", "down"], "2 of 3 jobs are down, 1 other job failed, and 2 nodes are down"),
     ],
 )
 def test_the_headline_has_the_worst_facts(jobs, node_states, headline):

@@ -169,13 +169,15 @@ def test_an_implicit_constraint_is_explained():
 BIG_NODE = NODE | {"NodeResources": {"Memory": {"MemoryMB": 2000}}}
 
 
-@pytest.mark.parametrize(("ask", "fact"), [(4096, "has 2,000 MB"), (1000, "at most 500 MB"), (100, "of memory.")])
+@pytest.mark.parametrize(
+    ("ask", "fact"), [(4096, "has 2,000 MB"), (1000, "has 500 MB free"), (100, "found too little free")]
+)
 def test_the_amounts_are_named_unless_they_contradict_the_scheduler(ask, fact):
     group = {"Name": "app", "Count": 1, "Tasks": [{"Name": "app", "Resources": {"MemoryMB": ask}}]}
     other = alloc(JobID="db", AllocatedResources={"Tasks": {"db": {"Memory": {"MemoryMB": 1500}}}})
     full = UNFIT | {"FailedTGAllocs": {"app": {"DimensionExhausted": {"memory": 1}}}}
     found = health_of(jobs=[job(TaskGroups=[group])], nodes=[BIG_NODE], allocs=[other], evals=[full])
-    assert found.why == f"memory exhausted; needs {ask:,} MB"
+    assert found.why == f"not enough free memory to place an allocation (needs {ask:,} MB)"
     assert fact in found.detail
 
 

@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from snapkit.analysis.health.records import Periodic
 
 import snapkit
 from snapkit._internal.model.jobs import Periodic
 from snapkit._internal.schema.credentials import MASKED
 from snapkit.analysis.health.periodic_jobs import next_run
-from snapkit.analysis.health.records import Periodic
 from snapkit.investigate.overview.health_tables import failures
 from tests.support import samples
 
@@ -53,10 +53,10 @@ def test_the_reasons_have_the_decisive_fact() -> None:
         proof = snapkit.health(snapshot).Proof["shop", "mail-relay"].split("/")
         assert snapshot.get(*proof)["JobID"] == "mail-relay"
     assert why["mail-relay"] == "exit code 75; will be rescheduled at 22:03 UTC"
-    assert why["soap-bridge"] == "1 of 3 run; port 25250 is used by shop/soap-bridge"
+    assert why["soap-bridge"] == "1 of 3 running; port 25250 is used by shop/soap-bridge"
     assert why["disk-agent"] == "no node meets constraint meta.disk=nvme"
-    assert why["db-backup"] == "the last run failed: exit code 3; next run at 02:30 UTC"
-    assert why["kiosk-feed"] == "node-b unreachable since 20:05 UTC; it may still run"
+    assert why["db-backup"] == "the last run failed: exit code 3; not rescheduled; next run at 02:30 UTC"
+    assert why["kiosk-feed"] == "node node-b unreachable since 20:05 UTC; it may still run"
 
 
 def job(**fields: Any) -> dict[str, Any]:
@@ -112,7 +112,7 @@ def test_an_outdated_lack_of_memory_is_not_the_reason() -> None:
     metric = {"app": {"DimensionExhausted": {"memory": 1}}}
     known = {"Namespace": "default", "JobID": "web", "Status": "complete"}
     full = known | {"ID": "e1", "CreateIndex": 11, "FailedTGAllocs": metric}
-    assert judged(evals=[full]) == ("waiting", "memory exhausted")
+    assert judged(evals=[full]) == ("waiting", "not enough free memory to place an allocation")
     placed = known | {"ID": "e2", "CreateIndex": 12}
     crashed = failed(EvalID="e2")
     assert judged(jobs=[TWO], allocs=[crashed], evals=[full, placed])[1] == "exit code 3; not rescheduled"
@@ -232,7 +232,7 @@ def test_a_failure_counts_after_nomad_has_removed_the_allocation() -> None:
     summary = {"Namespace": "default", "JobID": "web", "Summary": {"app": {"Failed": 1}}}
     why = "its allocation failed, and was garbage-collected"
     assert judged(job_summaries=[summary]) == ("failed", why)
-    assert judged(job_summaries=[summary], jobs=[TWO], allocs=[alloc()]) == ("degraded", f"1 of 2 run; {why}")
+    assert judged(job_summaries=[summary], jobs=[TWO], allocs=[alloc()]) == ("degraded", f"1 of 2 running; {why}")
     assert judged(job_summaries=[summary | {"Summary": {"app": {"Failed": 0}}}])[0] == "waiting"
 
 
@@ -250,14 +250,14 @@ TWO = job(TaskGroups=[{"Name": "app", "Count": 2}])
 @pytest.mark.parametrize(
     ("jobs", "allocs", "state", "why"),
     [
-        (job(), [alloc()], "healthy", "1 of 1 runs"),
-        (job(), [failed(version=0), alloc(1, version=1)], "healthy", "1 of 1 runs"),
+        (job(), [alloc()], "healthy", "1 of 1 running"),
+        (job(), [failed(version=0), alloc(1, version=1)], "healthy", "1 of 1 running"),
         (job(), [failed()], "failed", "exit code 3; not rescheduled"),
-        (job(), CHAIN, "failed", "exit code 3 (2x); not rescheduled"),
-        (TWO, [alloc(), failed(1)], "degraded", "1 of 2 run; exit code 3; not rescheduled"),
+        (job(), CHAIN, "failed", "exit code 3 (2 times); not rescheduled"),
+        (TWO, [alloc(), failed(1)], "degraded", "1 of 2 running; exit code 3; not rescheduled"),
         (NEW_BATCH, [failed(), alloc(1, version=1, ClientStatus="complete")], "finished", DONE),
         (NEW_BATCH, [alloc(ClientStatus="complete")], "waiting", "no allocation placed yet"),
-        (BATCH, [alloc()], "healthy", "1 of 1 runs"),
+        (BATCH, [alloc()], "healthy", "1 of 1 running"),
         (job(Stop=True), [], "stopped", "it was stopped"),
         (job(Stop=True), [alloc(DesiredStatus="stop")], "stopped", "it was stopped; 1 allocation still runs"),
         (job(TaskGroups=[{"Name": "app", "Count": 0}]), [], "scaled down", "its count is 0"),
@@ -290,8 +290,8 @@ def restarts(count: int, state: str, runtime: int, now: int = 0) -> dict[str, An
         (restarts(9, "pending", MINUTE), "failed", "crash loop: exit code 3; restarted 9 times"),
         (restarts(9, "running", 5 * MINUTE, now=MINUTE), "failed", "crash loop: exit code 3; restarted 9 times"),
         (restarts(9, "running", 10**9, now=3 * 10**9), "failed", "crash loop: exit code 3; restarted 9 times"),
-        (restarts(1, "running", 600 * MINUTE, now=MINUTE), "healthy", "1 of 1 runs"),
-        (restarts(9, "running", MINUTE, now=30 * MINUTE), "healthy", "1 of 1 runs"),
+        (restarts(1, "running", 600 * MINUTE, now=MINUTE), "healthy", "1 of 1 running"),
+        (restarts(9, "running", MINUTE, now=30 * MINUTE), "healthy", "1 of 1 running"),
     ],
 )
 def test_a_crash_loop_is_told_from_a_crash(found: Any, state: str, why: str) -> None:
@@ -327,7 +327,7 @@ def test_a_version_that_no_scheduler_has_processed_is_waiting():
     tables = {"allocs": [alloc()], "evals": [pending]}
     state, why = judged(jobs=[job(Version=1)], **tables)
     assert (state, why.partition(" for ")[0]) == ("waiting", "version 1 is not scheduled; 1 evaluation pending")
-    assert judged(**tables) == ("healthy", "1 of 1 runs")
+    assert judged(**tables) == ("healthy", "1 of 1 running")
 
 
 def test_a_duplicate_allocation_index_is_named():
@@ -412,22 +412,22 @@ def test_a_running_allocation_needs_its_service_registration():
 
 def test_a_node_that_left_the_pool_is_named():
     found = judged(nodes=[NODE | {"NodePool": "edge"}], allocs=[alloc()])
-    assert found == ("healthy", "1 of 1 runs; client1 left its node pool")
+    assert found == ("healthy", "1 of 1 running; client1 left its node pool")
 
 
 def test_an_old_failure_does_not_hide_why_the_new_version_is_blocked():
     blocked = UNFIT | {"CreateIndex": 30, "FailedTGAllocs": {"app": {"DimensionExhausted": {"memory": 1}}}}
     found = judged(jobs=[job(Version=1)], allocs=[failed()], evals=[blocked])
-    assert found == ("failed", "memory exhausted; before: exit code 3")
+    assert found == ("failed", "not enough free memory to place an allocation; an earlier version failed: exit code 3")
 
 
 @pytest.mark.parametrize(
     ("name", "state", "fact"),
     [
         ("hooks", "healthy", "1 of 1"),  # it has a prestart, a poststart and a poststop task
-        ("denied", "waiting", "nomad/jobs/denied exists"),
+        ("denied", "waiting", "nomad/jobs/denied, although the variable exists"),
         ("computed", "waiting", "nomad/jobs/computed is missing"),
-        ("no-cpu", "waiting", "cpu exhausted; run launched"),
+        ("no-cpu", "waiting", "CPU to place an allocation (needs 1,500 MHz); the affected run"),
         ("driver", "degraded", "driver java"),
         ("read-only", "waiting", "writable host volume files"),
         ("no-volume", "waiting", "host volumes"),

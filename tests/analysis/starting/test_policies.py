@@ -7,7 +7,7 @@ import pytest
 import snapkit
 from tests.investigate.why.cluster import Cluster
 
-DENIED = "it may not read the variable shared/db"
+DENIED = "it lacks permission to read the variable shared/db"
 
 
 def rules(*paths):

@@ -116,7 +116,7 @@ def test_unhealthy_jobs_that_do_not_fit_are_counted():
 def test_the_frame_of_the_map_has_jobs_on_no_node_last():
     chart = snapkit.placement_chart(LARGER)
     unplaced = chart.to_frame().tail(8)
-    assert repr(chart) == "<Chart 12 of 45 jobs are down, 1 failed, and node app-3 is down>"
+    assert repr(chart) == "<Chart 12 of 45 jobs are down, 1 batch job failed, and node app-3 is down>"
     assert unplaced.Nodes.isna().all()
     assert unplaced.set_index("Job").Why["default/wiki"] == "no node has the CNI plugins"
 
@@ -150,7 +150,7 @@ def test_the_data_of_a_chart_has_the_same_columns_without_rows():
 def test_the_map_names_the_reason_and_the_state_of_a_node():
     texts = labels(snapkit.placement_chart(path_of("v2.0.5/wednesday")))
     assert texts[texts.index("payments/payments") + 1] == "degraded"
-    assert any(text.startswith("3 of 4 run") for text in texts)
+    assert any(text.startswith("3 of 4 running") for text in texts)
     assert "ineligible" in texts
     assert "batch/train" not in texts, "it is stopped"
 

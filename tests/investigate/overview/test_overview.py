@@ -33,7 +33,7 @@ def test_it_names_the_failing_job_and_the_reason(opened: Open, release: str) -> 
     jobs = rows(overview(opened(f"{release}/tuesday")), "Jobs")
     state, reason = next(job for name, job in jobs.items() if name.endswith("/payments"))
     assert state == "failed"
-    assert reason.endswith("run; ledger: exit code 137 (4x); not rescheduled")
+    assert reason.endswith("run; ledger: exit code 137 (4 times); not rescheduled")
     assert next(iter(jobs)).endswith("/payments"), "the worst is first"
 
 
@@ -41,7 +41,7 @@ def test_it_explains_why_a_job_is_pending(opened: Open) -> None:
     jobs = rows(overview(opened("v2.0.5/monday")), "Jobs")
     assert jobs["batch/train"] == ("pending", "no node meets constraint meta.gpu=h200")
     assert jobs["batch/encode"] == ("scheduled", "ready for dispatch; 3 runs recorded, none failed")
-    assert jobs["shop/web"] == ("running", "4 of 4 run")
+    assert jobs["shop/web"] == ("running", "4 of 4 running")
 
 
 @pytest.mark.parametrize("release", ["v0.12.12", "v2.0.5"])
@@ -178,8 +178,8 @@ def test_critical_facts_come_first() -> None:
 def test_the_headline_and_the_rows_count_the_same_jobs_as_down() -> None:
     larger = overview(path_of("larger/larger"))
     lines = larger.to_text().splitlines()
-    assert lines[0] == "12 of 45 jobs are down, 1 failed, and node app-3 is down."
-    assert larger.parts[0].caption.startswith("12 down, 1 failed, ")
+    assert lines[0] == "12 of 45 jobs are down, 1 batch job failed, and node app-3 is down."
+    assert larger.parts[0].caption.startswith("12 down, 1 batch job failed, ")
     assert [row.shown_word for row in larger.parts[0].rows].count("down") == 12
     assert larger.to_json()["parts"][0]["rows"][0]["fields"]["Health"] == "waiting", "programs still read the state"
 

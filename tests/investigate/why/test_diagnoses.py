@@ -25,11 +25,11 @@ def days():
 @pytest.mark.parametrize(
     ("job", "facts", "command"),
     [
-        ("raftsave", ["token snapshots", "expired", "03:44:49"], []),
+        ("raftsave", ['token "snapshots"', "expired", "03:44:49"], []),
         ("ledger", ["cedar was drained", "sticky"], ["node", "drain", "-disable"]),
         ("catalog", ["127.0.3.10", "hazel"], ["alloc", "stop", "-detach"]),
         ("notes", ["hazel was restarted", "prestart task prepare"], ["alloc", "stop", "-detach"]),
-        (RUN, ["somebody stopped it"], ["job", "inspect", "-namespace=farm"]),
+        (RUN, ["was stopped"], ["job", "inspect", "-namespace=farm"]),
     ],
 )
 def test_the_answer_names_the_cause(days, job, facts, command):
@@ -41,7 +41,7 @@ def test_the_answer_names_the_cause(days, job, facts, command):
 
 def test_the_stop_of_a_run_is_an_action(days):
     answer = snapkit.why(("farm", RUN), days)
-    assert "1 s after pack-ci" in answer.cause.link
+    assert '1 s earlier with token "pack-ci"' in answer.cause.link
     assert "dispatch render again" in answer.advice
     assert snapkit.actions(days).Summary.str.contains(f"stopped job farm/{RUN}").sum() == 1
 

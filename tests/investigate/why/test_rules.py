@@ -242,7 +242,7 @@ def test_an_unhealthy_driver_is_no_setting_to_restore():
     cluster.nodes[0] |= {"Drivers": {"docker": {"Detected": True}}, "ModifyIndex": cluster.write()["ModifyIndex"]}
     cluster.run(driver_failure("Cannot connect to the Docker daemon"))
     answer = cluster.why()
-    assert "no healthy driver docker" in answer.cause.link
+    assert "lacks a healthy docker driver" in answer.cause.link
     assert answer.command == "nomad node status -verbose old"
 
 

@@ -130,7 +130,7 @@ def test_a_release_that_reads_a_missing_variable_shows_its_template():
     cluster.release("r/web:2", Templates=[{"EmbeddedTmpl": '{{ with nomadVar "db" }}{{ end }}'}])
     cluster.hang([{"Type": "Template", "DisplayMessage": "Missing: nomad.var.block(db@default.global)"}])
     cause = cluster.why().cause
-    assert "reads the missing variable db" in cause.link
+    assert "needs variable db, which does not exist" in cause.link
     assert "Templates" in cause.difference
 
 
@@ -153,9 +153,9 @@ def test_a_version_that_awaited_rescheduling_is_not_started_again():
     ("job", "arguments", "fact"),
     [
         ("computed", "variables/default/nomad/jobs/computed", "deleted on purpose"),
-        ("noop", "variables/default/nomad/jobs/noop --overwrite --dry-run", "every job that reads it"),
+        ("noop", "variables/default/nomad/jobs/noop --overwrite --dry-run", "No other running job"),
         ("detached", "acl_policies/shared-db --overwrite --dry-run", "every job and token"),
-        ("denied", "nomad acl policy info lockdown", "the policy"),
+        ("denied", "nomad acl policy info lockdown", "policy lockdown"),
         ("cache-user", "nomad job history -p -namespace=default cache", "other jobs may rely"),
     ],
 )
@@ -190,7 +190,7 @@ def test_a_variable_without_its_root_key_gets_no_command():
     assert "--keystore" in explanation.advice
 
 
-@pytest.mark.parametrize(("is_stopped", "fact"), [(False, "also default/other."), (True, "No other running job")])
+@pytest.mark.parametrize(("is_stopped", "fact"), [(False, "including job other."), (True, "No other running job")])
 def test_only_running_jobs_count_as_other_readers_of_a_variable(is_stopped, fact, monkeypatch):
     monkeypatch.setattr("snapkit.investigate.why.recoveries._can_decrypt", lambda *_: True)
     cluster = Cluster(Templates=[{"EmbeddedTmpl": '{{ with nomadVar "db" }}{{ end }}'}])

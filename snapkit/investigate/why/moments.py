@@ -1,0 +1,82 @@
+"""The health of a job in one snapshot, and the rows that say when an outage began."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from itertools import groupby
+from typing import NamedTuple
+
+from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.theme import tone_of
+
+Row = tuple[str, list[str]]  # a label, and the lines beside it
+#: A label -> what a sentence says of the job, unless that is `is LABEL`.
+_PREDICATES = {
+    "absent": "does not exist",
+    "failed": "has failed",
+    "finished": "has finished",
+    "unknown": "is in an unknown state",
+}
+
+
+# Programs unpack moments. So later facts are attributes beside the tuple, as in `os.stat_result`.
+class _MomentFields(NamedTuple):
+    source: str
+    time: datetime
+    state: str  # as in `health()`, or `absent`
+    why: str
+
+
+class Moment(_MomentFields):
+    """The health of the job in one snapshot."""
+
+    is_down: bool = False  # as the column Down of `health()`
+
+    @property
+    def label(self) -> str:
+        """The word that people see, as in the column Label of `health()`."""
+        return tone_of(self.state, self.is_down)[1]
+
+
+def predicate(label: str) -> str:
+    """Return what a sentence says of a job with a label, such as `is down`."""
+    return _PREDICATES.get(label, f"is {label}")
+
+
+def history_rows(
+    moments: Sequence[Moment], last_worked: Moment | None, first_failed: Moment | None, first_symptom: str
+) -> Iterator[Row]:
+    """Yield the snapshots around the start of an outage, and the last one. Other changes of health add a history."""
+    now = moments[-1]
+    periods = [list(same) for _, same in groupby(moments, lambda moment: moment.label)]
+    told_periods = 1
+    if last_worked is not None and last_worked is not now:
+        yield "Last worked", [_named(last_worked)]
+        told_periods = 2 if first_failed is not None or last_worked is moments[-2] else 1
+    last_label = "Last snapshot" if len(moments) > 1 else "Snapshot"
+    if first_failed is not None and first_failed is not now:
+        symptom = [f"Symptom at that time: {first_symptom}"] if first_symptom else []
+        word = "Already" if first_failed is moments[0] else "First"
+        yield f"{word} {first_failed.label}", [_named(first_failed), *symptom]
+        if first_failed.label == now.label:
+            last_label = f"Still {now.label}"
+    elif first_failed is now and len(periods) > 1 and len(periods[-1]) == 1:
+        last_label = f"First {now.label}"
+    yield last_label, [_named(now)]
+    if len(periods) > told_periods:
+        yield "History", [_period(period) for period in periods]
+
+
+def _named(moment: Moment) -> str:
+    return f"{moment.source}, {format_time(moment.time)} UTC"
+
+
+def _period(moments: Sequence[Moment]) -> str:
+    first, last = moments[0], moments[-1]
+    label = "not registered" if first.state == "absent" else first.label
+    if first is last:
+        return f"{label} in {first.source}"
+    if len(moments) == 2:
+        return f"{label} in {first.source} and {last.source}"
+    return f"{label} from {first.source} to {last.source}"
