@@ -11,7 +11,10 @@ from tests.conftest import DATA
 
 WHY = "import snapkit\n\nsnapkit.why('checkout', *snapkit.Backups('data/outage').snapshots)"
 TRIAGE = "snapkit.Backups('data/v2.0.5').triage()"
-ANSWERS = ("Job checkout is down, because policy checkout-db was changed", "Job metrics-agent looks like a cryptominer")
+ANSWERS = (
+    "Job checkout is down because policy checkout-db no longer allows",
+    "Job metrics-agent looks like a cryptominer",
+)
 
 
 def check_in_both_themes(page, name):

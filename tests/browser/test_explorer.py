@@ -102,7 +102,7 @@ def test_the_overview_stays_readable_beside_an_object_on_a_laptop(lab: Lab, brow
 
 def from_the_overview(page, cell) -> None:
     """Start at the overview, which shows the health of each job, and follow a link."""
-    expect(cell.locator(".snapkit-rows").get_by_text("Jobs: all OK: 1 deploying, 1 healthy")).to_be_visible()
+    expect(cell.locator(".snapkit-rows").get_by_text("Jobs: 1 deploying, 1 healthy")).to_be_visible()
     cell.get_by_role("button", name="shop/web").click()
     expect(cell.locator(".snapkit-tree").get_by_role("heading")).to_have_text("jobsshop/web")
     expect(cell.locator(".snapkit-note")).to_contain_text("deploying the canary of version 3 is healthy")

@@ -124,7 +124,9 @@ def test_an_untrusted_notebook_shows_its_stored_outputs(lab: Lab, browser) -> No
         expect(outputs.get_by_text("<Chart")).to_have_count(0)
         expect(outputs.get_by_text("could not load")).to_have_count(0)
         expect(outputs.locator(".snapkit-static").first).to_be_visible()
-        expect(outputs.locator(".snapkit-static").get_by_text("exit code 137 (4x); not rescheduled")).to_be_visible()
+        expect(
+            outputs.locator(".snapkit-static").get_by_text("exit code 137 (4 times); not rescheduled")
+        ).to_be_visible()
         assert faint(outputs) == []
 
 

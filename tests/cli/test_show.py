@@ -78,7 +78,7 @@ def test_a_table_fits_the_terminal_and_names_the_omitted_columns() -> None:
 def test_jobs_that_are_not_fine_come_first() -> None:
     printed = output_of("show", "data/v2.0.5/thursday.snap", "jobs").splitlines()
     assert printed[3].split()[:3] == ["payments", "payments", "degraded"]
-    assert printed[-1].startswith("Jobs: 1 of 11 needs attention: 1 degraded.")
+    assert printed[-1].startswith("Jobs: 1 degraded, ")
 
 
 def test_a_volume_names_who_uses_it(tmp_path: Path) -> None:

@@ -173,11 +173,11 @@ def test_the_table_of_jobs_and_its_code_say_down_as_the_headline_does() -> None:
 
 
 def test_links_leave_markup_and_ambiguous_names_alone() -> None:
-    names = ["td", "amp", "<td>", "twin-1", "twin-1", "web-1.dc", "a"]
+    names = ["td", "amp", "<td>", "twin-1", "twin-1", "web-1.dc", "a", "hazel"]
     nodes = [{"ID": f"n{number}", "Name": name} for number, name in enumerate(names)]
     workload = ClusterHealth(snapkit.open(samples.archive({"nodes": nodes})))
-    linked = with_links("<td>a twin-1 &amp; node a, web-1.dc2, web-1.dc.</td>", workload)
-    assert links(linked) == {"web-1.dc": ["nodes", "n5"], "a": ["nodes", "n6"]}
+    linked = with_links("<td>a twin-1 &amp; hazel, web-1.dc2, web-1.dc.</td>", workload, ["nodes/n7"])
+    assert links(linked) == {"web-1.dc": ["nodes", "n5"], "hazel": ["nodes", "n7"]}
     assert linked.count("<button") == 2
 
 
@@ -227,7 +227,7 @@ def test_it_starts_with_the_overview(opened: Callable[[str], snapkit.Snapshot]) 
     browser = SnapshotBrowser(opened("v2.0.5/wednesday"))
     assert browser.place == Place()
     assert browser.tables.selected == 0
-    assert "exit code 137 (4x); not rescheduled" in browser.page.value
+    assert "exit code 137 (4 times); not rescheduled" in browser.page.value
     browser._receive(None, {"ask": "open", "target": ["jobs", "payments", "payments"]}, None)
     assert shown(browser)["title"] == "payments/payments"
     assert (shown(browser)["state"], shown(browser)["tone"]) == ("degraded", "warn")

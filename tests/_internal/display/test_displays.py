@@ -21,8 +21,8 @@ def without_style(result):
 
 def test_the_answer_comes_first_and_the_command_is_whole(explanation):
     page = without_style(explanation)
-    assert page.text.strip().startswith("Job checkout is down, because policy checkout-db was changed")
-    assert page.text.index(explanation.command) < page.text.index("All evidence")
+    assert page.text.strip().startswith("Job checkout is down because policy checkout-db no longer allows")
+    assert page.text.index(explanation.command) < page.text.index("Snapshot times")
 
 
 def test_the_picture_is_a_table_of_words(explanation):
@@ -33,6 +33,6 @@ def test_the_picture_is_a_table_of_words(explanation):
 
 def test_text_from_a_snapshot_stays_text(explanation):
     markup = "<img src=x>"
-    page = without_style(replace(explanation, job=markup, evidence=markup, advice=markup, command=markup))
+    page = without_style(replace(explanation, job=markup, symptoms=[markup], advice=markup, command=markup))
     assert not page.all("img")
     assert page.text.count(markup) >= 4

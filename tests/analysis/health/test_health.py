@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from snapkit.analysis.health.records import Periodic
 
 import snapkit
 from snapkit._internal.model.jobs import Periodic

@@ -131,3 +131,13 @@ def test_the_versions_of_a_snapshot():
         key = next(key for key in snapshot.records("jobs") if key[1] == "web")
         revert = choose_revert(stored_versions(snapshot, [key])[key])
     assert (revert.version, revert.has_canaries) == (0, True)
+
+
+def test_a_revert_also_undoes_the_versions_that_nomad_has_deleted():
+    remark = chosen([good(), None, None, version("c"), version("d")], [3]).remark
+    assert "everything since version 0" in remark
+    assert "current version is 4" in remark
+
+
+def test_every_undone_release_is_named():
+    assert "2, 3, 4, 5 and 6" in chosen([good(), *map(version, "bcdefg")], [1]).remark

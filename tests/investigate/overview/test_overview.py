@@ -33,7 +33,7 @@ def test_it_names_the_failing_job_and_the_reason(opened: Open, release: str) -> 
     jobs = rows(overview(opened(f"{release}/tuesday")), "Jobs")
     state, reason = next(job for name, job in jobs.items() if name.endswith("/payments"))
     assert state == "failed"
-    assert reason.endswith("run; ledger: exit code 137 (4 times); not rescheduled")
+    assert reason.endswith("running; group ledger: exit code 137 (4 times); not rescheduled")
     assert next(iter(jobs)).endswith("/payments"), "the worst is first"
 
 

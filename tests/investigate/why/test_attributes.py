@@ -23,11 +23,12 @@ def checkout(files):
 def test_the_cause_has_its_parts(checkout):
     cause = checkout.cause
     assert (cause.role, cause.verb, cause.object) == ("cause", "changed", "policy checkout-db")
-    assert cause.difference == "shared/* → shared/reporting/*"
+    assert cause.difference.startswith("No longer allowed")
+    assert cause.difference.endswith("shared/*, except shared/reporting/*")
     assert checkout.moments[0].time <= cause.earliest <= cause.latest <= checkout.moments[-1].time
     assert (cause.token, cause.token_name, cause.by_nomad) == ("unknown", "", False)
-    assert checkout.answer.startswith("Job default/checkout is down, because policy checkout-db was changed")
-    assert checkout.to_text().splitlines()[1].startswith("Answer:       It is down, because policy")
+    assert checkout.answer.startswith("Job default/checkout is down because policy checkout-db no longer allows")
+    assert checkout.to_text().splitlines()[0] == checkout.answer
 
 
 def test_a_recorded_token_and_an_exact_time(files):

@@ -63,10 +63,11 @@ def test_metadata_is_masked_unless_a_constraint_refers_to_it(explain):
     assert "meta.endpoint=2 instead of 1" in explain("interpolating", reveal=True).changes[0].link
 
 
-def test_routine_releases_are_one_row_and_one_line(explain):
+def test_routine_releases_are_one_row_and_one_line_for_each_reason(explain):
     explanation = explain("bad-release")
     assert roles(explanation) == ["likely cause"]
-    assert sum(note.startswith("Other job versions:") for note in explanation.notes) == 1
+    reasons = [note.partition(", which ")[2] for note in explanation.notes if note.startswith("Unlikely")]
+    assert len(reasons) == len(set(reasons)) > 0
 
 
 def test_an_earlier_snapshot_has_the_first_failure(explain):

@@ -42,7 +42,7 @@ def test_the_answer_names_the_cause(days, job, facts, command):
 def test_the_stop_of_a_run_is_an_action(days):
     answer = snapkit.why(("farm", RUN), days)
     assert '1 s earlier with token "pack-ci"' in answer.cause.link
-    assert "dispatch render again" in answer.advice
+    assert "dispatch job farm/render again" in answer.advice
     assert snapkit.actions(days).Summary.str.contains(f"stopped job farm/{RUN}").sum() == 1
 
 
@@ -52,7 +52,7 @@ def test_a_drain_that_cannot_finish_names_the_job(days):
     assert "can't finish" in meaning
     assert "farm/mailer" in meaning
     assert "ledger" not in meaning  # it has left the node
-    assert any(meaning in note for note in snapkit.why("mailer", days).notes)
+    assert any(meaning in note.lower() for note in snapkit.why("mailer", days).notes)
 
 
 def test_a_renamed_job_is_told_its_own_path(days):
@@ -82,7 +82,7 @@ def test_the_report_has_the_diagnosis():
 
 def test_a_key_in_a_kms_is_not_in_the_keystore():
     answer = snapkit.why("till", FARM / "kms-3-rekeyed.snap", FARM / "kms-4-broken.snap")
-    assert "KMS" in answer.answer
+    assert any("KMS" in detail for detail in answer.cause.details)
     assert BRING_KEYS.reference in answer.advice
     assert "keystore" not in answer.to_text()
 

@@ -383,3 +383,23 @@ def test_a_healthy_canary_that_awaits_its_promotion_works():
     assert explanation.last_worked == explanation.moments[-1]
     assert explanation.command.startswith("nomad deployment promote -namespace=shop ")
     assert run("why", "web", file).status == 0
+
+
+def test_any_version_that_left_no_record_may_have_made_the_change():
+    cluster = Cluster(Env={"POOL": "1"})
+    cluster.release(Env={"POOL": "0"})
+    cluster.release("r/web:2")
+    cluster.release("r/web:3")
+    del cluster.versions[1:3]
+    cluster.run(EXIT)
+    answer = cluster.why()
+    assert answer.cause.reason == "one of versions 1 to 3 changed Env.POOL"
+    assert "everything since version 0" in answer.advice
+
+
+def test_a_long_difference_is_kept():
+    name = "A_VERY_LONG_NAME_" * 4
+    cluster = Cluster(Env={name: "1"})
+    cluster.release(Env={name: "2"})
+    cluster.run(EXIT)
+    assert name in cluster.why().cause.difference
