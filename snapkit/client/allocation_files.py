@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from urllib.parse import quote
 
+from snapkit._internal.model.responses import AllocFile
 from snapkit.client.client import Client
+from snapkit.client.typed_reads import parse_response
 
 
 def list_files(client: Client, allocation: str, directory: str) -> list[str]:
     """Return the names in a directory of an allocation, as `nomad alloc fs` does. No file is opened."""
-    response = client._request("GET", f"/v1/client/fs/ls/{quote(allocation, safe='')}", {"path": directory})
-    return [file["Name"] for file in response.value or ()]
+    path = f"/v1/client/fs/ls/{quote(allocation, safe='')}"
+    response = client._request("GET", path, {"path": directory})
+    return [file.Name for file in parse_response(client, path, response.value, list[AllocFile])]

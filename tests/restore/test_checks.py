@@ -9,6 +9,11 @@ from unittest import mock
 import pytest
 
 import snapkit
+from snapkit._internal.model.acl import Token
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import Job
+from snapkit._internal.model.servers import AgentSelf
+from snapkit._internal.model.services import Registration
 from snapkit.archive import RereadableSource
 from snapkit.client.cluster_errors import ClusterError, NoLeaderError, ServerError
 from snapkit.diff.compare import compare
@@ -34,6 +39,7 @@ from snapkit.restore.planning import (
 from snapkit.restore.planning.impact import MANAGED, Effect
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, RegionServer
 from snapkit.restore.state import absent_clients, after_restore, client_status, state_check
+from snapkit.restore.state.collected import Collected
 from snapkit.restore.sticky.saved_data import data_warnings
 from tests.conftest import path_of
 from tests.restore.test_node_effects import BACKUP, DB, alloc, deploying, effects, job, recorded, state
@@ -103,7 +109,7 @@ def _tokens(opened):
     backup = opened({"acl_tokens": [{"AccessorID": "a", "SecretID": "old", "Type": "management"}]})
     for kind, secret in (("client", "old"), ("management", "old"), ("management", "new")):
         yield from token_checks.token_findings(
-            inputs_of(token={"Type": kind, "AccessorID": "b", "SecretID": secret}, backup=backup)
+            inputs_of(token=Token(Type=kind, AccessorID="b", SecretID=secret), backup=backup)
         )
 
 
@@ -159,7 +165,7 @@ def _surroundings(opened):
     nightly["Periodic"] = {"Enabled": True, "Spec": "@daily"}
     launch = {"Namespace": "default", "ID": "nightly", "Launch": samples.GO_TIME}
     backup = opened({"jobs": [nightly], "periodic_launches": [launch]})
-    jobs = backup.table("jobs", ["Region", "Stop"])
+    jobs = read(backup, "jobs", Job)
     return [*preflight._unsaved(inputs), *preflight._region(inputs, jobs), *preflight._periodic(backup, jobs, NOW)]
 
 
@@ -256,7 +262,7 @@ def _repaired_jobs(opened):
     yield from job_findings.crowded_jobs(workloads, repair)
     group = {"Name": "g", "Count": 2, "Services": [{"Name": "web", "Checks": [{"Type": "tcp"}]}]}
     yield from job_findings.consul_findings(workloads, opened({"jobs": [job("web", TaskGroups=[group])]}), 1)
-    address = dict.fromkeys(("ID", "ServiceName", "Namespace", "JobID", "AllocID", "NodeID", "Address", "Port"), "x")
+    address = Registration(ID="x", ServiceName="web", Namespace="default", AllocID="a", Address="192.0.2.1", Port=80)
     refusing = failing(ServerError("The server returned 400.", status=400))
     yield from address_findings(delete_addresses(refusing, mock.MagicMock(), [address]))
 
@@ -293,6 +299,7 @@ def _other_servers(_):
     with mock.patch.multiple(
         state_check,
         check_cluster=check_cluster,
+        get_as=lambda *_: AgentSelf(),
         origin_of=lambda *_: "other",
         region_servers=lambda _: ("", [RegionServer("follower", "", "alive", "")]),
         detect_state=mock.Mock(side_effect=[("before", ""), ("unreadable", "No route.")]),
@@ -317,3 +324,22 @@ def test_each_example_triggers_its_check(check):
     findings = [finding for finding in findings_of(EXAMPLES[check]) if finding.check == check]
     assert findings
     assert all(finding.message and "{" not in finding.advice.partition("`")[0] for finding in findings)
+
+
+def test_the_reason_of_a_failed_evaluation_is_masked():
+    failed = {"ID": "e", "Status": "failed", "StatusDescription": "GET https://ci:hunter2@example.com failed"}
+    with snapkit.open(samples.archive({"evals": [failed]})) as live, snapkit.open(samples.archive({})) as backup:
+        (finding,) = after_restore._evaluations(live, backup, NOW)
+    assert "example.com" in finding.message
+    assert "hunter2" not in finding.message
+
+
+@pytest.mark.parametrize(("tagged", "is_collected"), [(None, True), (0, False), (1, False)])
+def test_nomad_collects_no_job_with_a_tagged_version(tagged, is_collected):
+    stopped = {"Namespace": "default", "ID": "j", "Type": "service", "Stop": True, "Status": "dead"}
+    versions = [stopped | {"Version": n, "VersionTag": {"Name": "keep"} if n == tagged else None} for n in (0, 1)]
+    with (
+        snapkit.open(samples.archive({"jobs": versions[1:], "job_versions": versions})) as restored,
+        snapkit.open(samples.archive({"indexes": [{"Key": "jobs", "Value": 10**9}]})) as live,
+    ):
+        assert Collected(live, restored).includes("jobs", ("default", "j")) is is_collected

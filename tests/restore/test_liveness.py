@@ -6,12 +6,13 @@ from types import SimpleNamespace
 import pytest
 
 import snapkit
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.json_values import from_api
 from snapkit.client.cluster_errors import ClusterTimeoutError, ServerError
 from snapkit.restore.clients.dead_addresses import address_findings, dead_addresses, delete_addresses
 from snapkit.restore.clients.job_goals import Goals
 from snapkit.restore.clients.last_reports import LastReports, client_work, last_reports
 from snapkit.restore.clients.running_jobs import JobWatch
-from snapkit.restore.clients.stubs import was_received_again
 from snapkit.restore.journal import Journal
 from tests.restore.mock_cluster import ADDRESS, MockCluster, simulate_clock
 from tests.support import samples
@@ -60,7 +61,7 @@ HISTORIES = {
 @pytest.mark.parametrize("history", HISTORIES)
 def test_only_a_running_task_shows_that_it_was_received_again(history):
     is_dead, tasks = HISTORIES[history]
-    assert was_received_again({"TaskStates": tasks}) is is_dead
+    assert from_api({"TaskStates": tasks}, Alloc).was_received_again is is_dead
 
     alloc = {"ID": "a", "NodeID": "n", "ClientStatus": "running", "DesiredStatus": "run", "TaskStates": tasks}
     with snapkit.open(samples.archive({"nodes": [{"ID": "n", "Status": "ready"}], "allocs": [alloc]})) as snapshot:

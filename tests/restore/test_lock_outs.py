@@ -7,6 +7,7 @@ import json
 import pytest
 
 import snapkit
+from snapkit.analysis.access.lock_out_tokens import tokens_of
 from snapkit.jupyter.wizard import RestoreWizard
 from snapkit.restore.planning.lock_outs import HAS_UNDONE, WOULD_UNDO, is_locked_out_again, later_lock_out
 from snapkit.restore.restore import ConfirmationError
@@ -56,10 +57,10 @@ def test_a_later_backup_counts_only_if_it_has_the_old_tokens_again(tmp_path):
     archives = snapshots([], [token("lock", Name=NAME), gone(token("root")), gone(token("ci"))], restore(0))
     before, locked, undone = map(snapkit.open, archives)
     with before, locked, undone:
-        live = list(locked.objects("acl_tokens"))
+        live = tokens_of(locked)
         assert [bool(later_lock_out(each, live, tmp_path)) for each in (before, locked, undone)] == [True, False, True]
         assert is_locked_out_again(before, live)
-        assert not is_locked_out_again(before, [*live, *before.objects("acl_tokens")])
+        assert not is_locked_out_again(before, [*live, *tokens_of(before)])
 
 
 @pytest.mark.slow

@@ -6,6 +6,7 @@ from unittest import mock
 import pytest
 
 import snapkit
+from snapkit._internal.model.allocations import Alloc
 from snapkit.restore.journal import read
 from snapkit.restore.planning import impact, preflight
 from snapkit.restore.planning.node_effects import DATA_LOST, job_effects, removed_disks
@@ -230,7 +231,7 @@ def test_an_allocation_on_a_disconnected_client_may_keep_running():
 @pytest.fixture
 def all_sticky(monkeypatch):
     """Friday has allocations of shop/web that Thursday lacks."""
-    monkeypatch.setattr("snapkit.restore.planning.node_effects._is_sticky", lambda alloc: alloc.JobID == "web")
+    monkeypatch.setattr(Alloc, "has_sticky_disk", property(lambda alloc: alloc.JobID == "web"))
 
 
 @pytest.mark.usefixtures("all_sticky")

@@ -7,8 +7,11 @@ from types import SimpleNamespace
 import pytest
 
 from snapkit._internal import progress
+from snapkit._internal.model.allocated_resources import AllocatedResources
+from snapkit._internal.model.json_values import from_api
 from snapkit.findings import Report
 from snapkit.restore.clients.client_probe import probe_clients
+from snapkit.restore.clients.held_resources import claimed
 from snapkit.restore.clients.job_findings import crowded_jobs, job_findings
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.operator_steps import operator_steps
@@ -16,7 +19,6 @@ from snapkit.restore.clients.repair import Repair, Repairer
 from snapkit.restore.clients.restarted_agents import wait_for_reports
 from snapkit.restore.clients.running_jobs import JobWatch
 from snapkit.restore.clients.singleton_wait import NewerTasks
-from snapkit.restore.clients.stubs import claimed
 from snapkit.restore.journal import Journal
 from snapkit.restore.procedure import check_goal
 from snapkit.restore.state.after_restore import CheckResult
@@ -108,8 +110,14 @@ def test_an_allocation_claims_the_resources_of_its_largest_phase():
 
     tasks = {"migrate": task(50, 900), "proxy": task(10, 20), "app": task(100, 200)}
     lifecycles = {"migrate": {"Hook": "prestart"}, "proxy": {"Hook": "prestart", "Sidecar": True}}
-    stub = {"AllocatedResources": {"Tasks": tasks, "TaskLifecycles": lifecycles}}
-    assert claimed(stub) == {"cpu": 110, "memory": 920}
+    allocated = from_api({"Tasks": tasks, "TaskLifecycles": lifecycles}, AllocatedResources)
+    assert claimed(allocated) == {"cpu": 110, "memory": 920}
+
+
+def test_reserved_cores_are_claimed_in_all_phases():
+    tasks = {"migrate": {"Cpu": {"CpuShares": 2000, "ReservedCores": [1]}}, "web": {"Cpu": {"CpuShares": 100}}}
+    allocated = from_api({"Tasks": tasks, "TaskLifecycles": {"migrate": {"Hook": "prestart"}}}, AllocatedResources)
+    assert claimed(allocated)["cpu"] == 2100
 
 
 def test_without_a_socket_other_evidence_decides_or_none():
@@ -267,7 +275,7 @@ def test_a_failed_version_replaces_no_allocation_that_its_client_has_forgotten(j
     cluster = MockCluster(1)
     (dead,) = cluster.add_job("web", ["n0"])
     cluster.ended.add(dead)
-    monkeypatch.setattr("snapkit.restore.clients.liveness._NomadClient._socket_sign", lambda *_: "forgotten")
+    monkeypatch.setattr("snapkit.restore.clients.liveness._NomadClient._from_sockets", lambda *_: "forgotten")
     goals = cluster.goals()
     goals.jobs["default", "web"] = replace(goals.jobs["default", "web"], failed_version=1)
     cluster.goals = lambda: goals
@@ -280,7 +288,7 @@ def test_a_failed_version_replaces_no_allocation_that_its_client_has_forgotten(j
 def test_a_client_that_ignores_the_scheduler_gets_no_shared_port_and_is_not_waited_for(journal, monkeypatch):
     cluster = MockCluster(1)
     cluster.ended.update(cluster.add_job("db", ["n0"], port=5432))
-    monkeypatch.setattr("snapkit.restore.clients.liveness._NomadClient._socket_sign", lambda *_: "forgotten")
+    monkeypatch.setattr("snapkit.restore.clients.liveness._NomadClient._from_sockets", lambda *_: "forgotten")
     watch = JobWatch(cluster, cluster.goals())
     _, workloads = repairer(cluster, journal, watch).run(["db"], 120, {"n0"})
     assert (len(cluster.allocs), len(workloads.leftovers)) == (1, 1)

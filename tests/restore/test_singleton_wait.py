@@ -6,6 +6,8 @@ from unittest import mock
 
 import pytest
 
+from snapkit._internal.model.jobs import Job
+from snapkit._internal.model.json_values import from_api
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.restore import procedure
 from snapkit.restore.clients import client_probe
@@ -36,7 +38,7 @@ def test_the_kinds_of_tasks_stop_in_turn():
         {"Lifecycle": {"Hook": "poststop"}},
     ]
     job = {"TaskGroups": [{"Name": "g", "ShutdownDelay": 4000 * SECOND, "Tasks": tasks}]}
-    assert stop_time(job, "g") == 4231 + POSTSTOP + CLEANUP
+    assert stop_time(from_api(job, Job), "g") == 4231 + POSTSTOP + CLEANUP
 
 
 @pytest.mark.parametrize(("others", "seconds"), [([], 0), ([600], 0), ([600, 5], 5), ([20, 20, 20, 20], 40)])

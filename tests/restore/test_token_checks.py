@@ -5,6 +5,8 @@ from datetime import timedelta
 import pytest
 
 import snapkit
+from snapkit._internal.model.acl import Token
+from snapkit._internal.model.json_values import from_api
 from snapkit.restore.planning.token_checks import token_findings
 from tests.restore.test_checks import NOW, inputs_of
 from tests.support import samples
@@ -22,7 +24,7 @@ def with_login(bind_type):
 
 def findings(tables, token=TOKEN):
     with snapkit.open(samples.archive(tables)) as backup:
-        return list(token_findings(inputs_of(token=token, backup=backup)))
+        return list(token_findings(inputs_of(token=from_api(token, Token), backup=backup)))
 
 
 @pytest.mark.parametrize(

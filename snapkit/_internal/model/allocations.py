@@ -108,6 +108,10 @@ class Alloc(msgspec.Struct, gc=False):
         return self.job.group(self.TaskGroup) or JobGroup()
 
     @property
+    def has_sticky_disk(self) -> bool:
+        return self.group.disk.is_sticky
+
+    @property
     def is_client_terminal(self) -> bool:
         """Whether its tasks have ended, so that it holds no resources (Allocation.ClientTerminalStatus)."""
         return self.ClientStatus in CLIENT_TERMINAL

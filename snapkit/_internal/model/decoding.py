@@ -28,12 +28,19 @@ class Records(Protocol):
 
 
 def read(snapshot: Records, table: str, kind: type[T]) -> list[T]:
-    """Return the records of a table."""
+    """Return the records of a table. A corrupt one is a `RecordError`."""
     records = with_masked_events(table, (value for _, value in snapshot.raw(table)), snapshot.mask)
     try:
         return list(map(prepare(kind).decode, records))
     except MSGSPEC_ERRORS as error:
         raise RecordError(f"A record can't be decoded ({error}).", f"{table} records") from error
+
+
+def read_intact(snapshot: Records, table: str, kind: type[T]) -> list[T]:
+    """Return the records of a table that can be decoded. A corrupt one may be the reason for a restore."""
+    records = with_masked_events(table, (value for _, value in snapshot.raw(table)), snapshot.mask)
+    structs = (decoded(record, kind) for record in records)
+    return [struct for struct in structs if struct is not None]
 
 
 def decoded(value: Buffer, kind: type[T]) -> T | None:

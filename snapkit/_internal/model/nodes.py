@@ -201,6 +201,15 @@ class Node(msgspec.Struct, gc=False):
         return times[-1] if times else self.StatusUpdatedAt * SECOND
 
 
+class NodeWithSecret(Node, gc=False):
+    """A node with the secret by which its agent authenticates. Only a snapshot has it."""
+
+    SecretID: str = ""
+
+    def __repr__(self) -> str:
+        return f"<Node {self.ID}>"
+
+
 class NodeStub(Node, gc=False):
     """A node in a list of the API."""
 

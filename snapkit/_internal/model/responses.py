@@ -31,6 +31,16 @@ class NamespaceServices(msgspec.Struct, gc=False):
     Services: list[Registration] | None = None
 
 
+class ReplicatedStub(msgspec.Struct, frozen=True, gc=False):
+    """What identifies the version of an ACL object, a namespace or a node pool in all regions."""
+
+    ID: str = ""
+    AccessorID: str = ""
+    Name: str = ""
+    Hash: str = ""
+    Global: bool = True  # Only a token can be local.
+
+
 class Statistics(msgspec.Struct, gc=False):
     """A client's last measurement of its host, or of an allocation."""
 

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import msgspec
 
-from snapkit._internal.model.decoding import NIL, decoded
+from snapkit._internal.model.decoding import NIL, decoded, nanoseconds
 from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.model.statuses import (
     ACTIVE_DEPLOYMENT,
@@ -38,6 +38,11 @@ class Eval(msgspec.Struct, gc=False):
     @property
     def job_key(self) -> JobKey:
         return self.Namespace, self.JobID
+
+    @property
+    def wait_until(self) -> int:
+        """The time until which it is deliberately delayed, in Unix nanoseconds; 0 if it is not."""
+        return nanoseconds(self.WaitUntil)
 
     @property
     def failed(self) -> dict[str, Metric]:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Iterable
+from typing import NamedTuple
 
+from snapkit._internal.model.acl import Token
+from snapkit._internal.model.decoding import decoded
 from snapkit.snapshot import Snapshot
 
 _NAME = re.compile(r"lock-out ([0-9a-f]{8}) \((?:running|done)\)")
@@ -30,19 +32,14 @@ class LockOutToken(NamedTuple):
     created_at: int  # a Raft index. All that is older may have been copied
 
 
-def tokens_of(snapshot: Snapshot) -> list[Mapping[str, Any]]:
-    """Return the accessor ID, the name and the CreateIndex of each token, as Nomad's API lists them."""
-    return list(snapshot.objects("acl_tokens", dict.fromkeys(("AccessorID", "Name", "CreateIndex"))))
+def tokens_of(snapshot: Snapshot) -> list[Token]:
+    """Return the tokens of a snapshot. Of a damaged one, only the accessor ID is known."""
+    records = snapshot.records("acl_tokens")
+    return [decoded(record, Token) or Token(AccessorID=str(key[0])) for key, record in records.items()]
 
 
-def newest_lock_out(tokens: Iterable[Mapping[str, Any]]) -> LockOutToken | None:
+def newest_lock_out(tokens: Iterable[Token]) -> LockOutToken | None:
     """Return the newest of these tokens that is named after a lock-out."""
-    named = [token for token in tokens if run_of(str(token.get("Name")))]
-    newest = max(named, key=create_index, default=None)
-    return None if newest is None else LockOutToken(newest["Name"], create_index(newest))
-
-
-def create_index(token: Mapping[str, Any]) -> int:
-    """Return the Raft index at which a token was created. 0 if its record is damaged."""
-    index = token.get("CreateIndex")
-    return index if isinstance(index, int) else 0
+    named = [token for token in tokens if run_of(token.Name)]
+    newest = max(named, key=lambda token: token.CreateIndex, default=None)
+    return None if newest is None else LockOutToken(newest.Name, newest.CreateIndex)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from snapkit._internal.display.html import plain_line
-from snapkit.analysis.access.lock_out_tokens import create_index, newest_lock_out, run_of, token_name, tokens_of
+from snapkit.analysis.access.lock_out_tokens import newest_lock_out, run_of, token_name, tokens_of
 from snapkit.errors import SnapshotError
 from snapkit.investigate.report.facts import Incident
 
@@ -19,7 +19,7 @@ def later_lock_out(incident: Incident) -> str:
     lock_out = newest_lock_out(tokens)
     if lock_out is None or lock_out.name != token_name(run_of(lock_out.name), done=True):
         return ""
-    if any(create_index(token) < lock_out.created_at for token in tokens):
+    if any(token.CreateIndex < lock_out.created_at for token in tokens):
         return ""
     for finding in incident.errors:
         # The deletion or the revert that ended a change may be the lock-out's own.

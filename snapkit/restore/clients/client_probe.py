@@ -19,12 +19,17 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Literal, NamedTuple
 
+from snapkit._internal.model.allocations import AllocStub
+from snapkit._internal.model.jobs import Job
+from snapkit._internal.model.nodes import Node
+from snapkit._internal.model.responses import JobPlan
+from snapkit._internal.model.scheduling import Eval
 from snapkit._internal.progress import phase
 from snapkit.client.allocation_files import list_files
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError
 from snapkit.client.polling import poll
-from snapkit.restore.clients.stubs import Stub
+from snapkit.client.typed_reads import get_as, list_nodes, parse_response
 from snapkit.restore.journal import Journal
 from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.node_requests import for_each_node, with_short_timeout
@@ -54,11 +59,11 @@ def wait_for_connections(client: Client, nodes: Collection[str], deadline: float
     Their status does not show this, because it is `ready` before they connect.
     """
     missing = set(nodes)
-    hasty = with_short_timeout(client)
+    quick_client = with_short_timeout(client)
 
     def responds(node: str) -> bool:
         with suppress(ClusterError):
-            hasty.get("/v1/client/stats", node_id=node)
+            quick_client.get("/v1/client/stats", node_id=node)
             return True
         return False
 
@@ -66,7 +71,7 @@ def wait_for_connections(client: Client, nodes: Collection[str], deadline: float
         responses = for_each_node("Waiting for clients to connect", responds, missing)
         missing.difference_update(node for node, has_responded in responses.items() if has_responded)
         with suppress(ClusterError):
-            return missing & {node["ID"] for node in client.nodes() if node["Status"] in ("ready", "initializing")}
+            return missing & {node.ID for node in list_nodes(client) if node.is_connected}
         return missing
 
     if missing:
@@ -85,21 +90,21 @@ def probe_clients(client: Client, journal: Journal, timeout: float, connect_time
         timeout: Seconds to wait for the scheduler and for the reports. They are kept within `WAIT`.
         connect_timeout: Seconds to wait for clients that do not respond.
     """
-    ready = [node["ID"] for node in client.nodes() if node["Status"] in ("ready", "initializing")]
+    ready = [node.ID for node in list_nodes(client) if node.is_connected]
     silent = wait_for_connections(client, ready, time.monotonic() + connect_timeout)
-    nodes = client.nodes()
-    obstacles = {node["ID"]: _obstacle(node, silent) for node in nodes}
-    targets = [node for node in nodes if not obstacles[node["ID"]]]
+    nodes = list_nodes(client)
+    obstacles = {node.ID: _obstacle(node, silent) for node in nodes}
+    targets = [node for node in nodes if not obstacles[node.ID]]
 
     def results(reported: Mapping[str, bool], unplaced: str) -> list[Probed]:
         found = []
         for node in nodes:
-            if node["ID"] in reported:
-                found.append(Probed(node["Name"], node["ID"], "accepts" if reported[node["ID"]] else "ignores"))
+            if node.ID in reported:
+                found.append(Probed(node.Name, node.ID, "accepts" if reported[node.ID] else "ignores"))
             else:
-                reason = obstacles[node["ID"]] or unplaced
-                responds = node["Status"] == "ready" and node["ID"] not in silent
-                found.append(Probed(node["Name"], node["ID"], "not probed", reason, responds, node["Status"]))
+                reason = obstacles[node.ID] or unplaced
+                responds = node.Status == "ready" and node.ID not in silent
+                found.append(Probed(node.Name, node.ID, "not probed", reason, responds, node.Status))
         return sorted(found)
 
     if len(silent) == len(ready):  # such as the clients of a served snapshot
@@ -123,19 +128,15 @@ def nodes_that_keep_directories(client: Client, journal: Journal, nodes: Collect
     keeping = set()
 
     def inspect(job: str) -> None:
-        def with_status(*statuses: str) -> list[Stub]:
-            stubs = client.get(f"/v1/job/{job}/allocations", namespace=NAMESPACE).value or ()
-            return [stub for stub in stubs if stub["ClientStatus"] in statuses]
-
-        poll(lambda: with_status("pending", "running"), WAIT[1])
-        finished = with_status("failed")
+        poll(lambda: any(stub.is_running_or_pending for stub in _allocations_of(client, job)), WAIT[1])
+        finished = [stub for stub in _allocations_of(client, job) if stub.ClientStatus == "failed"]
         time.sleep(COLLECTION_TIME)
         for stub in finished:
             with suppress(ClusterError):
-                list_files(with_short_timeout(client), stub["ID"], "alloc")
-                keeping.add(stub["NodeID"])
+                list_files(with_short_timeout(client), stub.ID, "alloc")
+                keeping.add(stub.NodeID)
 
-    if targets := [node for node in client.nodes() if node["ID"] in nodes and not _obstacle(node, ())]:
+    if targets := [node for node in list_nodes(client) if node.ID in nodes and not _obstacle(node, ())]:
         with journal.step(JournalStep.PROBE_COLLECTORS) as details:
             _run_probe(client, targets, WAIT[1], before_purge=inspect)
             details["keeping"] = sorted(keeping)
@@ -144,53 +145,67 @@ def nodes_that_keep_directories(client: Client, journal: Journal, nodes: Collect
 
 def accepts_allocations(client: Client, node_id: str) -> bool:
     """Whether the scheduler would place a tiny allocation on a node. This is a dry run, which writes nothing."""
-    nodes = [node for node in client.nodes() if node["ID"] == node_id and not _obstacle(node, ())]
+    nodes = [node for node in list_nodes(client) if node_id == node.ID and not _obstacle(node, ())]
     if not nodes:
         return False
-    job = _job(f"{PREFIX}plan", nodes) | {"Type": "batch"}
+    name = f"{PREFIX}plan"
+    job = _job(name, nodes) | {"Type": "batch"}
+    path = f"/v1/job/{name}/plan"
     try:
-        planned = client.put(f"/v1/job/{job['ID']}/plan", {"Job": job}, namespace=NAMESPACE).value
+        response = client.put(path, {"Job": job}, namespace=NAMESPACE)
     except ServerError:
         return False
-    return not planned.get("FailedTGAllocs")
+    if response.value is None:
+        return False
+    return not parse_response(client, path, response.value, JobPlan).FailedTGAllocs
 
 
-def _obstacle(node: Stub, silent: Collection[str]) -> str:
+def _allocations_of(client: Client, probe: str) -> list[AllocStub]:
+    """Return the allocations of a probe. One without a status proves nothing about its client."""
+    stubs = get_as(client, f"/v1/job/{probe}/allocations", list[AllocStub], namespace=NAMESPACE)
+    return [stub for stub in stubs if stub.ClientStatus]
+
+
+def _obstacle(node: Node, silent: Collection[str]) -> str:
     """Return why a node can't get a probe, or ""."""
-    if node["Status"] != "ready":
-        return f"it is {node['Status']}"
-    if node["ID"] in silent:
+    if not node.Status:
+        return "its status is unknown"
+    if node.Status != "ready":
+        return f"it is {node.Status}"
+    if node.ID in silent:
         return "it does not respond"
-    if node.get("Drain"):
+    if node.is_draining:
         return "it is draining"
-    if node["SchedulingEligibility"] != "eligible":
+    if node.is_cordoned:
         return "it is ineligible"
+    if not node.is_ready:
+        return "its eligibility is unknown"
     if not _driver(node):
         return "it has no healthy task driver that snapkit knows"
     return ""
 
 
-def _driver(node: Stub) -> str:
-    drivers = node.get("Drivers") or {}
-    return next((name for name in DRIVERS if (drivers.get(name) or {}).get("Healthy")), "")
+def _driver(node: Node) -> str:
+    healthy = {name for name, driver in node.drivers.items() if driver is not None and driver.Healthy}
+    return next((name for name in DRIVERS if name in healthy), "")
 
 
 def _run_probe(
-    client: Client, nodes: Sequence[Stub], seconds: float, before_purge: Callable[[str], object] = lambda _: None
+    client: Client, nodes: Sequence[Node], seconds: float, before_purge: Callable[[str], object] = lambda _: None
 ) -> tuple[dict[str, bool], str]:
     """Return whether each node with an allocation has reported it, and the reason why the others have none."""
     name = PREFIX + secrets.token_hex(4)
     reported: dict[str, bool] = {}
 
     def is_pending() -> bool:
-        evaluations = client.get(f"/v1/job/{name}/evaluations", namespace=NAMESPACE).value or ()
-        pending = [evaluation for evaluation in evaluations if evaluation["Status"] == "pending"]
-        return any(evaluation["TriggeredBy"] == "job-register" for evaluation in pending)
+        evaluations = get_as(client, f"/v1/job/{name}/evaluations", list[Eval], namespace=NAMESPACE)
+        pending = [evaluation for evaluation in evaluations if evaluation.Status == "pending"]
+        return any(evaluation.TriggeredBy == "job-register" for evaluation in pending)
 
     def unreported() -> bool:
-        for stub in client.get(f"/v1/job/{name}/allocations", namespace=NAMESPACE).value or ():
-            is_reported = bool(stub.get("TaskStates")) or stub["ClientStatus"] == "failed"
-            reported[stub["NodeID"]] = reported.get(stub["NodeID"], False) or is_reported
+        for stub in _allocations_of(client, name):
+            is_reported = bool(stub.tasks) or stub.ClientStatus == "failed"
+            reported[stub.NodeID] = reported.get(stub.NodeID, False) or is_reported
         return not all(reported.values())
 
     try:
@@ -210,17 +225,17 @@ def _run_probe(
     return reported, "the scheduler placed nothing there, as on a full node"
 
 
-def _job(name: str, nodes: Iterable[Stub]) -> dict[str, Any]:
+def _job(name: str, nodes: Iterable[Node]) -> dict[str, Any]:
     by_driver = defaultdict(list)
     for node in nodes:
-        by_driver[_driver(node)].append(node["ID"])
+        by_driver[_driver(node)].append(node.ID)
     return {
         "ID": name,
         "Name": name,
         "Namespace": NAMESPACE,
         "Type": "sysbatch",
         "Priority": 1,
-        "Datacenters": sorted({node["Datacenter"] for node in nodes}),
+        "Datacenters": sorted({node.Datacenter for node in nodes}),
         "NodePool": "all",  # releases before 1.6 ignore it
         "TaskGroups": [_group(driver, ids) for driver, ids in by_driver.items()],
     }
@@ -254,6 +269,6 @@ def settle_probe(client: Client, journal: Journal) -> None:
 
 def _purge_probes(client: Client) -> None:
     """Purge the probe, and any that a killed process has left."""
-    for job in client.get("/v1/jobs", namespace=NAMESPACE, prefix=PREFIX).value or ():
-        if job["Type"] == "sysbatch" and re.fullmatch(f"{PREFIX}[0-9a-f]{{8}}", job["ID"]):
-            client.delete(f"/v1/job/{job['ID']}", namespace=NAMESPACE, purge="true")
+    for job in get_as(client, "/v1/jobs", list[Job], namespace=NAMESPACE, prefix=PREFIX):
+        if job.Type == "sysbatch" and re.fullmatch(f"{PREFIX}[0-9a-f]{{8}}", job.ID):
+            client.delete(f"/v1/job/{job.ID}", namespace=NAMESPACE, purge="true")

@@ -24,24 +24,28 @@ Source: destroyImpl in Nomad's client/allocrunner/alloc_runner.go, and client/al
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import cache
 from urllib.parse import quote
 
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.jobs import Job
+from snapkit._internal.model.nodes import Node
+from snapkit._internal.model.responses import WriteResponse
+from snapkit._internal.model.statuses import SYSTEM_TYPES
 from snapkit._internal.progress import phase
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.polling import poll
+from snapkit.client.typed_reads import find_as, list_allocations, list_evaluations, list_nodes, parse_response
 from snapkit.restore.clients.client_probe import accepts_allocations
 from snapkit.restore.clients.eligibility import excluding_nodes
 from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES
-from snapkit.restore.clients.job_traits import has_sticky_disk
 from snapkit.restore.clients.liveness import has_data_directory
 from snapkit.restore.clients.running_jobs import Allocation
-from snapkit.restore.clients.stubs import Stub, job_of, list_allocations
 from snapkit.restore.journal import Journal
 from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.node_requests import with_short_timeout
@@ -88,29 +92,25 @@ def read_dead_allocations(client: Client, allocations: Sequence[Allocation]) -> 
     dead_allocs = []
     with phase("Reading the allocations without a process") as progress:
         for allocation in allocations:
-            record = client.find(f"/v1/{_path(allocation)}", namespace=allocation.job[0])
+            record = find_as(client, f"/v1/{_path(allocation)}", Alloc, namespace=allocation.job[0])
             if record is None:  # The servers have collected it since.
                 continue
-            job = record.value.get("Job") or {}
-            pool = job.get("NodePool") or "all"  # Nomad has node pools since 1.6
-            datacenters = tuple(job.get("Datacenters") or "*")
-            is_sticky = _is_sticky(job, allocation.group)
+            job = record.job
+            pool = job.NodePool or "all"  # Nomad has node pools since 1.6
+            datacenters = tuple(job.Datacenters or "*")
+            group = job.group(allocation.group)
+            is_sticky = group is None or group.disk.is_sticky  # If that is unknown, its data must not be deleted.
             has_data = is_sticky and (allocation.sign == "silent" or has_data_directory(client, allocation.id))
             dead_allocs.append(DeadAllocation(allocation, pool, datacenters, _is_distinct(job), is_sticky, has_data))
             progress(len(dead_allocs), len(allocations))
     return dead_allocs
 
 
-def _is_distinct(job: Stub) -> bool:
-    for block in (job, *(job.get("TaskGroups") or ())):
-        for constraint in block.get("Constraints") or ():
-            if constraint["Operand"] in ("distinct_hosts", "distinct_property"):
-                return True
-    return False
-
-
-def _is_sticky(job: Stub, group_name: str) -> bool:
-    return any(has_sticky_disk(group) for group in job.get("TaskGroups") or () if group["Name"] == group_name)
+def _is_distinct(job: Job) -> bool:
+    constraints = job.constraints
+    for group in job.TaskGroups or ():
+        constraints += group.constraints
+    return any(constraint.operand in ("distinct_hosts", "distinct_property") for constraint in constraints)
 
 
 @phase("Restarting jobs")
@@ -169,7 +169,7 @@ def _stop_unreported(client: Client, journal: Journal, dead_allocs: Sequence[Dea
     if not in_rounds:
         return []
     _stop_in_rounds(client, journal, in_rounds)
-    blocked_jobs = {job_of(evaluation) for evaluation in _evaluations(client, "blocked")}
+    blocked_jobs = {evaluation.job_key for evaluation in list_evaluations(client, "blocked")}
     return [dead.allocation for dead in in_rounds if dead.allocation.job in blocked_jobs]
 
 
@@ -188,11 +188,11 @@ def _stop_sticky(client: Client, dead: DeadAllocation) -> bool:
 
 def _stop_in_rounds(client: Client, journal: Journal, dead_allocs: Sequence[DeadAllocation]) -> None:
     """Stop the allocations of one node at a time, while the other nodes that their jobs may use are ineligible."""
-    eligible = [node for node in client.nodes() if _is_eligible(node)]
+    eligible = [node for node in list_nodes(client) if node.is_ready]
 
     @cache
     def usable(pool: str, datacenters: tuple[str, ...]) -> frozenset[str]:
-        return frozenset(node["ID"] for node in eligible if _may_use(node, pool, datacenters))
+        return frozenset(node.ID for node in eligible if _may_use(node, pool, datacenters))
 
     groups = defaultdict(list)  # by the node that stays eligible, or else by the nodes that the job may use
     is_large = len({dead.allocation.node for dead in dead_allocs}) > MAX_ROUNDS
@@ -218,17 +218,13 @@ def _stop_in_rounds(client: Client, journal: Journal, dead_allocs: Sequence[Dead
                 progress(done, len(dead_allocs))
 
 
-def _is_eligible(node: Stub) -> bool:
-    return bool(node["Status"] == "ready" and node["SchedulingEligibility"] == "eligible")
-
-
-def _may_use(node: Stub, pool: str, datacenters: Iterable[str]) -> bool:
-    is_in_datacenter = any(fnmatchcase(node["Datacenter"], pattern) for pattern in datacenters)
-    return is_in_datacenter and pool in ("all", node.get("NodePool"))
+def _may_use(node: Node, pool: str, datacenters: Iterable[str]) -> bool:
+    is_in_datacenter = any(fnmatchcase(node.Datacenter, pattern) for pattern in datacenters)
+    return is_in_datacenter and pool in ("all", node.NodePool)
 
 
 def is_system(allocation: Allocation) -> bool:
-    return allocation.job_type in ("system", "sysbatch")
+    return allocation.job_type in SYSTEM_TYPES
 
 
 def _path(allocation: Allocation) -> str:
@@ -255,7 +251,7 @@ def _wait_for_reports(client: Client, allocations: set[str]) -> set[str]:
     """Return those of these IDs that Nomad lists as ended after a short wait."""
 
     def unreported() -> set[str]:
-        listed = {stub["ID"] for stub in list_allocations(client) if stub["ClientStatus"] in ("running", "pending")}
+        listed = {stub.ID for stub in list_allocations(client) if stub.is_running_or_pending}
         return allocations & listed
 
     return allocations - poll(unreported, REPORT_TIMEOUT) if allocations else set()
@@ -265,8 +261,7 @@ def stop(client: Client, allocations: Iterable[Allocation]) -> None:
     """Stop allocations, and wait until the scheduler has placed their replacements, or has given up."""
     evaluations = []
     for allocation in allocations:
-        response = client.put(f"/v1/{_path(allocation)}/stop", {}, namespace=allocation.job[0])
-        evaluations.append(response.value["EvalID"])
+        evaluations.append(_write(client, f"/v1/{_path(allocation)}/stop", {}, allocation.job[0]))
     _wait_for_scheduler(client, evaluations)
 
 
@@ -279,16 +274,18 @@ def _evaluate(client: Client, allocation: Allocation) -> str:
     """Evaluate the job of an allocation, and return the ID of the evaluation."""
     namespace, name = allocation.job
     body = {"JobID": name, "Namespace": namespace, "EvalOptions": {"ForceReschedule": not is_system(allocation)}}
-    return str(client.put(f"/v1/job/{quote(name, safe='')}/evaluate", body, namespace=namespace).value["EvalID"])
+    return _write(client, f"/v1/job/{quote(name, safe='')}/evaluate", body, namespace)
 
 
-def _evaluations(client: Client, status: str) -> list[Stub]:
-    return list(client.get("/v1/evaluations", namespace="*", status=status).value or ())
+def _write(client: Client, path: str, body: Mapping[str, object], namespace: str) -> str:
+    """Send a write, and return the ID of its evaluation, or "" if the response lacks it."""
+    response = client.put(path, body, namespace=namespace)
+    return parse_response(client, path, response.value, WriteResponse).EvalID
 
 
 def _wait_for_scheduler(client: Client, evaluations: Collection[str]) -> None:
     def pending() -> set[str]:
-        return {evaluation["ID"] for evaluation in _evaluations(client, "pending")}.intersection(evaluations)
+        return {evaluation.ID for evaluation in list_evaluations(client, "pending")}.intersection(evaluations)
 
     if evaluations:
         poll(pending, SCHEDULER_TIMEOUT, pause=0.1)

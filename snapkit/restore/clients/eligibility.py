@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from urllib.parse import quote
 
 from snapkit.client.client import Client
+from snapkit.client.typed_reads import list_nodes
 from snapkit.restore.journal import Journal
 from snapkit.restore.journal_steps import JournalStep
 
@@ -41,11 +42,11 @@ def restore_eligibility(client: Client, journal: Journal) -> list[str]:
     if rollback is not None and rollback.number > entry.number:  # that state has its own eligibility
         return []
     names = []
-    for node in client.nodes():
-        is_excluded = node["ID"] in entry.details.get("nodes", ()) and node["SchedulingEligibility"] == "ineligible"
-        if is_excluded and not node.get("Drain"):  # someone may have started a drain since
-            _set_eligibility(client, node["ID"], "eligible")
-            names.append(node["Name"])
+    for node in list_nodes(client):
+        is_excluded = node.ID in entry.details.get("nodes", ()) and node.SchedulingEligibility == "ineligible"
+        if is_excluded and not node.is_draining:  # someone may have started a drain since
+            _set_eligibility(client, node.ID, "eligible")
+            names.append(node.Name)
     journal.write(JournalStep.INELIGIBLE, "done", eligible_again=names)
     return names
 

@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
 
-from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import Job, JobKey
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.desired_allocations import slots
-from snapkit.analysis.health.periodic_jobs import is_parent
-from snapkit.client.upload_result import last_writes
 from snapkit.restore.planning.deployments import unfinished_deployments
 from snapkit.snapshot import Snapshot
 
@@ -75,37 +72,40 @@ class Goals:
 
     def __init__(self, snapshot: Snapshot) -> None:
         evidence = ClusterState(snapshot)
-        indexes = last_writes(snapshot, "jobs", "JobModifyIndex")
         self.jobs: dict[JobKey, JobGoal] = {}
         for job in read(snapshot, "jobs", Job):
-            if job.Type in LONG_RUNNING_TYPES and not job.Stop and not is_parent(job):
-                self.jobs[job.key] = _goal(evidence, job, indexes.get(job.key, 0))
+            if should_always_run(job):
+                self.jobs[job.key] = _goal(evidence, job)
         for deployment in unfinished_deployments(snapshot):
             # Until canaries are promoted, Nomad replaces the other allocations with their own version.
             is_halted = deployment.status == "failed" and not deployment.has_canaries
             if is_halted and deployment.stable_version is not None and deployment.job in self.jobs:
                 self.jobs[deployment.job] = replace(self.jobs[deployment.job], failed_version=deployment.version)
-        self.started = {alloc.ID: last_event_time(alloc, "Started") for alloc in evidence.allocs if alloc.is_live}
+        self.started = {alloc.ID: alloc.last_event_time("Started") for alloc in evidence.allocs if alloc.is_live}
         self.ended = {alloc.ID for alloc in evidence.allocs if not alloc.is_live}
 
-    def of_newer_version(self, job: Mapping[str, Any]) -> JobGoal:
+    def of_newer_version(self, job: Job) -> JobGoal:
         """Return the goal of a job from the API that was written since the snapshot."""
-        earlier = self.jobs.get((job["Namespace"], job["ID"]))
-        groups = [group for group in job["TaskGroups"] or () if group["Count"] > 0]
-        is_system = job["Type"] == "system"
-        places = [(group["Name"], "") for group in groups for _ in range(1 if is_system else group["Count"])]
+        earlier = self.jobs.get(job.key)
+        groups = [group for group in job.TaskGroups or () if group.Count > 0]
+        places = [(group.Name, "") for group in groups for _ in range(1 if job.is_system else group.Count)]
         ran, unproven = (earlier.ran, earlier.unproven) if earlier else (0, 0)
-        return JobGoal(job["JobModifyIndex"], is_system, tuple(places), ran, unproven)
+        return JobGoal(job.JobModifyIndex, job.is_system, tuple(places), ran, unproven)
 
 
-def _goal(evidence: ClusterState, job: Job, index: int) -> JobGoal:
+def should_always_run(job: Job) -> bool:
+    """Whether a job should have allocations all the time. A periodic or parameterized job only starts others."""
+    return job.Type in LONG_RUNNING_TYPES and not job.Stop and not job.is_parent
+
+
+def _goal(evidence: ClusterState, job: Job) -> JobGoal:
     allocs = evidence.allocs_of.get(job.key, [])
     groups = [group for group in job.TaskGroups or () if group.Count > 0]
     job_slots = [slot for group in groups for slot in slots(evidence, job, group, allocs)]
     places = tuple((slot.group, slot.alloc.NodeID if slot.alloc and job.is_system else "") for slot in job_slots)
     working = [slot.alloc for slot in job_slots if slot.works and slot.alloc is not None]
     unproven = [alloc for alloc in working if alloc.DeploymentID and not alloc.was_healthy]
-    goal = JobGoal(index, job.is_system, places, len(working), len(unproven))
+    goal = JobGoal(job.JobModifyIndex, job.is_system, places, len(working), len(unproven))
     return goal if _has_nomad_checks(job) else replace(goal, version_without_checks=job.Version)
 
 
@@ -114,9 +114,3 @@ def _has_nomad_checks(job: Job) -> bool:
         if any(service.Provider == "nomad" and service.Checks for service in group.all_services):
             return True
     return False
-
-
-def last_event_time(alloc: Alloc, event_type: str) -> int:
-    """Return when an event last happened to a task of the allocation, in Unix nanoseconds; 0 for never."""
-    events = (event for task in alloc.tasks.values() for event in task.Events or ())
-    return max((event.Time for event in events if event.Type == event_type), default=0)

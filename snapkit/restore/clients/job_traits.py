@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any
-from urllib.parse import quote
 
-from snapkit._internal.model.jobs import JobKey
-from snapkit.analysis.records.packed import json_of
+from snapkit._internal.model.decoding import NIL, decoded
+from snapkit._internal.model.jobs import Job, JobKey
 from snapkit.client.client import Client
+from snapkit.client.typed_reads import find_job
 from snapkit.snapshot import Snapshot
-
-Record = Mapping[str, Any]  # with Nomad's field names, from a snapshot or from the API
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,40 +32,24 @@ class JobTraits:
 
 
 def live_traits(client: Client, job: JobKey) -> JobTraits:
-    namespace, name = job
-    response = client.find(f"/v1/job/{quote(name, safe='')}", namespace=namespace)
-    return JobTraits() if response is None else traits_of(response.value)
+    return traits_of(find_job(client, job) or Job())
 
 
 def saved_traits(snapshot: Snapshot, job: JobKey) -> JobTraits:
-    record = snapshot.records("jobs").get(job)
-    return JobTraits() if record is None else traits_of(json_of("jobs", bytes(record)))
+    record = snapshot.records("jobs").get(job, NIL)
+    return traits_of(decoded(record, Job) or Job())
 
 
-def traits_of(job: Record) -> JobTraits:
-    groups = [group for group in job.get("TaskGroups") or () if group.get("Count")]
-    volumes: list[Record] = []
-    checked: set[str] = set()
-    for group in groups:
-        volumes += (group.get("Volumes") or {}).values()
-        checked.update(_checked_by_consul(group))
+def traits_of(job: Job) -> JobTraits:
+    groups = [group for group in job.TaskGroups or () if group.Count]
+    volumes = [volume for group in groups for volume in group.volumes]
+    services = [service for group in groups for service in group.all_services]
+    # The default provider is Consul.
+    checked_by_consul = {service.Name for service in services if service.Checks and service.Provider != "nomad"}
     return JobTraits(
-        is_single=any(group["Count"] == 1 for group in groups),
-        sticky_groups=tuple(group["Name"] for group in groups if has_sticky_disk(group)),
+        is_single=any(group.Count == 1 for group in groups),
+        sticky_groups=tuple(group.Name for group in groups if group.disk.is_sticky),
         has_volume=bool(volumes),
-        has_csi_volume=any(volume.get("Type") == "csi" for volume in volumes),
-        consul_checks=tuple(sorted(checked)),
+        has_csi_volume=any(volume.Type == "csi" for volume in volumes),
+        consul_checks=tuple(sorted(checked_by_consul)),
     )
-
-
-def has_sticky_disk(group: Record) -> bool:
-    """Whether Nomad hands the data of an allocation to its replacement. `migrate` implies `sticky`."""
-    disk = group.get("EphemeralDisk") or {}
-    return bool(disk.get("Sticky") or disk.get("Migrate"))
-
-
-def _checked_by_consul(group: Record) -> Iterator[str]:
-    for block in (group, *(group.get("Tasks") or ())):
-        for service in block.get("Services") or ():
-            if service.get("Checks") and service.get("Provider") != "nomad":  # The default is Consul.
-                yield service["Name"]

@@ -9,7 +9,6 @@ from typing import TypeAlias
 from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import read
 from snapkit._internal.model.nodes import Node
-from snapkit.restore.clients.job_goals import last_event_time
 from snapkit.snapshot import Snapshot
 
 #: The clients that were connected right before a restore, with the IDs of the allocations that each of them ran.
@@ -30,11 +29,11 @@ def last_reports(work: ClientWork | None, replaced: Snapshot | None, restored: S
         running.update(allocations)
     ended = {}
     for alloc in read(replaced, "allocs", Alloc) if replaced is not None else ():
-        if alloc.ClientStatus in ("complete", "failed"):
+        if alloc.has_exited:
             ended[alloc.ID] = alloc.ModifyTime
     gone: set[str] = set()
     if replaced is not None and replaced.meta.cluster_id == restored.meta.cluster_id:  # New servers know no node.
-        present = {node.ID for node in read(replaced, "nodes", Node) if node.Status != "down"}
+        present = {node.ID for node in read(replaced, "nodes", Node) if not node.is_terminal}
         if present:  # Otherwise the servers were cut off.
             gone = {node.ID for node in read(restored, "nodes", Node)} - present
     return LastReports(running, ended, gone)
@@ -48,7 +47,7 @@ def client_work(snapshot: Snapshot, seen_idle: Mapping[str, int]) -> ClientWork:
     times of these checks.
     """
     nodes = read(snapshot, "nodes", Node)
-    work: dict[str, list[str]] = {node.ID: [] for node in nodes if node.Status in ("ready", "initializing")}
+    work: dict[str, list[str]] = {node.ID: [] for node in nodes if node.is_connected}
     for alloc in read(snapshot, "allocs", Alloc):
         if not alloc.is_live or alloc.ClientStatus != "running" or alloc.NodeID not in work:
             continue
@@ -59,9 +58,7 @@ def client_work(snapshot: Snapshot, seen_idle: Mapping[str, int]) -> ClientWork:
 
 def _has_started(alloc: Alloc, seen_idle: int) -> bool:
     """Whether an allocation started after its client received it, and after it was last seen without a process."""
-    started = last_event_time(alloc, "Started")
-    for task in alloc.tasks.values():
-        received = [event.Time for event in task.Events or () if event.Type == "Received"]
-        if task.State == "running" and max(received, default=0) > started:  # as in `stubs.was_received_again()`
-            return False
+    if alloc.was_received_again:
+        return False
+    started = alloc.last_event_time("Started")
     return started >= seen_idle or started == 0  # 0: clients keep only the last 10 events, so it started long ago

@@ -18,15 +18,19 @@ import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias, TypeVar
 from urllib.parse import quote
 
 from snapkit._compat.modules import with_moved_names
+from snapkit._internal.model.allocations import AllocStub
+from snapkit._internal.model.nodes import NodeStub
+from snapkit._internal.model.responses import CheckStatus, Statistics
+from snapkit._internal.model.statuses import BATCH_TYPES
 from snapkit._internal.time_units import SECOND
 from snapkit.client.allocation_files import list_files
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
-from snapkit.restore.clients.stubs import Stub, main_tasks, task_states, was_received_again
+from snapkit.client.typed_reads import get_as
 from snapkit.restore.node_requests import for_each_node, is_forgotten, is_missing, with_short_timeout
 from snapkit.restore.planning.preflight_inputs import release
 
@@ -38,12 +42,13 @@ STATS_DELAY = 3 * SECOND  # the time by which the statistics of a running task c
 
 #: `forgotten`: it has ended, and the client has no record of that. `silent`: the client does not respond.
 Liveness: TypeAlias = Literal["alive", "ended", "forgotten", "unknown", "silent"]
+T = TypeVar("T")
 
 
 class Observation(NamedTuple):
     """What a client shows of an allocation."""
 
-    sign: Liveness
+    liveness: Liveness
     checks: Mapping[str, str] | None = None  # the status of each check that does not pass. None: unreadable
     has_checks: bool = False  # whether the client has results of Nomad's checks
 
@@ -53,7 +58,10 @@ class _SilentError(Exception):
 
 
 def observe(
-    client: Client, allocations: Iterable[Stub], ready_nodes: Mapping[str, Stub], without_checks: Collection[str] = ()
+    client: Client,
+    allocations: Iterable[AllocStub],
+    ready_nodes: Mapping[str, NodeStub],
+    without_checks: Collection[str] = (),
 ) -> dict[str, Observation]:
     """Return an observation for the ID of each allocation. A client that does not respond is asked only once.
 
@@ -61,14 +69,14 @@ def observe(
     """
     by_node = defaultdict(list)
     for allocation in allocations:
-        by_node[allocation["NodeID"]].append(allocation)
+        by_node[allocation.NodeID].append(allocation)
     client = with_short_timeout(client)
 
     def ask(node: str) -> dict[str, Observation]:
         if node in ready_nodes:
             with suppress(_SilentError):
                 return _NomadClient(client, ready_nodes[node]).observe(by_node[node], without_checks)
-        return {allocation["ID"]: Observation("silent") for allocation in by_node[node]}
+        return {allocation.ID: Observation("silent") for allocation in by_node[node]}
 
     observations: dict[str, Observation] = {}
     for of_node in for_each_node("Querying the clients", ask, by_node).values():
@@ -99,57 +107,56 @@ def _noticing_silence() -> Iterator[None]:
 class _NomadClient:
     """The agent of one node. Each method raises `_SilentError` if it does not respond."""
 
-    def __init__(self, client: Client, node: Stub) -> None:
+    def __init__(self, client: Client, node: NodeStub) -> None:
         self._client = client
         self._node = node
 
-    def observe(self, allocations: Sequence[Stub], without_checks: Collection[str]) -> dict[str, Observation]:
-        signs = {allocation["ID"]: self._socket_sign(allocation) for allocation in allocations}
-        ended = [allocation for allocation in allocations if signs[allocation["ID"]] == "ended"]
-        without_socket = [allocation for allocation in allocations if signs[allocation["ID"]] == "unknown"]
+    def observe(self, allocations: Sequence[AllocStub], without_checks: Collection[str]) -> dict[str, Observation]:
+        by_id = {allocation.ID: self._from_sockets(allocation) for allocation in allocations}
+        ended = [allocation for allocation in allocations if by_id[allocation.ID] == "ended"]
+        without_socket = [allocation for allocation in allocations if by_id[allocation.ID] == "unknown"]
         if ended or without_socket:
             host_before = self._host_time() if without_socket else 0
             time.sleep(PAUSE)
             host_now = self._host_time() if without_socket else 0
             for allocation in ended:
-                signs[allocation["ID"]] = self._socket_sign(allocation)
+                by_id[allocation.ID] = self._from_sockets(allocation)
             for allocation in without_socket:
-                signs[allocation["ID"]] = self._statistics_sign(allocation, host_before, host_now)
+                by_id[allocation.ID] = self._from_statistics(allocation, host_before, host_now)
         observations = {}
-        for allocation_id, sign in signs.items():
+        for allocation_id, liveness in by_id.items():
             if allocation_id in without_checks:
-                observations[allocation_id] = Observation(sign, checks={})
+                observations[allocation_id] = Observation(liveness, checks={})
             else:
-                observations[allocation_id] = self._with_checks(allocation_id, sign)
+                observations[allocation_id] = self._with_checks(allocation_id, liveness)
         return observations
 
     @_noticing_silence()
-    def _get(self, path: str, **query: str) -> Any:
-        return self._client.get(path, **query).value
+    def _get(self, path: str, kind: type[T], **query: str) -> T:
+        return get_as(self._client, path, kind, **query)
 
     @_noticing_silence()
-    def _list(self, allocation: Stub, directory: str) -> list[str]:
-        return list_files(self._client, allocation["ID"], directory)
+    def _list(self, allocation: AllocStub, directory: str) -> list[str]:
+        return list_files(self._client, allocation.ID, directory)
 
-    def _socket_sign(self, allocation: Stub) -> Liveness:
-        states = task_states(allocation)
-        signs: dict[str, Liveness] = {}
-        for task, state in states.items():
-            if state == "dead":
+    def _from_sockets(self, allocation: AllocStub) -> Liveness:
+        by_task: dict[str, Liveness] = {}
+        for name, task in allocation.tasks.items():
+            if task.State == "dead":
                 continue
-            signs[task] = self._task_sign(allocation, task)
-            if signs[task] in ("alive", "forgotten"):
-                return signs[task]
-        if was_received_again(allocation):
+            by_task[name] = self._from_socket(allocation, name)
+            if by_task[name] in ("alive", "forgotten"):
+                return by_task[name]
+        if allocation.was_received_again:
             return "forgotten"
         # One task of a batch job can end before the others.
-        is_batch = allocation.get("JobType") in ("batch", "sysbatch")
-        decisive = [task for task in main_tasks(allocation) if states[task] == "running" and not is_batch]
-        if set(signs.values()) == {"ended"} or any(signs[task] == "ended" for task in decisive):
+        is_batch = allocation.JobType in BATCH_TYPES
+        decisive = [name for name, task in allocation.main_tasks.items() if task.State == "running" and not is_batch]
+        if set(by_task.values()) == {"ended"} or any(by_task[name] == "ended" for name in decisive):
             return "ended"
         return "unknown"
 
-    def _task_sign(self, allocation: Stub, task: str) -> Liveness:
+    def _from_socket(self, allocation: AllocStub, task: str) -> Liveness:
         try:
             if SOCKET in self._list(allocation, f"{task}/secrets"):
                 return "alive"
@@ -159,35 +166,35 @@ class _NomadClient:
             return "ended" if is_missing(error) else "unknown"
         return "ended" if self._had_socket(allocation, task) else "unknown"
 
-    def _had_socket(self, allocation: Stub, task: str) -> bool:
+    def _had_socket(self, allocation: AllocStub, task: str) -> bool:
         """Whether the client could create the socket of a task. The error for a missing file has its full path."""
-        version = release(self._node.get("Version") or "")
-        if version and version < FIRST_WITH_SOCKET:
+        version = release(self._node.Version)
+        if version < FIRST_WITH_SOCKET:  # An unknown release is (), and may be an old one.
             return False
         try:
             self._list(allocation, f"{task}/secrets/{SOCKET}")
         except ServerError as error:
             path = re.search(r" (/.*): no such file or directory", error.body)
-            system = (self._node.get("Attributes") or {}).get("os.name", "")
+            system = self._node.attributes.get("os.name", "")
             return path is not None and len(path[1].encode()) <= MAX_SOCKET_PATH.get(system, 107)
         return False
 
     def _host_time(self) -> int:
         """Return when the client last measured its host, by its own clock; 0 if that is unknown."""
         with suppress(ServerError):
-            return int(self._get("/v1/client/stats", node_id=self._node["ID"]).get("Timestamp") or 0)
+            return self._get("/v1/client/stats", Statistics, node_id=self._node.ID).Timestamp
         return 0
 
-    def _statistics_sign(self, allocation: Stub, host_before: int, host_now: int) -> Liveness:
+    def _from_statistics(self, allocation: AllocStub, host_before: int, host_now: int) -> Liveness:
         """Compare a task's last measurement with two of its host. The client measures both at the same interval."""
         try:
-            stats = self._get(f"/v1/client/allocation/{quote(allocation['ID'], safe='')}/stats") or {}
+            stats = self._get(f"/v1/client/allocation/{quote(allocation.ID, safe='')}/stats", Statistics)
         except ServerError:
             return "unknown"
-        measured = int(stats.get("Timestamp") or 0)
+        measured = stats.Timestamp
         if not measured:
-            running = {task for task, state in task_states(allocation).items() if state == "running"}
-            is_reset = bool(running) and running <= set(stats.get("Tasks") or ())
+            running = {name for name, task in allocation.tasks.items() if task.State == "running"}
+            is_reset = bool(running) and running <= set(stats.Tasks or ())
             return "ended" if is_reset else "unknown"
         if not host_now:
             return "unknown"
@@ -198,20 +205,22 @@ class _NomadClient:
             return "ended"
         return "unknown"
 
-    def _with_checks(self, allocation: str, sign: Liveness) -> Observation:
-        if sign not in ("alive", "unknown"):
-            return Observation(sign)
+    def _with_checks(self, allocation: str, liveness: Liveness) -> Observation:
+        if liveness not in ("alive", "unknown"):
+            return Observation(liveness)
         try:
-            results = self._get(f"/v1/client/allocation/{quote(allocation, safe='')}/checks") or {}
+            results = self._get(f"/v1/client/allocation/{quote(allocation, safe='')}/checks", dict[str, CheckStatus])
         except ServerError:
-            return Observation(sign)
+            return Observation(liveness)
+        if not all(result.Status for result in results.values()):
+            return Observation(liveness)
         not_passing = {}
         for result in results.values():
-            if result["Status"] != "success" and result.get("Mode") != "readiness":
+            if result.Status != "success" and result.Mode != "readiness":
                 # Nomad calls a check without a name `service: "web" check`.
-                name = re.sub(r'^service: (".*") check$', r"of the service \1", result.get("Check") or "")
-                not_passing[name] = result["Status"]
-        return Observation("alive" if results else sign, not_passing, has_checks=bool(results))
+                name = re.sub(r'^service: (".*") check$', r"of the service \1", result.Check)
+                not_passing[name] = result.Status
+        return Observation("alive" if results else liveness, not_passing, has_checks=bool(results))
 
 
 if not TYPE_CHECKING:  # mypy would accept any name

@@ -15,9 +15,13 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from urllib.parse import quote
 
 from snapkit._internal.display.text import key_text, listed
-from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.model.jobs import Job, JobKey
+from snapkit._internal.model.responses import JobVersions
+from snapkit._internal.model.scheduling import Deployment
 from snapkit._internal.procedures import RESTART_AGENT
+from snapkit.analysis.health.reverts import choose_revert
 from snapkit.client.client import Client
+from snapkit.client.typed_reads import find_as, list_nodes, parse_response
 from snapkit.restore.clients.client_probe import accepts_allocations
 from snapkit.restore.clients.dead_allocations import DeadAllocation, read_dead_allocations
 from snapkit.restore.clients.displaced_ports import displacing_allocations, replace_displaced
@@ -167,7 +171,7 @@ def _replace_sticky(dead: Allocation) -> OperatorStep:
 
 def _open_nodes(client: Client, left: Sequence[Allocation], restarted: Collection[str]) -> Iterator[OperatorStep]:
     """Yield the steps for the sticky allocations whose nodes accept no replacement."""
-    ineligible = {node["ID"] for node in client.nodes() if node["SchedulingEligibility"] != "eligible"} if left else ()
+    ineligible = {node.ID for node in list_nodes(client) if node.is_cordoned} if left else ()
     for dead in {dead.node: dead for dead in left}.values():
         if dead.node in ineligible:
             text = f"Make {dead.node_name} eligible. It has sticky data, which a replacement elsewhere would not get."
@@ -196,15 +200,15 @@ def _collect_with_copy(dead: DeadAllocation) -> Iterator[OperatorStep]:
 def _unfinished_deployment(client: Client, job: JobKey) -> UnfinishedDeployment | None:
     namespace, name = job
     path = f"/v1/job/{quote(name, safe='')}"
-    deployment = client.find(f"{path}/deployment", namespace=namespace)
-    if deployment is None or not deployment.value:
+    deployment = find_as(client, f"{path}/deployment", Deployment, namespace=namespace)
+    if deployment is None:
         return None
-    history = client.find(f"{path}/versions", namespace=namespace)
-    if history is None:
+    history = find_as(client, f"{path}/versions", JobVersions, namespace=namespace)
+    if history is None or not history.Versions:
         return None
-    versions = history.value["Versions"]
-    current = max(versions, key=lambda version: version["Version"])
-    unfinished = if_unfinished(deployment.value, current, versions)
+    versions = parse_response(client, f"{path}/versions", history.Versions, list[Job])
+    current = max(versions, key=lambda version: version.Version)
+    unfinished = if_unfinished(deployment, current, versions, choose_revert(history.Versions))
     is_progressing = unfinished is not None and unfinished.status == "running" and not unfinished.needs_promotion
     return None if is_progressing else unfinished
 

@@ -10,6 +10,7 @@ from typing import TypeAlias
 
 from snapkit._internal.display.text import key_text
 from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.model.services import Registration
 from snapkit._internal.progress import phase
 from snapkit.client.client import Client
 from snapkit.client.polling import poll
@@ -18,7 +19,6 @@ from snapkit.restore.clients.dead_addresses import KeptAddress, dead_addresses, 
 from snapkit.restore.clients.job_traits import JobTraits, live_traits
 from snapkit.restore.clients.running_jobs import Allocation, JobWatch, State, Workloads
 from snapkit.restore.clients.singleton_wait import NewerTasks
-from snapkit.restore.clients.stubs import Stub
 from snapkit.restore.journal import Journal
 from snapkit.restore.options import Tell
 from snapkit.restore.sticky.hand_over import HandOver
@@ -30,7 +30,7 @@ REPORT_DELAY = 6.0  # seconds in which a restarted client reports, and Nomad pla
 MAX_ATTEMPTS = 3
 
 #: Is called before a write, with the allocations to replace and the addresses to delete. It raises an error to refuse.
-ConfirmRepair: TypeAlias = Callable[[Sequence[Allocation], Sequence[Stub]], object]
+ConfirmRepair: TypeAlias = Callable[[Sequence[Allocation], Sequence[Registration]], object]
 
 
 @dataclass(slots=True)
@@ -138,7 +138,8 @@ class Repairer:
             return False
         workloads = self._watch.read()
         # The data of a silent client's allocation may still be in use.
-        due = [dead for dead in workloads.allocations if dead.id in left and dead.sign not in ("alive", "silent")]
+        known = [allocation for allocation in workloads.allocations if not allocation.is_incomplete]
+        due = [dead for dead in known if dead.id in left and dead.sign not in ("alive", "silent")]
         due = self._hold_without_data(due)
         replaced = dead_allocations.hand_over(self._client, self._journal, due)
         self._note_replaced(replaced, workloads)
@@ -277,7 +278,7 @@ class Repairer:
                 uncollected.append(dead)
         dead_allocations.collect(self._client, uncollected)
 
-    def _delete(self, addresses: Sequence[Stub]) -> None:
+    def _delete(self, addresses: Sequence[Registration]) -> None:
         kept = delete_addresses(self._client, self._journal, addresses)
         self._repair.kept_addresses = kept
         self._repair.deleted_addresses += len(addresses) - len(kept)

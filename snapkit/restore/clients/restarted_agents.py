@@ -8,10 +8,10 @@ from collections.abc import Collection, Iterable
 from snapkit._internal.progress import phase
 from snapkit.client.client import Client
 from snapkit.client.polling import poll
+from snapkit.client.typed_reads import list_allocation_details, list_allocations
 from snapkit.restore.clients.client_probe import wait_for_connections
 from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES
 from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
-from snapkit.restore.clients.stubs import is_stopping, list_allocations, list_details, was_received_again
 
 REPORT_TIMEOUT = 15.0  # seconds for a connected client. It passes in full if the agent was not restarted
 
@@ -28,7 +28,7 @@ def wait_for_reports(client: Client, allocations: Collection[str], timeout: floa
     """Wait until the clients of these allocations have connected and reported them, or until the time is up."""
 
     def late_nodes() -> set[str]:
-        return {stub["NodeID"] for stub in list_allocations(client) if stub["ID"] in allocations and is_stopping(stub)}
+        return {stub.NodeID for stub in list_allocations(client) if stub.ID in allocations and stub.is_stopping}
 
     if nodes := late_nodes():
         silent = wait_for_connections(client, nodes, time.monotonic() + timeout)
@@ -40,6 +40,8 @@ def wait_for_starts(client: Client, allocations: Collection[str], timeout: float
     """Wait until the clients have started these allocations in their own directories, or until the time is up."""
 
     def late() -> list[str]:
-        return [stub["ID"] for stub in list_details(client) if stub["ID"] in allocations and was_received_again(stub)]
+        return [
+            stub.ID for stub in list_allocation_details(client) if stub.ID in allocations and stub.was_received_again
+        ]
 
     poll(late, timeout, pause=1)

@@ -10,17 +10,19 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple, TypeAlias
-from urllib.parse import quote
 
 from snapkit._internal.display.text import listed
-from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.model.allocations import AllocStub
+from snapkit._internal.model.jobs import Job, JobKey
+from snapkit._internal.model.nodes import NodeStub
 from snapkit._internal.progress import phase
 from snapkit.client.client import Client
-from snapkit.restore.clients import stubs
-from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, Goals, JobCount, JobGoal
+from snapkit.client.typed_reads import find_job, list_allocation_details, list_allocations, list_jobs, list_nodes
+from snapkit.restore.clients import held_resources
+from snapkit.restore.clients.held_resources import StaticPort
+from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, Goals, JobCount, JobGoal, should_always_run
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.liveness import Liveness, Observation, observe
-from snapkit.restore.clients.stubs import StaticPort, Stub, job_of
 
 MAX_LISTED = 5  # degraded jobs named in a summary
 
@@ -57,7 +59,7 @@ class Allocation:
     group: str = ""  # its task group
     index: int = 0  # its ModifyIndex
     node_name: str = ""
-    sign: Liveness = "unknown"
+    sign: Liveness = "unknown"  # what its client shows
     waiting_tasks: tuple[str, ...] = ()  # the main tasks that are not running
     failing_checks: tuple[str, ...] = ()  # those of Nomad's checks that do not pass
     ports: frozenset[tuple[str, int]] = frozenset()  # with their addresses
@@ -68,6 +70,7 @@ class Allocation:
     static_addresses: Mapping[StaticPort, str] = field(default_factory=dict, compare=False)
     displaced_ports: tuple[DisplacedPort, ...] = ()  # With one, its callers may not reach it, so it does not count
     name: str = ""  # of its replica, such as `web.app[0]`
+    is_incomplete: bool = False  # Nomad listed it without an ID or a status, so it is never stopped, even by name
 
     @property
     def job_names(self) -> tuple[str, str]:
@@ -146,7 +149,7 @@ class Workloads:
                 states = ("lost", "failed", "unknown")
             elif allocation.job_type in LONG_RUNNING_TYPES and allocation.job not in self.elsewhere:
                 states = ("lost", "failed")
-            if allocation.state in states:
+            if allocation.state in states and not allocation.is_incomplete:
                 chosen.append(allocation)
         return chosen
 
@@ -198,17 +201,17 @@ class JobWatch:
     @phase("Reading the allocations")
     def read(self, only: Collection[JobKey] | None = None) -> Workloads:
         """Query the clients for each allocation that Nomad lists as running. `only` selects jobs."""
-        jobs = {(job["Namespace"], job["ID"]): job for job in self._client.jobs() or ()}
-        listed_stubs = stubs.list_allocations(self._client)
+        jobs = {job.key: job for job in list_jobs(self._client)}
+        listed_stubs = [stub for stub in list_allocations(self._client) if all(stub.job_key)]
         if only is not None:
             jobs = {key: job for key, job in jobs.items() if key in only}
-            listed_stubs = [stub for stub in listed_stubs if job_of(stub) in only]
+            listed_stubs = [stub for stub in listed_stubs if stub.job_key in only]
         ready_nodes = self._ready_nodes()
         goals = self._current_goals(jobs)
 
         by_job, stopped_allocs = self._live_and_stopped(listed_stubs, jobs, ready_nodes)
         for stub in self._not_replaced(listed_stubs, goals, ready_nodes):
-            by_job[job_of(stub)].append(_allocation(stub, jobs, "failed"))
+            by_job[stub.job_key].append(_allocation(stub, jobs, "failed"))
 
         counts = {}
         down = set()
@@ -241,15 +244,15 @@ class JobWatch:
             elsewhere=self._elsewhere,
         )
 
-    def _ready_nodes(self) -> dict[str, Stub]:
-        nodes = self._client.get("/v1/nodes", os="true", resources="true").value or ()
-        return {node["ID"]: node for node in nodes if node["Status"] == "ready"}
+    def _ready_nodes(self) -> dict[str, NodeStub]:
+        nodes = list_nodes(self._client, os="true", resources="true")
+        return {node.ID: node for node in nodes if node.Status == "ready"}
 
-    def _current_goals(self, jobs: Mapping[JobKey, Stub]) -> dict[JobKey, JobGoal]:
+    def _current_goals(self, jobs: Mapping[JobKey, Job]) -> dict[JobKey, JobGoal]:
         """Return the goal of each job that should have an allocation now."""
         goals = {}
         for key, job in jobs.items():
-            if not _needs_allocation(job):
+            if not should_always_run(job):
                 continue
             goal = self._goal(key, job)
             if goal.places:  # Otherwise it is scaled to zero.
@@ -257,15 +260,17 @@ class JobWatch:
         return goals
 
     def _live_and_stopped(
-        self, listed_stubs: Sequence[Stub], jobs: Mapping[JobKey, Stub], ready_nodes: Mapping[str, Stub]
+        self, listed_stubs: Sequence[AllocStub], jobs: Mapping[JobKey, Job], ready_nodes: Mapping[str, NodeStub]
     ) -> tuple[defaultdict[JobKey, list[Allocation]], list[Allocation]]:
         """Return the allocations that should run, by job, and the stopped ones whose end no client will report."""
-        not_ended = [stub for stub in listed_stubs if stubs.should_run(stub) or stubs.is_stopping(stub)]
+        complete = [stub for stub in listed_stubs if not stub.is_incomplete]
+        not_ended = [stub for stub in complete if stub.is_live or stub.is_stopping]
         judged = self._judge_all(not_ended, jobs, ready_nodes)
-        live = []
+        incomplete = [stub for stub in listed_stubs if stub.is_incomplete and not stub.is_terminal]
+        live = [_allocation(stub, jobs, "unknown") for stub in incomplete]
         stopped_allocs = []
         for stub, allocation in zip(not_ended, judged, strict=True):
-            if stubs.should_run(stub):
+            if stub.is_live:
                 live.append(allocation)
             elif allocation.state == "lost":
                 stopped_allocs.append(allocation)
@@ -289,117 +294,131 @@ class JobWatch:
         is_gone = allocation.sign == "silent" and allocation.node in self._reports.gone
         return allocation.state == "unknown" and not (is_gone and allocation.job_type == "service")
 
-    def _goal(self, key: JobKey, job: Stub) -> JobGoal:
+    def _goal(self, key: JobKey, job: Job) -> JobGoal:
         known = self._job_goals.get(key)
-        if known is None or known.index != job["JobModifyIndex"]:
-            current = self._client.find(f"/v1/job/{quote(job['ID'], safe='')}", namespace=job["Namespace"])
-            self._job_goals[key] = self._goals.of_newer_version(current.value if current else {**job, "TaskGroups": ()})
+        if known is None or known.index != job.JobModifyIndex:
+            current = find_job(self._client, key) or job  # As listed, it has no groups.
+            self._job_goals[key] = self._goals.of_newer_version(current)
         return self._job_goals[key]
 
     def _judge_all(
-        self, listed_stubs: Sequence[Stub], jobs: Mapping[JobKey, Stub], nodes: Mapping[str, Stub]
+        self, listed_stubs: Sequence[AllocStub], jobs: Mapping[JobKey, Job], nodes: Mapping[str, NodeStub]
     ) -> list[Allocation]:
         """Return an allocation for each stub."""
         judged = {}
         for stub in listed_stubs:
-            if settled := self._settled.get((stub["ID"], stub["ModifyIndex"])):
-                judged[stub["ID"]] = settled
-        unsettled = {stub["ID"] for stub in listed_stubs} - judged.keys()
-        details = [stub for stub in stubs.list_details(self._client) if stub["ID"] in unsettled] if unsettled else []
-        started = [stub for stub in details if stub["ClientStatus"] != "pending"]
-        without_checks = {stub["ID"] for stub in started if self._has_no_checks(stub)}
+            if settled := self._settled.get((stub.ID, stub.ModifyIndex)):
+                judged[stub.ID] = settled
+        unsettled = {stub.ID for stub in listed_stubs} - judged.keys()
+        details = [stub for stub in list_allocation_details(self._client) if stub.ID in unsettled] if unsettled else []
+        started = [stub for stub in details if stub.ClientStatus != "pending"]
+        without_checks = {stub.ID for stub in started if self._has_no_checks(stub)}
         observations = observe(self._client, started, nodes, without_checks)
         for stub in details:
-            observation = observations.get(stub["ID"], Observation("unknown"))
-            judged[stub["ID"]] = self._judge(stub, jobs, observation)
+            observation = observations.get(stub.ID, Observation("unknown"))
+            judged[stub.ID] = self._judge(stub, jobs, observation)
         self._settled = {}
         for allocation in judged.values():
             if allocation.state in ("running", "lost"):
                 self._settled[allocation.id, allocation.index] = allocation
         # Without details, it has ended between the two lists.
-        return [judged.get(stub["ID"]) or _allocation(stub, jobs, "starting") for stub in listed_stubs]
+        return [judged.get(stub.ID) or _allocation(stub, jobs, "starting") for stub in listed_stubs]
 
-    def _has_no_checks(self, stub: Stub) -> bool:
+    def _has_no_checks(self, stub: AllocStub) -> bool:
         """Whether an allocation runs a version that is known to have no checks. An older one may have had some."""
-        goal = self._job_goals.get(job_of(stub))
-        return goal is not None and goal.version_without_checks == stub["JobVersion"]
+        goal = self._job_goals.get(stub.job_key)
+        return goal is not None and stub.JobVersion is not None and goal.version_without_checks == stub.JobVersion
 
-    def _judge(self, stub: Stub, jobs: Mapping[JobKey, Stub], observation: Observation) -> Allocation:
-        sign = observation.sign
-        if sign == "unknown":
-            sign = self._sign_from_reports(stub)
-        goal = self._job_goals.get(job_of(stub))
+    def _judge(self, stub: AllocStub, jobs: Mapping[JobKey, Job], observation: Observation) -> Allocation:
+        if stub.is_incomplete:
+            return _allocation(stub, jobs, "unknown")
+        liveness = observation.liveness
+        if liveness == "unknown":
+            liveness = self._liveness_from_reports(stub)
+        goal = self._job_goals.get(stub.job_key)
         failed_version = goal.failed_version if goal is not None else None
+        is_superseded = failed_version is not None and stub.JobVersion is not None and stub.JobVersion < failed_version
+        allocated = stub.allocated
         allocation = replace(
             _allocation(stub, jobs, "unknown"),
-            sign=sign,
-            ports=stubs.ports(stub),
-            static_ports=stubs.ports(stub, only_static=True),
-            static_addresses=stubs.static_addresses(stub),
+            sign=liveness,
+            ports=held_resources.ports(allocated),
+            static_ports=held_resources.static_ports(allocated),
+            static_addresses=held_resources.static_addresses(allocated),
             has_checks=observation.has_checks,
-            claimed=stubs.claimed(stub),
-            is_superseded=failed_version is not None and stub["JobVersion"] < failed_version,
+            claimed=held_resources.claimed(allocated),
+            is_superseded=is_superseded,
         )
-        if sign in ("ended", "forgotten"):
+        if liveness in ("ended", "forgotten"):
             return replace(allocation, state="lost")
-        if stub["ClientStatus"] == "pending":
+        if stub.ClientStatus == "pending":
             return replace(allocation, state="starting")
-        if sign != "alive" or observation.checks is None:
+        if liveness != "alive" or observation.checks is None:
             return allocation
-        states = stubs.task_states(stub)
+        main_tasks = stub.main_tasks
+        if not all(task.State for task in main_tasks.values()):
+            return allocation
         acceptable = ("running",) if allocation.job_type in LONG_RUNNING_TYPES else ("running", "dead")
-        waiting = tuple(task for task in stubs.main_tasks(stub) if states[task] not in acceptable)
+        waiting = tuple(name for name, task in main_tasks.items() if task.State not in acceptable)
         failing = tuple(observation.checks)
         state: State = "starting" if waiting or failing else "running"
         return replace(allocation, state=state, waiting_tasks=waiting, failing_checks=failing)
 
-    def _sign_from_reports(self, stub: Stub) -> Liveness:
+    def _liveness_from_reports(self, stub: AllocStub) -> Liveness:
         """Decide by the client's last report, from right before the restore or since."""
-        if stubs.last_event_time(stub) <= self._reports.ended.get(stub["ID"], -1):
+        if stub.last_event_time() <= self._reports.ended.get(stub.ID, -1):
             return "ended"
-        has_started_since = stubs.last_event_time(stub, "Started") > self._goals.started.get(stub["ID"], 0)
-        if stub["ClientStatus"] == "running" and (has_started_since or stub["ID"] in self._reports.running):
+        has_started_since = stub.last_event_time("Started") > self._goals.started.get(stub.ID, 0)
+        if stub.ClientStatus == "running" and (has_started_since or stub.ID in self._reports.running):
             return "alive"
         return "unknown"
 
     def _not_replaced(
-        self, listed_stubs: Sequence[Stub], goals: Mapping[JobKey, JobGoal], ready_nodes: Mapping[str, Stub]
-    ) -> Iterator[Stub]:
+        self, listed_stubs: Sequence[AllocStub], goals: Mapping[JobKey, JobGoal], ready_nodes: Mapping[str, NodeStub]
+    ) -> Iterator[AllocStub]:
         """Yield the allocations of service and system jobs that have ended since the backup, and have no successor."""
-        newest: dict[tuple[str, ...], Stub] = {}
-        for stub in sorted(listed_stubs, key=lambda stub: stub["CreateIndex"]):
-            if goal := goals.get(job_of(stub)):
-                node = stub["NodeID"] if goal.is_system else ""  # a system job has the same name on every node
-                newest[(*job_of(stub), stub["Name"], node)] = stub
+        newest: dict[tuple[str, ...], AllocStub] = {}
+        for stub in sorted(listed_stubs, key=lambda stub: stub.CreateIndex):
+            if goal := goals.get(stub.job_key):
+                node = stub.NodeID if goal.is_system else ""  # a system job has the same name on every node
+                newest[(*stub.job_key, stub.Name, node)] = stub
         for stub in newest.values():
-            is_rescheduled = stub.get("NextAllocation") or stub.get("FollowupEvalID")
-            if is_rescheduled or stub["ID"] in self._goals.ended or stubs.is_stopping(stub):
+            is_rescheduled = stub.NextAllocation or stub.FollowupEvalID
+            if is_rescheduled or stub.ID in self._goals.ended or stub.is_stopping or stub.is_incomplete:
                 continue
             # A restarted client reports as complete what it stopped after the backup. That triggers no evaluation.
-            has_ended = stub["DesiredStatus"] == "run" and stub["ClientStatus"] in ("failed", "complete")
-            goal = goals[job_of(stub)]
+            has_ended = stub.DesiredStatus == "run" and stub.has_exited
+            goal = goals[stub.job_key]
             if goal.is_system:
-                is_eligible = ready_nodes.get(stub["NodeID"], {}).get("SchedulingEligibility") == "eligible"
-                was_stopped = stub["DesiredStatus"] == "stop" and (stub["TaskGroup"], stub["NodeID"]) in goal.places
+                is_eligible = stub.NodeID in ready_nodes and ready_nodes[stub.NodeID].is_ready
+                was_stopped = stub.DesiredStatus == "stop" and (stub.TaskGroup, stub.NodeID) in goal.places
                 has_ended = is_eligible and (has_ended or was_stopped)
             if has_ended:
                 yield stub
 
 
-def _allocation(stub: Stub, jobs: Mapping[JobKey, Stub], state: State) -> Allocation:
-    job = job_of(stub)
-    job_type = jobs.get(job, {}).get("Type", "")
-    place = stub["NodeID"], stub["TaskGroup"]
-    node_name = stub.get("NodeName") or ""
-    return Allocation(stub["ID"], job, job_type, state, *place, stub["ModifyIndex"], node_name, name=stub["Name"])
+def _allocation(stub: AllocStub, jobs: Mapping[JobKey, Job], state: State) -> Allocation:
+    job = jobs.get(stub.job_key)
+    return Allocation(
+        id=stub.ID,
+        job=stub.job_key,
+        job_type=job.Type if job is not None else "",
+        state=state,
+        node=stub.NodeID,
+        group=stub.TaskGroup,
+        index=stub.ModifyIndex,
+        node_name=stub.NodeName,
+        name=stub.Name,
+        is_incomplete=stub.is_incomplete,
+    )
 
 
-def _newest_indexes(listed_stubs: Sequence[Stub]) -> dict[JobKey, int]:
+def _newest_indexes(listed_stubs: Sequence[AllocStub]) -> dict[JobKey, int]:
     """Return the CreateIndex of each job's newest allocation."""
     newest: dict[JobKey, int] = {}
     for stub in listed_stubs:
-        job = job_of(stub)
-        newest[job] = max(newest.get(job, 0), stub["CreateIndex"])
+        job = stub.job_key
+        newest[job] = max(newest.get(job, 0), stub.CreateIndex)
     return newest
 
 
@@ -427,7 +446,7 @@ def _with_displaced_ports(allocation: Allocation, holders: Mapping[tuple[str, St
 
 
 def _overbooking(
-    allocations: Sequence[Allocation], stopped_allocs: Sequence[Allocation], ready_nodes: Mapping[str, Stub]
+    allocations: Sequence[Allocation], stopped_allocs: Sequence[Allocation], ready_nodes: Mapping[str, NodeStub]
 ) -> tuple[Allocation, ...]:
     """Return the stopped allocations of overbooked nodes. Nomad ignores one only in the plan that replaces it."""
     claimed: defaultdict[str, Counter[str]] = defaultdict(Counter)
@@ -435,7 +454,7 @@ def _overbooking(
         claimed[allocation.node] += allocation.claimed
     overbooked = set()
     for node_id, node in ready_nodes.items():
-        if any(claimed[node_id][kind] > amount for kind, amount in stubs.capacity(node).items()):
+        if any(claimed[node_id][kind] > amount for kind, amount in held_resources.capacity(node).items()):
             overbooked.add(node_id)
     return tuple(stopped for stopped in stopped_allocs if stopped.node in overbooked)
 
@@ -470,9 +489,3 @@ def _job_state(allocations: Sequence[Allocation], count: JobCount | None) -> Sta
     if not is_serving:
         return worst
     return "degraded" if count.running < count.desired else "running"
-
-
-def _needs_allocation(job: Stub) -> bool:
-    """Whether a job should run all the time. A periodic or parameterized job only starts others."""
-    is_launcher = job.get("Periodic") or job.get("ParameterizedJob")
-    return job["Type"] in LONG_RUNNING_TYPES and not (job.get("Stop") or is_launcher)

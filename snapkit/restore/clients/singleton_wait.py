@@ -24,16 +24,17 @@ from typing import Literal, NamedTuple, TypeAlias
 from snapkit._internal.display.dates import format_clock
 from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.model.nodes import NodeStub
 from snapkit._internal.nomad_releases import NEWEST_FOR_GOROUTINE_CHECK, OLDEST_FOR_GOROUTINE_CHECK
 from snapkit._internal.progress import phase
 from snapkit.client.agent_profile import goroutine_profile
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.served import is_served_snapshot
+from snapkit.client.typed_reads import list_nodes
 from snapkit.restore.clients.client_probe import wait_for_connections
 from snapkit.restore.clients.dead_allocations import is_system
 from snapkit.restore.clients.running_jobs import Allocation
-from snapkit.restore.clients.stubs import Stub
 from snapkit.restore.node_requests import for_each_node, with_short_timeout
 from snapkit.restore.options import Tell
 from snapkit.restore.planning.preflight_inputs import release
@@ -197,7 +198,7 @@ class NewerTasks:
         if not seconds:
             return None
         unprobed = [node for node in seconds if math.isinf(seconds[node])]
-        names = sorted(self._nodes.get(node, {}).get("Name", node) for node in unprobed or seconds)
+        names = sorted(self._nodes.get(node, NodeStub()).Name or node for node in unprobed or seconds)
         return NewerTask(tuple(names), max(seconds.values()), min_wait)
 
     def _collectors(self, nodes: Collection[str]) -> dict[str, Collector]:
@@ -216,12 +217,12 @@ class NewerTasks:
         return for_each_node("Asking the clients for newer tasks", ask, nodes)
 
     def _is_trusted(self, node: str) -> bool:
-        version = self._nodes.get(node, {}).get("Version") or ""
+        version = self._nodes.get(node, NodeStub()).Version
         return OLDEST_FOR_GOROUTINE_CHECK <= release(version)[:2] <= NEWEST_FOR_GOROUTINE_CHECK
 
     @cached_property
-    def _nodes(self) -> dict[str, Stub]:
-        return {node["ID"]: node for node in self._client.nodes()}
+    def _nodes(self) -> dict[str, NodeStub]:
+        return {node.ID: node for node in list_nodes(self._client)}
 
     def _announcement(self, awaited: Mapping[JobKey, NewerTask]) -> str:
         task = combined(awaited.values())

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 
+from snapkit._internal.model.jobs import Job
+from snapkit._internal.model.tasks import Task
 from snapkit._internal.time_units import SECOND
-from snapkit.restore.clients.job_traits import Record
 
 CLEANUP = 3.0  # seconds for the hooks and the directory of one allocation
 POSTSTOP = 60.0  # seconds that are assumed for poststop tasks, on which Nomad sets no limit
@@ -17,18 +18,17 @@ POSTSTOP = 60.0  # seconds that are assumed for poststop tasks, on which Nomad s
 UNKNOWN_VERSION = 30.0 + CLEANUP
 
 
-def stop_time(job: Record, group_name: str) -> float:
+def stop_time(job: Job, group_name: str) -> float:
     """Return the seconds from the first signal to the end of an allocation. Its kinds of tasks stop in turn."""
-    groups = {group["Name"]: group for group in job.get("TaskGroups") or ()}
-    group = groups.get(group_name)
+    group = job.group(group_name)
     if group is None:
         return UNKNOWN_VERSION
     slowest: defaultdict[str, float] = defaultdict(float)
-    for task in group.get("Tasks") or ():
+    for task in group.tasks:
         kind = _kind_of(task)
-        seconds = POSTSTOP if kind == "poststop" else _seconds(task, "ShutdownDelay") + _seconds(task, "KillTimeout")
+        seconds = POSTSTOP if kind == "poststop" else _seconds(task.ShutdownDelay) + _seconds(task.KillTimeout)
         slowest[kind] = max(slowest[kind], seconds)
-    return _seconds(group, "ShutdownDelay") + sum(slowest.values()) + CLEANUP
+    return _seconds(group.ShutdownDelay) + sum(slowest.values()) + CLEANUP
 
 
 def queue_time(others: Sequence[float]) -> float:
@@ -41,14 +41,13 @@ def queue_time(others: Sequence[float]) -> float:
     return min(total / 2, total - max(others, default=0))
 
 
-def _kind_of(task: Record) -> str:
-    lifecycle = task.get("Lifecycle") or {}
-    if task.get("Leader"):
+def _kind_of(task: Task) -> str:
+    if task.Leader:
         return "leader"
-    if lifecycle.get("Hook") == "poststop":
+    if task.hook == "poststop":
         return "poststop"
-    return "sidecar" if lifecycle.get("Sidecar") else "main"
+    return "sidecar" if task.Lifecycle and task.Lifecycle.Sidecar else "main"
 
 
-def _seconds(block: Record, name: str) -> float:
-    return max(float(block.get(name) or 0), 0) / SECOND
+def _seconds(nanoseconds: int | None) -> float:
+    return max(nanoseconds or 0, 0) / SECOND

@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.model.allocations import Alloc
-from snapkit._internal.model.decoding import decoded, read
-from snapkit._internal.model.jobs import Job, JobKey
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.model.nodes import Node
 from snapkit.client.client import Client
 from snapkit.findings import Finding
@@ -44,10 +44,7 @@ def find_orphans(client: Client, replaced: Snapshot, restored: Snapshot, synced_
     orphans = []
     for alloc in removed:
         if alloc.NodeID in silent:
-            job = decoded(alloc.Job, Job) or Job()
-            orphans.append(
-                Orphan((alloc.Namespace, alloc.JobID), job.is_system, alloc.NodeID, nodes[alloc.NodeID].Name)
-            )
+            orphans.append(Orphan(alloc.job_key, alloc.job.is_system, alloc.NodeID, nodes[alloc.NodeID].Name))
     return orphans
 
 

@@ -12,9 +12,10 @@ from collections.abc import Sequence
 from urllib.parse import quote
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.model.jobs import JobGroup
+from snapkit._internal.model.json_values import WrongTypeError, from_api
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ServerError
-from snapkit.restore.clients.job_traits import has_sticky_disk
 from snapkit.restore.messages import STICKY_LIMIT
 from snapkit.restore.objects.api_objects import ApiObject, Object
 from snapkit.restore.objects.live_objects import plan_job
@@ -49,7 +50,11 @@ def note_sticky_disks(client: Client, steps: Sequence[Step]) -> None:
 
 
 def _sticky_groups(job: Object) -> set[str]:
-    return {str(group.get("Name")) for group in job.get("TaskGroups") or () if group and has_sticky_disk(group)}
+    try:
+        groups = from_api(job.get("TaskGroups") or [], list[JobGroup])
+    except WrongTypeError:  # Nomad rejects such a job, so it replaces nothing.
+        return set()
+    return {group.Name for group in groups if group.disk.is_sticky}
 
 
 def _groups_at_risk(client: Client, step: Step) -> list[str]:

@@ -5,15 +5,17 @@ Source: nomad/deploymentwatcher and scheduler/reconciler in Nomad.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
 
+from snapkit._internal.model.decoding import decoded, read_intact
+from snapkit._internal.model.jobs import Job, JobKey
+from snapkit._internal.model.scheduling import Deployment
 from snapkit.analysis.health.reverts import Revert, choose_revert, stored_versions
 from snapkit.restore.messages import nomad_command
 from snapkit.snapshot import Snapshot
 
-Record = Mapping[str, Any]  # with Nomad's field names, from a snapshot or from the API
 _FINISHED = ("successful", "cancelled")
 
 
@@ -22,7 +24,7 @@ class UnfinishedDeployment:
     """The deployment of a job's current version, if it is running, paused or failed."""
 
     id: str
-    job: tuple[str, str]
+    job: JobKey
     index: int  # its CreateIndex
     status: str
     version: int
@@ -74,52 +76,54 @@ class UnfinishedDeployment:
         return text, nomad_command("job history", name, namespace=namespace, p=True)
 
 
-def if_unfinished(deployment: Record, job: Record, versions: Sequence[Record]) -> UnfinishedDeployment | None:
-    """Return a job's latest deployment, unless it has succeeded, was cancelled, or is of another version.
-
-    `versions` has the whole record of each version of the job.
-    """
+def if_unfinished(
+    deployment: Deployment, job: Job, versions: Sequence[Job], revert: Revert
+) -> UnfinishedDeployment | None:
+    """Return a job's latest deployment, unless it has succeeded, was cancelled, or is of another version."""
     if not _is_unfinished(deployment, job):
         return None
-    groups = [group for group in (deployment.get("TaskGroups") or {}).values() if group]
-    unpromoted = [group for group in groups if group.get("DesiredCanaries") and not group.get("Promoted")]
-    earlier = [version for version in versions if version["Version"] < job["Version"]]
-    stable = [version["Version"] for version in earlier if version.get("Stable")]
+    groups = deployment.groups
+    unpromoted = [group for group in groups if group.DesiredCanaries and not group.Promoted]
+    stable = [version.Version for version in versions if version.Version < job.Version and version.Stable]
     return UnfinishedDeployment(
-        id=deployment["ID"],
-        job=(job["Namespace"], job["ID"]),
-        index=deployment["CreateIndex"],
-        status=deployment["Status"],
-        version=job["Version"],
+        id=deployment.ID,
+        job=job.key,
+        index=deployment.CreateIndex,
+        status=deployment.Status,
+        version=job.Version,
         stable_version=max(stable, default=None),
-        auto_revert=any(group.get("AutoRevert") for group in groups),
+        auto_revert=any(group.AutoRevert for group in groups),
         has_canaries=bool(unpromoted),
-        auto_promote=all(group.get("AutoPromote") for group in unpromoted),
-        revert=choose_revert(versions),
+        auto_promote=all(group.AutoPromote for group in unpromoted),
+        revert=revert,
     )
 
 
-def _is_unfinished(deployment: Record, job: Record) -> bool:
-    if job.get("Stop") or deployment["Status"] in _FINISHED:
+def _is_unfinished(deployment: Deployment, job: Job) -> bool:
+    is_known = bool(deployment.ID and deployment.Status and job.ID)
+    if not is_known or job.Stop or deployment.Status in _FINISHED:
         return False
-    return (deployment["JobCreateIndex"], deployment["JobVersion"]) == (job["CreateIndex"], job["Version"])
+    return (deployment.JobCreateIndex, deployment.JobVersion) == job.version
 
 
 def unfinished_deployments(snapshot: Snapshot) -> list[UnfinishedDeployment]:
     """Return those of a snapshot."""
-    latest = {}
-    for deployment in sorted(snapshot.objects("deployments"), key=lambda record: record["CreateIndex"]):
-        latest[deployment["Namespace"], deployment["JobID"]] = deployment
-    if all(deployment["Status"] in _FINISHED for deployment in latest.values()):
+    oldest_first = sorted(read_intact(snapshot, "deployments", Deployment), key=lambda each: each.CreateIndex)
+    latest = {deployment.job_key: deployment for deployment in oldest_first}
+    if all(deployment.Status in _FINISHED for deployment in latest.values()):
         return []
     jobs = {}
-    for job in snapshot.objects("jobs", dict.fromkeys(("Namespace", "ID", "Version", "CreateIndex", "Stop"))):
-        key = job["Namespace"], job["ID"]
-        if key in latest and _is_unfinished(latest[key], job):
-            jobs[key] = job
-    versions = stored_versions(snapshot, jobs.keys())
+    for job in read_intact(snapshot, "jobs", Job):
+        if job.key in latest and _is_unfinished(latest[job.key], job):
+            jobs[job.key] = job
+    versions = defaultdict(list)
+    for key, record in snapshot.records("job_versions").items():
+        if key[:2] in jobs and (version := decoded(record, Job)):
+            versions[version.key].append(version)
+    whole_versions = stored_versions(snapshot, jobs.keys())
     found = []
     for key, job in jobs.items():
-        if unfinished := if_unfinished(latest[key], job, versions.get(key, [])):
+        revert = choose_revert(whole_versions[key])
+        if unfinished := if_unfinished(latest[key], job, versions[key], revert):
             found.append(unfinished)
     return found

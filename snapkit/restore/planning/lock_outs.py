@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 from snapkit._internal.files import open_regular
-from snapkit.analysis.access.lock_out_tokens import create_index, newest_lock_out, tokens_of
+from snapkit._internal.model.acl import Token
+from snapkit.analysis.access.lock_out_tokens import newest_lock_out, tokens_of
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.typed_reads import get_as
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.findings import Finding
 from snapkit.restore.messages import CHECKS
@@ -24,7 +25,7 @@ MAX_RECORD_SIZE = 1_000_000  # bytes
 WOULD_UNDO = "preflight.lock-out"
 HAS_UNDONE = "check.lock-out"
 
-Tokens = Sequence[Mapping[str, Any]]
+Tokens = Sequence[Token]
 
 
 def lock_out_findings(backup: Snapshot, live: Snapshot | None, folder: str | os.PathLike[str]) -> Iterator[Finding]:
@@ -67,15 +68,15 @@ def later_lock_out(backup: Snapshot, live_tokens: Tokens, folder: str | os.PathL
 def listed_tokens(client: Client) -> Tokens:
     """Return the live tokens without their secrets. Empty if the client can't list them."""
     try:
-        tokens = client.get("/v1/acl/tokens").value
+        return get_as(client, "/v1/acl/tokens", list[Token])
     except ClusterError:
         return ()
-    return tokens if isinstance(tokens, list) else ()
 
 
 def is_locked_out_again(restored: Snapshot, live_tokens: Tokens) -> bool:
     """Whether a lock-out has deleted all tokens of a restored state. Its token's name alone proves nothing."""
-    if newest_lock_out(live_tokens) is None:
+    has_unknown_token = "" in _accessors(live_tokens)
+    if has_unknown_token or newest_lock_out(live_tokens) is None:
         return False
     return _accessors(live_tokens).isdisjoint(_accessors(tokens_of(restored)))
 
@@ -89,12 +90,12 @@ def _is_from_before(backup: Snapshot, index: int, live_tokens: Tokens) -> bool:
     """Whether a backup has the access from before an index. A later one has it if a restore had brought it back."""
     if (backup.meta.index or 0) < index:
         return True
-    older = [token for token in tokens_of(backup) if create_index(token) < index]
+    older = [token for token in tokens_of(backup) if token.CreateIndex < index]
     return bool(older) and _accessors(older).isdisjoint(_accessors(live_tokens))
 
 
 def _accessors(tokens: Tokens) -> set[str]:
-    return {str(token.get("AccessorID")) for token in tokens}
+    return {token.AccessorID for token in tokens}
 
 
 def _record_files(folder: Path) -> list[Path]:

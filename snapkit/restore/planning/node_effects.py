@@ -16,8 +16,8 @@ import msgspec
 
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.model.allocations import Alloc
-from snapkit._internal.model.decoding import decoded
-from snapkit._internal.model.jobs import Job, JobGroup, JobKey
+from snapkit._internal.model.decoding import read_intact
+from snapkit._internal.model.jobs import Job, JobKey
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.findings import Finding
 from snapkit.restore.messages import CHECKS
@@ -41,15 +41,6 @@ DATA_LOST = "preflight.data-lost"
 MAX_LISTED = 20  # names in one sentence
 
 
-class _Disk(msgspec.Struct, gc=False):
-    Sticky: bool = False
-    Migrate: bool = False
-
-
-class _StoredJob(Job, gc=False):
-    Status: str = ""
-
-
 def job_effects(
     live: Snapshot, backup: Snapshot, changes: Sequence[Effect], *, are_new_servers: bool = False
 ) -> tuple[JobEffect, ...]:
@@ -65,7 +56,7 @@ def has_ready_clients(backup: Snapshot) -> bool:
 
 def client_names(backup: Snapshot) -> list[str]:
     """Return the names of the clients that are not down."""
-    return sorted({node.Name for node in ClusterState(backup).nodes.values() if node.Status != "down"})
+    return sorted({node.Name for node in ClusterState(backup).nodes.values() if not node.is_terminal})
 
 
 def absent_clients(live: Snapshot, backup: Snapshot) -> list[str]:
@@ -124,7 +115,7 @@ class _Prediction:
         unseen = wanted if self._has_unknown_clients else []
         # A client forgets what the servers have collected, and then reports a stop as usual.
         remembered = [alloc for alloc in dead if alloc.ID in now.allocs_by_id]
-        collected = {alloc.ID for alloc in dead if alloc.ID not in now.allocs_by_id and _is_sticky(alloc)}
+        collected = {alloc.ID for alloc in dead if alloc.ID not in now.allocs_by_id and alloc.has_sticky_disk}
         stopping = [alloc for alloc in running if not _still_runs(alloc, restored) and not _is_cut_off(alloc, now)]
         disks = tuple(self._disks(key))
         state = _state(self._live_jobs.get(key), running)
@@ -143,7 +134,7 @@ class _Prediction:
             on_lost_nodes=_summary(self._on_lost_nodes.get(key, []), restored),
             may_be_replaced=bool(unseen),
             disks=disks,
-            possible_disks=tuple(_sticky_disk(alloc, restored) for alloc in unseen if _is_sticky(alloc)),
+            possible_disks=tuple(_sticky_disk(alloc, restored) for alloc in unseen if alloc.has_sticky_disk),
             may_lack_disk=bool(collected - {disk.to_allocation for disk in disks}),
             agent_restart=_agent_restart(unseen or remembered, restored, is_deploying=key in self._deployments),
             csi_claims=_csi_claims(unseen or dead, restored),
@@ -161,7 +152,7 @@ class _Prediction:
         if job := self._restored_jobs.get(key) or self._live_jobs.get(key):
             return job.Type
         allocs = self._restored.allocs_of.get(key) or self._now.allocs_of[key]
-        return _job(allocs[0]).Type
+        return allocs[0].job.Type
 
     def _disks(self, key: JobKey) -> Iterator[StickyDisk]:
         holders = self._disk_holders.get(key, [])
@@ -187,10 +178,8 @@ class _Prediction:
                     yield from self._volumes.get((f"{request.Type}_volumes", job.Namespace, request.Source), ())
 
 
-def _stored_jobs(snapshot: Snapshot) -> dict[JobKey, _StoredJob]:
-    """Return the jobs that can be decoded. A corrupt one may be the reason for the restore."""
-    jobs = (decoded(record, _StoredJob) for record in snapshot.records("jobs").values())
-    return {job.key: job for job in jobs if job is not None}
+def _stored_jobs(snapshot: Snapshot) -> dict[JobKey, Job]:
+    return {job.key: job for job in read_intact(snapshot, "jobs", Job)}
 
 
 def _changed_volumes(changes: Iterable[Effect]) -> Mapping[tuple[str, str, str], list[VolumeEffect]]:
@@ -206,16 +195,14 @@ def _changed_volumes(changes: Iterable[Effect]) -> Mapping[tuple[str, str, str],
     return volumes
 
 
-def _state(job: _StoredJob | None, running: Sequence[Alloc]) -> JobState:
+def _state(job: Job | None, running: Sequence[Alloc]) -> JobState:
     if running:
         return "running"
     if job is None:
         return "absent"
     if job.Stop:
         return "stopped"
-    is_parameterized = decoded(job.ParameterizedJob, dict) is not None and not job.Dispatched
-    is_periodic = decoded(job.Periodic, dict) is not None
-    if is_parameterized or is_periodic or not any(group.Count for group in job.TaskGroups or ()):
+    if job.is_parent or not any(group.Count for group in job.TaskGroups or ()):
         return "idle"
     return "finished" if job.is_batch and job.Status == "dead" else "down"
 
@@ -242,34 +229,8 @@ def deleted_data(replaced: Snapshot, restored: Snapshot, saved: Collection[str] 
         yield CHECKS["check.data-lost"].finding(place, message)
 
 
-def _job_of(alloc: Alloc) -> JobKey:
-    return alloc.Namespace, alloc.JobID
-
-
 def job_place(job: JobKey, group: str = "") -> str:
     return f"job {key_text(job)}, group {group}" if group else f"job {key_text(job)}"
-
-
-def _is_listed(alloc: Alloc) -> bool:
-    return alloc.ClientStatus in ("running", "pending")
-
-
-def _job(alloc: Alloc) -> Job:
-    """Return the version of the job that an allocation runs."""
-    return decoded(alloc.Job, Job) or Job()
-
-
-def _group(alloc: Alloc) -> JobGroup:
-    return _job(alloc).group(alloc.TaskGroup) or JobGroup()
-
-
-def _disk(alloc: Alloc) -> _Disk:
-    return decoded(_group(alloc).EphemeralDisk, _Disk) or _Disk()
-
-
-def _is_sticky(alloc: Alloc) -> bool:
-    disk = _disk(alloc)
-    return disk.Sticky or disk.Migrate
 
 
 def _node_name(alloc: Alloc, evidence: ClusterState) -> str:
@@ -284,20 +245,20 @@ def _node_names(allocs: Iterable[Alloc], evidence: ClusterState) -> tuple[str, .
 def _by_group(allocs: Iterable[Alloc]) -> Mapping[str, list[Alloc]]:
     groups = defaultdict(list)
     for alloc in allocs:
-        groups[job_place(_job_of(alloc), alloc.TaskGroup)].append(alloc)
+        groups[job_place(alloc.job_key, alloc.TaskGroup)].append(alloc)
     return dict(sorted(groups.items()))
 
 
 def _by_job(allocs: Iterable[Alloc]) -> Mapping[JobKey, list[Alloc]]:
     jobs = defaultdict(list)
     for alloc in allocs:
-        jobs[_job_of(alloc)].append(alloc)
+        jobs[alloc.job_key].append(alloc)
     return dict(sorted(jobs.items()))
 
 
 def _removed(now: ClusterState, restored: ClusterState) -> list[Alloc]:
     """Return the allocations that the restored state lacks, unless their nodes are gone."""
-    present = {node.ID for node in now.nodes.values() if node.Status != "down"}
+    present = {node.ID for node in now.nodes.values() if not node.is_terminal}
     removed = []
     for alloc in now.allocs:
         if alloc.ID not in restored.allocs_by_id and (alloc.NodeID in present or _is_cut_off(alloc, now)):
@@ -314,34 +275,34 @@ def _is_cut_off(alloc: Alloc, now: ClusterState) -> bool:
 
 def _dead_allocations(now: ClusterState, restored: ClusterState) -> list[Alloc]:
     """Return the allocations that a restored state lists as running, and that have ended since."""
-    running = {alloc.ID for alloc in now.allocs if _is_listed(alloc)}
+    running = {alloc.ID for alloc in now.allocs if alloc.is_running_or_pending}
     # The other clients can't report.
-    connected = {node.ID for node in now.nodes.values() if node.Status in ("ready", "initializing")}
-    listed_allocs = filter(_is_listed, restored.allocs)
+    connected = {node.ID for node in now.nodes.values() if node.is_connected}
+    listed_allocs = [alloc for alloc in restored.allocs if alloc.is_running_or_pending]
     return [alloc for alloc in listed_allocs if alloc.ID not in running and alloc.NodeID in connected]
 
 
 def _on_lost_nodes(now: ClusterState, restored: ClusterState) -> list[Alloc]:
     """Return the allocations of services that the restored state runs on nodes that are gone."""
-    present = {node.ID for node in now.nodes.values() if node.Status != "down"}
+    present = {node.ID for node in now.nodes.values() if not node.is_terminal}
     if not present:  # The servers are cut off, and the clients may still run everything.
         return []
     lost = {node.ID for node in restored.nodes.values() if node.Status == "ready"} - present
     stranded = [alloc for alloc in restored.allocs if alloc.is_live and alloc.NodeID in lost]
-    return [alloc for alloc in stranded if _job(alloc).Type == "service"]
+    return [alloc for alloc in stranded if alloc.job.Type == "service"]
 
 
 def disk_holders(now: ClusterState, restored: ClusterState) -> list[Alloc]:
     """Return the allocations whose sticky data an upload puts at risk."""
     # An agent restart after an earlier restore can start an allocation that has ended in the restored state.
     known = [alloc for alloc in now.allocs if alloc.is_live and alloc.ID in restored.allocs_by_id]
-    ending = [alloc for alloc in known if not _still_runs(alloc, restored) and _is_sticky(alloc)]
+    ending = [alloc for alloc in known if not _still_runs(alloc, restored) and alloc.has_sticky_disk]
     return [*_removed_holders(now, restored), *ending]
 
 
 def _removed_holders(now: ClusterState, restored: ClusterState) -> list[Alloc]:
     """Return the removed allocations whose directories have sticky data."""
-    return [alloc for alloc in _removed(now, restored) if _is_sticky(alloc) and not _has_passed_data(alloc, now)]
+    return [alloc for alloc in _removed(now, restored) if alloc.has_sticky_disk and not _has_passed_data(alloc, now)]
 
 
 class RemovedDisk(NamedTuple):
@@ -360,7 +321,7 @@ def removed_disks(replaced: Snapshot, restored: Snapshot) -> list[RemovedDisk]:
     disks = []
     for holder, heir in _heirs(_removed_holders(before, after), before, after).items():
         is_late = _may_rebuild_directory(heir, before)
-        disks.append(RemovedDisk(_job_of(heir), holder, heir.ID, _node_name(heir, after), is_late))
+        disks.append(RemovedDisk(heir.job_key, holder, heir.ID, _node_name(heir, after), is_late))
     return sorted(disks)
 
 
@@ -370,7 +331,7 @@ def _may_rebuild_directory(heir: Alloc, now: ClusterState) -> bool:
     A client that has forgotten an allocation repeats its migration, and starts afresh when that fails. It may also have
     forgotten one that the servers still list. Source: client/allocrunner/migrate_hook.go in Nomad.
     """
-    has_migrated = _disk(heir).Migrate and bool(heir.PreviousAllocation)
+    has_migrated = heir.group.disk.Migrate and bool(heir.PreviousAllocation)
     return has_migrated or heir.ID not in now.allocs_by_id
 
 
@@ -379,12 +340,12 @@ def _heirs(holders: Iterable[Alloc], now: ClusterState, restored: ClusterState) 
     heirs: dict[str, Alloc] = {}
     taken = set()
     for holder in sorted(holders, key=_rank_as_source):
-        for candidate in sorted(restored.allocs_of.get(_job_of(holder), ()), key=_rank_as_source):
+        for candidate in sorted(restored.allocs_of.get(holder.job_key, ()), key=_rank_as_source):
             is_same_replica = candidate.is_live and candidate.Name == holder.Name
-            if _job(holder).is_system:  # It has the same name on each node.
+            if holder.job.is_system:  # It has the same name on each node.
                 is_same_replica = is_same_replica and candidate.NodeID == holder.NodeID
             is_free = candidate.ID not in taken and not _still_runs(candidate, now)
-            if is_same_replica and is_free and _is_sticky(candidate):
+            if is_same_replica and is_free and candidate.has_sticky_disk:
                 heirs[holder.ID] = candidate
                 taken.add(candidate.ID)
                 break
@@ -401,9 +362,9 @@ def _rank_as_source(alloc: Alloc) -> tuple[int, int]:
 def _has_passed_data(alloc: Alloc, now: ClusterState) -> bool:
     """Whether Nomad has moved the data of an allocation into its successor."""
     successor = now.allocs_by_id.get(alloc.NextAllocation)
-    if successor is None or successor.ClientStatus == "pending" or not _is_sticky(successor):
+    if successor is None or successor.ClientStatus == "pending" or not successor.has_sticky_disk:
         return False
-    return successor.NodeID == alloc.NodeID or _disk(successor).Migrate
+    return successor.NodeID == alloc.NodeID or successor.group.disk.Migrate
 
 
 def _has_left_data_behind(alloc: Alloc, now: ClusterState) -> bool:
@@ -419,7 +380,7 @@ def _still_runs(alloc: Alloc, now: ClusterState) -> bool:
 
 
 def _csi_volumes(alloc: Alloc) -> list[str]:
-    return [volume.Source for volume in _group(alloc).volumes if volume.Type == "csi"]
+    return [volume.Source for volume in alloc.group.volumes if volume.Type == "csi"]
 
 
 def _csi_claims(dead: Iterable[Alloc], restored: ClusterState) -> CsiClaims | None:
@@ -437,8 +398,8 @@ def _agent_restart(dead: Sequence[Alloc], restored: ClusterState, *, is_deployin
     """Return why the replacements of a job wait until a client reports the end of a dead allocation, if they do."""
     if not dead:
         return None
-    if with_ports := [alloc for alloc in dead if _group(alloc).static_ports]:
-        is_pinned = any(_is_sticky(alloc) or _job(alloc).is_system for alloc in with_ports)
+    if with_ports := [alloc for alloc in dead if alloc.group.static_ports]:
+        is_pinned = any(alloc.has_sticky_disk or alloc.job.is_system for alloc in with_ports)
         return AgentRestart("pinned-port" if is_pinned else "static-port", _node_names(with_ports, restored))
     if any(map(_csi_volumes, dead)):
         return AgentRestart("csi-claim", _node_names(dead, restored))

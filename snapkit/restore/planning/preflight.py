@@ -8,11 +8,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, Unpack
+from typing import NamedTuple, Unpack
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, duration_text
-from snapkit._internal.model.jobs import Periodic
+from snapkit._internal.model.decoding import read_intact
+from snapkit._internal.model.jobs import Job
+from snapkit._internal.model.nodes import NodeWithSecret
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.progress import phase
 from snapkit._internal.raftlog.continuity import RAISED_INDEX
@@ -36,9 +38,6 @@ from snapkit.restore.planning.token_checks import token_findings
 from snapkit.restore.sticky.markers import with_saves
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids
-
-if TYPE_CHECKING:
-    import pandas as pd
 
 MAX_FINDINGS = 20  # per check
 
@@ -84,7 +83,7 @@ def run_checks(inputs: PreflightInputs, predicted: Predicted | None = None) -> R
     findings += [*token_findings(inputs), *_disk(live, Path(options.folder))]
     on_nodes: list[Finding] = []  # Only these findings name them, so none is left out.
     if backup is not None:
-        jobs = backup.table("jobs", ["Region", "Stop"])
+        jobs = read_intact(backup, "jobs", Job)
         findings += [*key_findings(inputs, backup), *_region(inputs, jobs), *federation_findings(inputs)]
         findings += [*_periodic(backup, jobs, inputs.now), *sticky_host_volumes(backup)]
         findings += lock_out_findings(backup, live, options.folder)
@@ -129,9 +128,11 @@ def _servers(inputs: PreflightInputs) -> Iterator[Finding]:
     alive = [server for server in inputs.servers if server.status == "alive"]
     for server in inputs.servers:
         if server not in alive:
-            yield CHECKS["preflight.servers"].finding(f"server {server.name}", f"The server is {server.status}.")
+            message = f"The status of the server is {server.status}."
+            yield CHECKS["preflight.servers"].finding(f"server {server.name}", message)
     total = inputs.peers or len(inputs.servers)
-    if inputs.servers and total and len(alive) < total // 2 + 1:
+    unknown = [server for server in inputs.servers if server.status == "unknown"]
+    if inputs.servers and total and len(alive) + len(unknown) < total // 2 + 1:
         message = f"{len(alive)} of {total} servers are alive, and a quorum needs {total // 2 + 1}."
         yield CHECKS["preflight.quorum"].finding("the servers", message)
     known_builds = {server.build for server in alive if server.build}
@@ -153,31 +154,24 @@ def _disk(live: Snapshot | None, directory: Path) -> Iterator[Finding]:
         yield check.finding(str(directory), message)
 
 
-def _region(inputs: PreflightInputs, jobs: pd.DataFrame) -> Iterator[Finding]:
+def _region(inputs: PreflightInputs, jobs: Iterable[Job]) -> Iterator[Finding]:
     if inputs.region:
-        other_regions = Counter(str(region) for region in jobs["Region"][~jobs["Stop"]] if region)
+        other_regions = Counter(job.Region for job in jobs if job.Region and not job.Stop)
         other_regions.pop(inputs.region, None)
         for region, count in other_regions.items():
             message = f"{counted(count, 'job')} of region {region} will start in region {inputs.region}."
             yield CHECKS["preflight.region"].finding("table jobs", message)
 
 
-def _periodic(backup: Snapshot, jobs: pd.DataFrame, now: datetime) -> Iterator[Finding]:
+def _periodic(backup: Snapshot, jobs: Iterable[Job], now: datetime) -> Iterator[Finding]:
     """Yield the jobs that a leader starts when it loads the state (restorePeriodicDispatcher in nomad/leader.go)."""
     launches = backup.table("periodic_launches", ["Launch"])["Launch"]
     last_launch = dict(zip(launches.index, launches, strict=True))
-    fields = dict.fromkeys(("Namespace", "ID", "Stop", "Periodic", "ParameterizedJob", "Dispatched"))
-    launched = [position for position, key in enumerate(jobs.index) if key in last_launch]
-    for job in backup.objects("jobs", fields, positions=launched):
-        key = (job["Namespace"], job["ID"])
-        schedule = job["Periodic"]
-        is_launched = job["Dispatched"] or not job["ParameterizedJob"]
-        is_active = schedule and schedule.get("Enabled") and not job["Stop"] and is_launched
-        if not is_active:
+    for job in jobs:
+        if job.key not in last_launch or not job.is_periodic_active:
             continue
-        last = last_launch[key]
-        times = {name: schedule[name] for name in ("Spec", "Specs", "TimeZone") if schedule.get(name)}
-        due = next_run(Periodic(Enabled=True, **times), last.value)
+        last = last_launch[job.key]
+        due = next_run(job.schedule, last.value)
         last_run = format_time(last, seconds=False)
         if due == 0:
             message = f"It last ran at {last_run} UTC. Its next run time can't be calculated."
@@ -185,7 +179,7 @@ def _periodic(backup: Snapshot, jobs: pd.DataFrame, now: datetime) -> Iterator[F
             message = f"It last ran at {last_run} UTC, and will start immediately."
         else:
             continue
-        yield CHECKS["preflight.periodic"].finding(f"job {'/'.join(key)}", message)
+        yield CHECKS["preflight.periodic"].finding(f"job {'/'.join(job.key)}", message)
 
 
 def _recovery_point(inputs: PreflightInputs, live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
@@ -265,7 +259,7 @@ def _clients(inputs: PreflightInputs, live: Snapshot, backup: Snapshot) -> Itera
         advice = "With ACLs up to Nomad 1.10, its agent needs a restart after the restore"
     for node_id, node in live_nodes.items():
         if node_id not in backup_nodes:
-            if node.Status != "down":
+            if not node.is_terminal:
                 message = f"The client {node.Name} is {node.Status}, and not in the backup."
                 yield CHECKS["preflight.node-vanishes"].finding(f"node {node_id}", message, advice)
         elif node.SecretID != backup_nodes[node_id].SecretID:
@@ -273,14 +267,13 @@ def _clients(inputs: PreflightInputs, live: Snapshot, backup: Snapshot) -> Itera
             yield CHECKS["preflight.node-secret"].finding(f"node {node_id}", message)
     for node_id, node in backup_nodes.items():
         live_status = live_nodes[node_id].Status if node_id in live_nodes else "missing"
-        if node.Status in ("ready", "initializing") and live_status in ("missing", "down", "disconnected"):
+        if node.is_connected and live_status in ("missing", "down", "disconnected"):
             message = f"The client {node.Name} is {live_status}, and {node.Status} in the backup."
             yield CHECKS["preflight.node-ghost"].finding(f"node {node_id}", message)
 
 
-def _nodes_by_id(snapshot: Snapshot) -> dict[Any, Any]:
-    nodes = snapshot.table("nodes", ["Name", "Status", "SecretID"], reveal=True)
-    return {node.Index: node for node in nodes.itertuples()}
+def _nodes_by_id(snapshot: Snapshot) -> dict[str, NodeWithSecret]:
+    return {node.ID: node for node in read_intact(snapshot, "nodes", NodeWithSecret)}
 
 
 _MESSAGES: Mapping[ChangeKind, str] = {

@@ -11,6 +11,8 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
+from snapkit._internal.model.acl import Token
+from snapkit._internal.model.servers import AgentSelf, ServerMembers
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy
 from snapkit.analysis.records.packed import replicates_acls
@@ -18,6 +20,7 @@ from snapkit.archive import RereadableSource
 from snapkit.checks import verify
 from snapkit.client.client import ACLS_DISABLED, Client
 from snapkit.client.cluster_errors import ClusterError, NoLeaderError, PermissionDeniedError, ServerError
+from snapkit.client.typed_reads import get_as, parse_response
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.findings import Finding, Report, Severity
 from snapkit.restore.messages import CHECKS
@@ -28,7 +31,7 @@ from snapkit.snapshot.release import parse
 
 AUTOPILOT = "/v1/operator/autopilot/configuration"
 #: Stands for the token of a cluster without ACLs, where every request is allowed.
-NO_ACLS = {"Type": "management", "AccessorID": ""}
+NO_ACLS = Token(Type="management")
 
 
 class RegionServer(NamedTuple):
@@ -36,7 +39,7 @@ class RegionServer(NamedTuple):
 
     name: str
     build: str  # its version, such as `2.0.5` or `1.10.5+ent`; empty if unknown
-    status: str  # `alive`, `failed` or `left`
+    status: str  # `alive`, `failed`, `left` or `unknown`
     address: str  # its RPC address, as `leader()` returns it
 
 
@@ -52,7 +55,7 @@ class PreflightInputs:
     backup: Snapshot | None = None  # the backup; None if it can't be read
     live: Snapshot | None = None  # the live state; None if it can't be read
     leader: bool = False  # whether the cluster has a leader
-    token: dict[str, Any] = field(default_factory=dict)  # the token of the client, as the API returns it
+    token: Token = field(default_factory=Token)  # the token of the client; empty if unknown
     servers: list[RegionServer] = field(default_factory=list)  # the servers of the region
     server_ids: frozenset[str] = frozenset()  # the IDs in Raft's configuration; empty if unknown
     peers: int = 0  # the number of servers in Raft's configuration; 0 if unknown
@@ -201,15 +204,15 @@ def _read_live_state(inputs: PreflightInputs, stack: ExitStack, download: Callab
 
 def region_servers(client: Client) -> tuple[str, list[RegionServer]]:
     """Return the region that the client's requests go to, and its servers. If the region is unknown, it is empty."""
-    members = client.get("/v1/agent/members").value
-    region = client.region or str(members.get("ServerRegion") or "")  # an agent never forwards this request
+    members = get_as(client, "/v1/agent/members", ServerMembers)
+    region = client.region or members.ServerRegion  # an agent never forwards this request
     servers = []
-    for member in members.get("Members") or ():
-        tags = member.get("Tags") or {}  # gossip also lists the servers of other regions
+    for member in members.Members or ():
+        tags = member.Tags or {}  # gossip also lists the servers of other regions
         if tags.get("region") in (None, "", region) or not region:
-            build = str(tags.get("build") or "")
+            build = tags.get("build", "")
             address = f"{tags.get('rpc_addr')}:{tags.get('port')}"
-            servers.append(RegionServer(str(member.get("Name")), build, str(member.get("Status")), address))
+            servers.append(RegionServer(member.Name, build, member.Status or "unknown", address))
     return region, servers
 
 
@@ -225,18 +228,17 @@ def _query_servers(inputs: PreflightInputs) -> None:
     stale = not inputs.leader
     try:
         inputs.region, inputs.servers = region_servers(client)
-    except (ClusterError, AttributeError) as error:
+    except ClusterError as error:
         inputs.add("preflight.untold", f"The servers and their releases are unknown ({error})")
     if client.region and not inputs.target:
         message = f"The agent lists no live server of region {client.region}, so their releases are unknown."
         inputs.add("preflight.untold", message, f"Set {remedy('address')} to a server of that region", severity="error")
     try:
-        inputs.peers = len(client.get("/v1/status/peers", stale=stale).value)
-        inputs.regions = [str(region) for region in client.get("/v1/regions", stale=stale).value]
+        inputs.peers = len(get_as(client, "/v1/status/peers", list[str], stale=stale))
+        inputs.regions = get_as(client, "/v1/regions", list[str], stale=stale)
         if len(inputs.regions) > 1:
-            config = client.get("/v1/agent/self").value.get("config") or {}
-            inputs.authoritative = str((config.get("Server") or {}).get("AuthoritativeRegion") or "")
-    except (ClusterError, AttributeError, TypeError):
+            inputs.authoritative = get_as(client, "/v1/agent/self", AgentSelf).config.Server.AuthoritativeRegion
+    except ClusterError:
         pass  # the quorum and federation checks then report less
 
 
@@ -266,7 +268,8 @@ def _query_unsaved(inputs: PreflightInputs) -> None:
 def _query_token(inputs: PreflightInputs) -> None:
     unknown = "It is unknown whether the token has permission to restore"
     try:
-        inputs.token = inputs.client.self_token(reveal=True, stale=not inputs.leader)
+        token = inputs.client.self_token(reveal=True, stale=not inputs.leader)
+        inputs.token = parse_response(inputs.client, "/v1/acl/token/self", token, Token)
     except NoLeaderError:
         inputs.add("preflight.untold", f"{unknown}, as there is no leader.")
     except ServerError as error:
@@ -276,5 +279,5 @@ def _query_token(inputs: PreflightInputs) -> None:
             inputs.add("preflight.token", error.message, error.advice)
     except ClusterError as error:
         inputs.add("preflight.untold", f"{unknown} ({error.message.rstrip('.')}).")
-    if inputs.token.get("AccessorID") == ACLS_DISABLED:
+    if inputs.token.AccessorID == ACLS_DISABLED:
         inputs.token = NO_ACLS

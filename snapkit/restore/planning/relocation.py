@@ -12,14 +12,14 @@ from itertools import chain
 from msgspec.structs import replace
 
 from snapkit._internal.model.allocations import Alloc
-from snapkit._internal.model.decoding import decoded
-from snapkit._internal.model.jobs import Job, JobGroup
-from snapkit._internal.model.nodes import Node, NodeEvent
+from snapkit._internal.model.decoding import read_intact
+from snapkit._internal.model.jobs import Job, JobGroup, JobKey
+from snapkit._internal.model.nodes import Node
+from snapkit._internal.model.tasks import ConstraintSpec
 from snapkit.analysis.health.cluster_state import ClusterState
-from snapkit.analysis.health.constraints import Constraint, constraints_of, resolve
+from snapkit.analysis.health.constraints import constraints_of
 from snapkit.analysis.starting.obstacles import StartCheck
 from snapkit.analysis.starting.per_alloc import has_own_host_volumes, single_allocation
-from snapkit.restore.planning.disconnects import JobPolicy, has_disconnect_timeout
 from snapkit.restore.planning.job_effect import Relocation, RelocationKind
 from snapkit.restore.planning.preflight_inputs import release
 
@@ -36,7 +36,7 @@ class Relocator:
 
     def __init__(self, restored: ClusterState, live_nodes: Iterable[Node]) -> None:
         self._restored = restored
-        present = {node.ID: node for node in live_nodes if node.Status != "down"}
+        present = {node.ID: node for node in live_nodes if not node.is_terminal}
         ready = {node.ID for node in restored.nodes.values() if node.Status == "ready"}
         self._absent = ready - present.keys()
         self._added = present.keys() - ready
@@ -58,7 +58,7 @@ class Relocator:
     def _disconnecting(self) -> set[str]:
         """The IDs of the absent nodes that may become `disconnected` instead of `down`."""
         allocs = chain.from_iterable(self._restored.allocs_of.values())
-        return {alloc.NodeID for alloc in allocs if alloc.NodeID in self._absent and has_disconnect_timeout(alloc)}
+        return {alloc.NodeID for alloc in allocs if alloc.NodeID in self._absent and _has_disconnect_timeout(alloc)}
 
     @cached_property
     def _maybe_ineligible(self) -> set[str]:
@@ -69,43 +69,41 @@ class Relocator:
     def _will_be_eligible(self, node: Node) -> bool:
         # The restored state decides. A client that it lacks registers again, by default as eligible.
         saved = self._restored.nodes.get(node.ID)
-        is_excluded = saved is not None and (saved.SchedulingEligibility == "ineligible" or saved.is_draining)
+        is_excluded = saved is not None and saved.is_cordoned
         return not is_excluded and not node.is_unresponsive
 
-    def by_job(self) -> dict[tuple[str, str], tuple[Relocation, ...]]:
+    def by_job(self) -> dict[JobKey, tuple[Relocation, ...]]:
         """Return what happens to each affected job. Servers without any client, as in a drill, place nothing."""
         if not self._absent or not self._present:
             return {}
         found = {}
-        for record in self._restored.snapshot.records("jobs").values():
-            job = decoded(record, Job)
-            policy = decoded(record, JobPolicy)
-            if job and policy and not job.Stop and (relocations := tuple(self._of_job(job, policy))):
+        for job in read_intact(self._restored.snapshot, "jobs", Job):
+            if not job.Stop and (relocations := tuple(self._of_job(job))):
                 found[job.key] = relocations
         return found
 
-    def _of_job(self, job: Job, policy: JobPolicy) -> Iterator[Relocation]:
+    def _of_job(self, job: Job) -> Iterator[Relocation]:
         of_job = self._restored.allocs_of.get(job.key, ())
-        for group, group_policy in zip(job.TaskGroups or (), policy.TaskGroups or (), strict=True):
+        for group in job.TaskGroups or ():
             allocs = [alloc for alloc in of_job if alloc.TaskGroup == group.Name]
             stranded = [alloc for alloc in allocs if alloc.is_live and alloc.NodeID in self._absent]
             if not group.Count:
                 continue
-            if _is_template(job):
-                if self._are_all_absent and _is_scheduled(job):
+            if job.is_parent:
+                if self._are_all_absent and job.is_periodic_active:
                     yield self._placed(job, group, "on schedule")
             elif job.is_system and job.is_batch:
                 yield from self._repeated_sysbatch(job, group, allocs)
             elif job.is_system:
                 yield from self._on_each_node(job, group, bool(stranded))
-            elif stranded and not group_policy.replaces:
+            elif stranded and not group.replaces:
                 yield self._not_replaced(job, group, stranded)
-            elif any(map(has_disconnect_timeout, stranded)):
+            elif any(map(_has_disconnect_timeout, stranded)):
                 doubt = "with a disconnect timeout, its reschedule block decides"
                 yield from (_doubted(each, doubt) for each in self._replacements(job, group, stranded))
             elif stranded:
                 yield from self._replacements(job, group, stranded)
-            elif _waits_for_node(job, policy, group, allocs):
+            elif _waits_for_node(job, group, allocs):
                 yield from self._on_added_nodes(job, group)
             elif job.is_batch:
                 yield from self._repeated_batch(job, group, allocs)
@@ -113,7 +111,7 @@ class Relocator:
     def _not_replaced(self, job: Job, group: JobGroup, stranded: Sequence[Alloc]) -> Relocation:
         """Nomad ignores `replace = false` for the allocations that it counts as lost."""
         doubt = ""
-        if any(alloc.NodeID in self._disconnecting and not has_disconnect_timeout(alloc) for alloc in stranded):
+        if any(alloc.NodeID in self._disconnecting and not _has_disconnect_timeout(alloc) for alloc in stranded):
             doubt = _NEIGHBOR_HAS_TIMEOUT
         elif any(alloc.ClientStatus == "pending" for alloc in stranded):
             doubt = "an allocation is pending in the backup"
@@ -125,7 +123,7 @@ class Relocator:
     def _repeated_batch(self, job: Job, group: JobGroup, allocs: Sequence[Alloc]) -> Iterator[Relocation]:
         if self._lowest_server_release >= _BATCH_STAYS_FINISHED:
             return
-        if any(alloc.NodeID in self._disconnecting and not has_disconnect_timeout(alloc) for alloc in allocs):
+        if any(alloc.NodeID in self._disconnecting and not _has_disconnect_timeout(alloc) for alloc in allocs):
             relocation = self._placed(job, group, "runs again")
             if relocation.nodes:
                 yield _doubted(relocation, _NEIGHBOR_HAS_TIMEOUT)
@@ -201,14 +199,18 @@ def _doubted(relocation: Relocation, doubt: str) -> Relocation:
     return replace(relocation, doubt=f"{doubt}; {relocation.doubt}" if relocation.doubt else doubt)
 
 
+def _has_disconnect_timeout(alloc: Alloc) -> bool:
+    """Whether an allocation can make its node `disconnected` instead of `down`: see nomad/heartbeat.go."""
+    return bool(alloc.group.disconnect_lost_after)
+
+
 def _release(node: Node) -> tuple[int, ...]:
-    return release(resolve("${attr.nomad.version}", node) or "")
+    return release(node.attributes.get("nomad.version", ""))
 
 
 def _may_have_default_ineligible(node: Node) -> bool:
     """No record has this setting. But such a node is ineligible until somebody enables it."""
-    events = decoded(node.Events, list[NodeEvent]) or ()
-    was_enabled = any(event.Message == "Node marked as eligible for scheduling" for event in events)
+    was_enabled = any(event.Message == "Node marked as eligible for scheduling" for event in node.events)
     return _release(node) >= _HAS_DEFAULT_INELIGIBLE and (was_enabled or node.SchedulingEligibility == "ineligible")
 
 
@@ -216,35 +218,21 @@ def _kept_apart(job: Job, group: JobGroup) -> Sequence[JobGroup]:
     """Return the groups with whose allocations `distinct_hosts` lets an allocation of this group share no node."""
     if job.is_batch or job.is_system:  # Batch work frees its node when it ends.
         return []
-    if _has_distinct_hosts(decoded(job.Constraints, list[Constraint]) or ()):
+    if _has_distinct_hosts(job.constraints):
         return job.TaskGroups or []
     return [group] if _has_distinct_hosts(constraints_of(job, group)) else []
 
 
-def _has_distinct_hosts(constraints: Iterable[Constraint]) -> bool:
+def _has_distinct_hosts(constraints: Iterable[ConstraintSpec]) -> bool:
     return any(each.operand == "distinct_hosts" and each.distinct_limit for each in constraints)
 
 
-def _is_template(job: Job) -> bool:
-    return decoded(job.Periodic, dict) is not None or _is_parameterized(job)
-
-
-def _is_parameterized(job: Job) -> bool:
-    return decoded(job.ParameterizedJob, dict) is not None and not job.Dispatched
-
-
-def _is_scheduled(job: Job) -> bool:
-    schedule = decoded(job.Periodic, dict) or {}
-    return bool(schedule.get("Enabled")) and not _is_parameterized(job)
-
-
-def _waits_for_node(job: Job, policy: JobPolicy, group: JobGroup, allocs: Sequence[Alloc]) -> bool:
+def _waits_for_node(job: Job, group: JobGroup, allocs: Sequence[Alloc]) -> bool:
     if job.is_batch:
-        return policy.Status == "pending"
-    return policy.Status != "dead" and sum(alloc.is_live for alloc in allocs) < group.Count
+        return job.Status == "pending"
+    return job.Status != "dead" and sum(alloc.is_live for alloc in allocs) < group.Count
 
 
 def _has_local_data(group: JobGroup) -> bool:
-    disk = decoded(group.EphemeralDisk, dict) or {}
     has_volume = any(volume.Type == "host" and not volume.ReadOnly for volume in group.volumes)
-    return bool(disk.get("Sticky") or disk.get("Migrate") or has_volume)
+    return group.disk.is_sticky or has_volume

@@ -7,13 +7,15 @@ Source: diffACLPolicies() and its siblings in nomad/leader.go.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Iterator
 
-from snapkit._internal.schema.codec import pick
+from snapkit._internal.model.acl import Token
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.responses import ReplicatedStub
 from snapkit.analysis.records.packed import REPLICATED
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
+from snapkit.client.typed_reads import find_as
 from snapkit.findings import Finding
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.preflight_inputs import PreflightInputs
@@ -30,7 +32,6 @@ _LISTS = {
     "namespaces": "/v1/namespaces",
     "node pools": "/v1/node/pools",
 }
-_COMPARED = ("ID", "AccessorID", "Name", "Hash")
 
 
 def is_replicated(table: str, key: tuple[str, ...], *states: Snapshot) -> bool:
@@ -39,7 +40,7 @@ def is_replicated(table: str, key: tuple[str, ...], *states: Snapshot) -> bool:
         return table in REPLICATED
     for state in states:
         if (token := state.records(table).get(key)) is not None:
-            return bool(pick(token, {"Global": None}).get(b"Global"))
+            return (decoded(token, Token) or Token()).Global
     return False
 
 
@@ -66,8 +67,8 @@ def compare_regions(client: Client, followers: Iterable[str]) -> Iterator[Findin
         place = f"region {region}"
         try:
             differing = [name for name, path in _LISTS.items() if _differs(client, path, region)]
-        except (ClusterError, AttributeError, TypeError) as error:
-            reason = error.message.rstrip(".") if isinstance(error, ClusterError) else "unexpected response"
+        except ClusterError as error:
+            reason = error.message.rstrip(".")
             yield CHECKS[REGION_UNREAD].finding(place, f"Its ACLs were not compared ({reason}).")
             continue
         if differing:
@@ -78,10 +79,9 @@ def _differs(client: Client, path: str, region: str) -> bool:
     return _versions(client, path, client.region) != _versions(client, path, region)
 
 
-def _versions(client: Client, path: str, region: str | None) -> set[str]:
+def _versions(client: Client, path: str, region: str | None) -> set[ReplicatedStub]:
     try:
-        response = client.find(path, region=region)  # Older releases lack some lists.
+        stubs = find_as(client, path, list[ReplicatedStub], region=region)  # Older releases lack some lists.
     except ServerError:  # After a restart in the other region, the first request fails on the old connection.
-        response = client.find(path, region=region)
-    stubs = response.value if response is not None else None
-    return {json.dumps([stub.get(name) for name in _COMPARED]) for stub in stubs or () if stub.get("Global", True)}
+        stubs = find_as(client, path, list[ReplicatedStub], region=region)
+    return {stub for stub in stubs or () if stub.Global}

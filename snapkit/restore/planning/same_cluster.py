@@ -67,7 +67,7 @@ def _other_cluster(
     live = ClusterIdentity(servers=live_server_ids(client))
     if compare(planned, live) == "same":  # the usual case, which needs no download
         return None
-    with suppress(ClusterError, AttributeError):
+    with suppress(ClusterError):
         live = replace(live, region=region_servers(client)[0])
     with suppress(SnapshotError), client.snapshot(stale=True) as state:
         live = replace(live, cluster_id=state.meta.cluster_id or "")

@@ -20,14 +20,20 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from snapkit._compat.modules import with_moved_names
-from snapkit._internal.display.dates import format_iso, format_time
+from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, key_text
+from snapkit._internal.model.decoding import read_intact
 from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.model.nodes import Node
+from snapkit._internal.model.scheduling import Eval
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy
+from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.time_units import SECOND
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, NoLeaderError, PermissionDeniedError, ServerError
 from snapkit.client.polling import poll
+from snapkit.client.typed_reads import list_evaluations, list_nodes
 from snapkit.client.upload_result import last_writes
 from snapkit.diff.compare import compare
 from snapkit.diff.result import Changes
@@ -47,7 +53,7 @@ from snapkit.restore.planning.impact import MANAGED
 from snapkit.restore.planning.preflight import decreased_indexes
 from snapkit.restore.planning.preflight_inputs import AUTOPILOT, autopilot_settings, settings_text
 from snapkit.restore.planning.replication import is_replicated
-from snapkit.restore.planning.token_checks import way_to_access
+from snapkit.restore.planning.token_checks import expired_tokens, way_to_access
 from snapkit.restore.state.absent_clients import stranded_jobs
 from snapkit.restore.state.collected import Collected
 from snapkit.restore.sticky.arrival import Arrival
@@ -239,11 +245,9 @@ def _wait_for_clients(client: Client, before: Snapshot | None, deadline: float) 
 
     def is_unsettled() -> bool:
         with suppress(ClusterError):
-            ready = {node["ID"] for node in client.nodes() if node["Status"] == "ready"}
-            pending = client.get("/v1/evaluations", namespace="*", status="pending").value or []
-            # Some are deliberately delayed. Others have no time, or `0001-01-01T00:00:00Z`.
-            now = format_iso(datetime.now(UTC))
-            due = [evaluation for evaluation in pending if str(evaluation.get("WaitUntil") or "") < now]
+            ready = {node.ID for node in list_nodes(client) if node.Status == "ready"}
+            now = time.time_ns()
+            due = [evaluation for evaluation in list_evaluations(client, "pending") if evaluation.wait_until < now]
             return bool(due or expected - ready)
         return True
 
@@ -253,15 +257,12 @@ def _wait_for_clients(client: Client, before: Snapshot | None, deadline: float) 
 
 def ready_nodes(snapshot: Snapshot) -> set[str]:
     """Return the IDs of the nodes that a snapshot lists as ready."""
-    status = snapshot.table("nodes", ["Status"])["Status"]
-    return set(map(str, status.index[status == "ready"]))
+    return set(_ready_clients(snapshot))
 
 
 def _ready_clients(snapshot: Snapshot) -> dict[str, str]:
     """Return the names of the nodes that a snapshot lists as ready, by ID."""
-    nodes = snapshot.table("nodes", ["Name", "Status"])
-    names = nodes["Name"][nodes["Status"] == "ready"]
-    return {str(node): str(name) for node, name in names.items()}
+    return {node.ID: node.Name for node in read_intact(snapshot, "nodes", Node) if node.Status == "ready"}
 
 
 def _indexes(live: Snapshot, expected: Snapshot, before: Snapshot | None) -> Iterator[Finding]:
@@ -281,7 +282,7 @@ def _objects(
     backup_index = expected.meta.index or 0  # each later write has a higher index
     collected = Collected(live, expected)
     write_indexes = cache(partial(last_writes, live))
-    expires = expected.table("acl_tokens", ["ExpirationTime"])["ExpirationTime"]
+    expired = expired_tokens(expected, now)
     # Since Nomad 1.9, a server moves the root keys of an older backup to another table.
     moved = {("root_keys", (key,)) for key in expected.table("root_key_meta", ["State"]).index}
     fields = defaultdict(list)  # the path and the backup's value of each changed field, by table and key
@@ -293,7 +294,7 @@ def _objects(
         if is_secondary and is_replicated(table, key, expected, live):
             yield CHECKS["check.drift"].finding(place, f"Replication has {change} it.")
         elif change == "removed":
-            if table == "acl_tokens" and expires[key[0]] <= now:
+            if table == "acl_tokens" and key[0] in expired:
                 yield CHECKS["check.drift"].finding(place, "The token has expired.")
             elif collected.includes(table, key):
                 message = "It had ended in the backup, and was deleted since."
@@ -373,39 +374,41 @@ def _nodes(live: Snapshot, expected: Snapshot, before: Snapshot | None, silent: 
     A client has vanished if it was connected right before the restore, and Nomad does not list it any more. Its status
     is stale if Nomad lists it as ready like the backup, although it is not connected, and was not before the restore.
     """
-    nodes = live.table("nodes", ["Name", "Status"])
+    nodes = {node.ID: node for node in read_intact(live, "nodes", Node)}
     should_be_ready = ready_nodes(expected)
     if before is not None:
-        earlier = before.table("nodes", ["Name", "Status"])
-        was_ready = ready_nodes(before)
-        for node in earlier.index[earlier["Status"] != "down"].difference(nodes.index, sort=False):
-            message = f"The client {earlier['Name'][node]} was {earlier['Status'][node]} before."
-            yield CHECKS["check.node-vanished"].finding(f"node {node}", message)
-        for node in nodes.index[nodes["Status"] == "ready"]:
-            if node in silent:
-                message = f"The client {nodes['Name'][node]} does not respond, although Nomad lists it as ready."
-                yield CHECKS["check.node-ghost"].finding(f"node {node}", message)
-        should_be_ready &= was_ready
-    for node in sorted(should_be_ready & {*nodes.index}):
-        if nodes["Status"][node] != "ready":
-            message = f"The client {nodes['Name'][node]} is {nodes['Status'][node]}."
-            yield CHECKS["check.node-not-back"].finding(f"node {node}", message)
+        for node in read_intact(before, "nodes", Node):
+            if not node.is_terminal and node.ID not in nodes:
+                message = f"The client {node.Name} was {node.Status} before."
+                yield CHECKS["check.node-vanished"].finding(f"node {node.ID}", message)
+        for node in nodes.values():
+            if node.Status == "ready" and node.ID in silent:
+                message = f"The client {node.Name} does not respond, although Nomad lists it as ready."
+                yield CHECKS["check.node-ghost"].finding(f"node {node.ID}", message)
+        should_be_ready &= ready_nodes(before)
+    for node_id in sorted(should_be_ready & nodes.keys()):
+        node = nodes[node_id]
+        if node.Status != "ready":
+            message = f"The client {node.Name} is {node.Status}."
+            yield CHECKS["check.node-not-back"].finding(f"node {node.ID}", message)
 
 
 def _evaluations(live: Snapshot, expected: Snapshot, now: datetime) -> Iterator[Finding]:
     """Report pending evaluations, and those that have failed since the restore."""
-    evals = live.table("evals", ["Namespace", "JobID", "Status", "StatusDescription", "WaitUntil"])
-    pending = evals[evals["Status"] == "pending"]
-    later = pending["WaitUntil"] > now
-    if count := int((~later).sum()):
+    evaluations = read_intact(live, "evals", Eval)
+    due_times = [evaluation.wait_until / SECOND for evaluation in evaluations if evaluation.Status == "pending"]
+    later = [due for due in due_times if due > now.timestamp()]
+    if count := len(due_times) - len(later):
         yield CHECKS["check.evals-pending"].finding("table evals", f"Pending evaluations: {count:,}.")
-    if count := int(later.sum()):
-        last = f"{format_time(pending['WaitUntil'].max(), seconds=False)} UTC"
-        message = f"Delayed evaluations: {count:,}, the last one until {last}."
+    if later:
+        last = format_time(datetime.fromtimestamp(max(later), UTC), seconds=False)
+        message = f"Delayed evaluations: {len(later):,}, the last one until {last} UTC."
         yield CHECKS["check.evals-pending"].finding("table evals", message, severity="note")
-    known = expected.table("evals", ["Status"]).index
-    for row in evals[(evals["Status"] == "failed") & ~evals.index.isin(known)].itertuples():
-        yield CHECKS["check.evals-failed"].finding(f"job {row.Namespace}/{row.JobID}", str(row.StatusDescription))
+    for evaluation in evaluations:
+        if evaluation.Status == "failed" and (evaluation.ID,) not in expected.records("evals"):
+            place = f"job {key_text(evaluation.job_key)}"
+            description = mask_credentials(evaluation.StatusDescription, live.mask, free_text=True)
+            yield CHECKS["check.evals-failed"].finding(place, description or "An evaluation of this job has failed.")
 
 
 def blocked_findings(jobs: Iterable[JobKey]) -> Iterator[Finding]:
@@ -415,11 +418,9 @@ def blocked_findings(jobs: Iterable[JobKey]) -> Iterator[Finding]:
         yield replace(finding, job=job, command=status_command(job))
 
 
-def _blocked(snapshot: Snapshot) -> set[tuple[str, str]]:
-    """Return the namespaces and IDs of the jobs with a blocked evaluation."""
-    evals = snapshot.table("evals", ["Namespace", "JobID", "Status"])
-    blocked = evals[evals["Status"] == "blocked"]
-    return {(str(row.Namespace), str(row.JobID)) for row in blocked.itertuples()}
+def _blocked(snapshot: Snapshot) -> set[JobKey]:
+    """Return the jobs with a blocked evaluation."""
+    return {evaluation.job_key for evaluation in read_intact(snapshot, "evals", Eval) if evaluation.Status == "blocked"}
 
 
 if not TYPE_CHECKING:  # mypy would accept any name

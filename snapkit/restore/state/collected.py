@@ -7,10 +7,13 @@ Source: nomad/core_sched.go.
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import Any
 
+from snapkit._internal.model.decoding import decoded, read_intact
+from snapkit._internal.model.jobs import Job, JobKey, ScalingPolicy
+from snapkit._internal.model.nodes import Node
 from snapkit._internal.schema.types import index_row
-from snapkit.analysis.records.packed import json_of
 from snapkit.client.upload_result import last_writes
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.key_uses import key_uses
@@ -40,14 +43,21 @@ class Collected:
             return False
         if table == "root_keys":  # Nomad also replaces an overdue active key, and can then delete it
             return key[0] not in key_uses(self._live)
-        record = json_of(table, bytes(packed)) or {}
         if table == "scaling_policies":
-            target = record.get("Target") or {}
-            return self.includes("jobs", (target.get("Namespace"), target.get("Job")))
+            policy = decoded(packed, ScalingPolicy) or ScalingPolicy()
+            return self.includes("jobs", policy.job_key)
         if table == "jobs":
-            can_end = bool(record.get("Stop")) or record.get("Type") in ("batch", "sysbatch")
-            return can_end and record.get("Status") == "dead"
-        return table == "nodes" and record.get("Status") == "down"
+            job = decoded(packed, Job) or Job()
+            return job.is_gcable and job.key not in self._tagged_jobs
+        if table == "nodes":
+            node = decoded(packed, Node) or Node()
+            return node.is_terminal
+        return False
+
+    @cached_property
+    def _tagged_jobs(self) -> set[JobKey]:
+        versions = read_intact(self._restored, "job_versions", Job)
+        return {version.key for version in versions if version.VersionTag is not None}
 
     def _was_written(self, table: str) -> bool:
         return self._indexes.get((index_row(table),), 0) > (self._restored.meta.index or 0)

@@ -11,8 +11,8 @@ from typing import NamedTuple
 from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import listed
 from snapkit.client.client import Client
+from snapkit.client.typed_reads import list_allocations
 from snapkit.errors import SnapshotError
-from snapkit.restore.clients.stubs import list_allocations, should_run
 from snapkit.restore.journal import CHANGED_NOTHING, State, newest_restore, read, state_of
 from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.planning.plan import Plan, RestoreError
@@ -55,7 +55,7 @@ def require_no_held_jobs(client: Client, journal: Path) -> None:
     latest = _latest_of_cluster(client, restores)
     if latest is None:
         return
-    running = {stub["ID"] for stub in list_allocations(client) if should_run(stub)}
+    running = {stub.ID for stub in list_allocations(client) if not stub.is_terminal}
     if held := [disk.name for disk in latest.disks if disk.target in running]:
         names = listed(held, MAX_LISTED)
         message = f"The last restore has not finished handing the saved sticky data to {names}. Nothing was sent."

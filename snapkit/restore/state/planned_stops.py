@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import TypeAlias
 
 from snapkit._internal.model.decoding import decoded
-from snapkit._internal.model.jobs import Job, JobKey
-from snapkit.analysis.records.packed import index_of, json_of
+from snapkit._internal.model.jobs import Job, JobKey, ScalingPolicy
+from snapkit.analysis.records.packed import index_of
 from snapkit.restore.planning.plan import Plan
 from snapkit.snapshot import Snapshot
 
@@ -23,8 +23,8 @@ def stopped_as_planned(plan: Plan, live: Snapshot) -> set[ObjectKey]:
     stopped = _only_stopped(writers, live, plan.live["index"] or 0)
     objects: set[ObjectKey] = {("jobs", job) for job in stopped}
     for key, record in live.records("scaling_policies").items():  # A stop disables them.
-        target = json_of("scaling_policies", bytes(record)).get("Target") or {}
-        if (target.get("Namespace"), target.get("Job")) in stopped:
+        policy = decoded(record, ScalingPolicy)
+        if policy is not None and policy.job_key in stopped:
             objects.add(("scaling_policies", key))
     return objects
 

@@ -29,6 +29,7 @@ from snapkit.restore.planning.deployments import unfinished_deployments
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.plan import Plan, RestoreError
 from snapkit.restore.planning.preflight_inputs import release
+from snapkit.restore.planning.token_checks import expired_tokens
 from snapkit.restore.state.safety_save import unused_path
 from snapkit.restore.state.session import REPLICATION_TIMEOUT, RestoreSession
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -152,9 +153,8 @@ def _require_no_writes(session: RestoreSession, live: Snapshot) -> None:
         raise RestoreError("The cluster does not have the restored state any more.")
     if session.run.options.allow_changes:
         return
-    expires = backup.table("acl_tokens", ["ExpirationTime"])["ExpirationTime"]
     by_nomad: set[tuple[str, tuple[str, ...]]] = set()
-    by_nomad.update(("acl_tokens", (accessor,)) for accessor in expires.index[expires <= datetime.now(UTC)])
+    by_nomad.update(("acl_tokens", (accessor,)) for accessor in expired_tokens(backup, datetime.now(UTC)))
     by_nomad.update(("jobs", each.job) for each in unfinished_deployments(backup) if each.will_revert)
     written = []
     for effect in effects(live, backup):

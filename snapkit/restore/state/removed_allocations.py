@@ -16,7 +16,6 @@ from functools import cached_property
 from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import JobKey
-from snapkit.analysis.records.packed import json_of
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.clients.stop_times import UNKNOWN_VERSION, queue_time, stop_time
 from snapkit.restore.journal import JournalEntry, newest_restore
@@ -144,11 +143,11 @@ class RemovedAllocations:
 
 def _not_ended(snapshot: Snapshot) -> dict[str, Alloc]:
     allocs = read(snapshot, "allocs", Alloc)
-    return {alloc.ID: alloc for alloc in allocs if alloc.ClientStatus in ("running", "pending", "unknown")}
+    return {alloc.ID: alloc for alloc in allocs if not alloc.is_client_terminal}
 
 
 def _stop_time(alloc: Alloc) -> float:
-    return stop_time(json_of("jobs", bytes(alloc.Job)) or {}, alloc.TaskGroup)
+    return stop_time(alloc.job, alloc.TaskGroup)
 
 
 def _deadlines(removed: Iterable[Alloc], woken: Mapping[str, float]) -> dict[JobKey, dict[str, float]]:
@@ -162,7 +161,7 @@ def _deadlines(removed: Iterable[Alloc], woken: Mapping[str, float]) -> dict[Job
         for position, alloc in enumerate(allocs):
             others = times[:position] + times[position + 1 :]
             deadline = woken.get(node, math.inf) + queue_time(others) + times[position]
-            of_job = by_job.setdefault((alloc.Namespace, alloc.JobID), {})
+            of_job = by_job.setdefault(alloc.job_key, {})
             of_job[node] = max(deadline, of_job.get(node, deadline))
     return by_job
 

@@ -12,10 +12,10 @@ from snapkit._internal.remedies import remedy
 from snapkit.archive import RereadableSource
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.typed_reads import list_allocations
 from snapkit.errors import SnapshotError
 from snapkit.findings import Report
 from snapkit.restore.clients.client_probe import wait_for_connections
-from snapkit.restore.clients.stubs import list_allocations, should_run
 from snapkit.restore.journal import newest_restore, read
 from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.planning.confirmation import confirms_rollback
@@ -112,7 +112,7 @@ def refuse_empty_state(client: Client, plan: Plan, before: Snapshot) -> None:
         return
     working: set[str] = set()
     with suppress(ClusterError):  # after an interrupted restore, the cluster may not respond
-        working = {stub["NodeID"] for stub in list_allocations(client) if should_run(stub)}
+        working = {stub.NodeID for stub in list_allocations(client) if not stub.is_terminal}
     connected = working - wait_for_connections(client, working, deadline=0)
     if connected:
         message = (

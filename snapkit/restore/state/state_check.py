@@ -8,8 +8,10 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from snapkit._internal.model.servers import AgentSelf
 from snapkit._internal.progress import phase
 from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.typed_reads import get_as
 from snapkit.client.upload_result import StateOrigin, detect_state, origin_of
 from snapkit.findings import Finding
 from snapkit.restore.clients.last_reports import ClientWork
@@ -126,7 +128,7 @@ def compare_named_servers(session: RestoreSession) -> Iterator[Finding]:
     client = session.run.find_client()
     servers: list[RegionServer] = []
     leader = ""
-    with suppress(ClusterError, AttributeError):  # no response, or not a JSON object: the list stays empty
+    with suppress(ClusterError):  # The list then stays empty.
         _, servers = region_servers(client)
         leader = client.leader()
     compared = {server.name for server in servers if server.address == leader}
@@ -134,11 +136,11 @@ def compare_named_servers(session: RestoreSession) -> Iterator[Finding]:
         name = ""
         try:
             server = client.at(address)
-            name = str(server.get("/v1/agent/self").value["member"]["Name"])
+            name = get_as(server, "/v1/agent/self", AgentSelf).member.Name
             state, message = detect_state(
                 [server], session.states, session.index_before, session.run.timeout, stale=True
             )
-        except (ClusterError, KeyError, TypeError) as error:
+        except ClusterError as error:
             state = "unreadable"
             message = str(error)
         place = f"server {name or address}"

@@ -11,11 +11,12 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from urllib.parse import quote
 
+from snapkit._internal.model.allocations import Alloc
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ServerError
+from snapkit.client.typed_reads import get_as
 from snapkit.restore.clients.client_probe import nodes_that_keep_directories
 from snapkit.restore.clients.running_jobs import Allocation
-from snapkit.restore.clients.stubs import last_event_time
 from snapkit.restore.journal import Journal
 from snapkit.restore.node_requests import with_short_timeout
 from snapkit.restore.sticky.disk_list import SavedDisk
@@ -58,7 +59,7 @@ class HandOver:
         path = f"allocation/{quote(allocation.id, safe='')}"
         namespace = allocation.job[0]
         with suppress(ServerError):  # A normal restart of the agent works all the same.
-            record = self._client.get(f"/v1/{path}", namespace=namespace).value
+            record = get_as(self._client, f"/v1/{path}", Alloc, namespace=namespace)
             # Nomad keeps ten events, so repeated signals would push out the one that shows a forgotten allocation.
-            if last_event_time(record, "Restart Signaled") < last_event_time(record, "Received"):
+            if record.last_event_time("Restart Signaled") < record.last_event_time("Received"):
                 with_short_timeout(self._client).put(f"/v1/client/{path}/restart", {}, namespace=namespace)

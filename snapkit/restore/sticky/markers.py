@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from snapkit.client.allocation_files import list_files
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
+from snapkit.client.typed_reads import list_allocations
 from snapkit.restore.node_requests import for_each_node, is_forgotten, is_missing, with_short_timeout
 from snapkit.restore.planning.job_effect import JobEffect, SaveState
 from snapkit.restore.sticky.disk_list import SavedDisk
@@ -32,8 +33,7 @@ def with_saves(client: Client, jobs: Sequence[JobEffect]) -> tuple[JobEffect, ..
             by_node[disk.node].append(disk.allocation)
     if not by_node:
         return tuple(jobs)
-    stubs = client.get("/v1/allocations", namespace="*", task_states="false").value or ()
-    pending = {stub["ID"] for stub in stubs if stub["ClientStatus"] == "pending"}
+    pending = {stub.ID for stub in list_allocations(client) if stub.ClientStatus == "pending"}
 
     def ask(node: str) -> dict[str, SaveState]:
         return _save_states(client, by_node[node], pending)

@@ -6,9 +6,9 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from snapkit._internal.display.text import key_text
+from snapkit.client.typed_reads import list_allocations
 from snapkit.findings import CLIENT_ASLEEP, JOB_DATA
 from snapkit.restore.clients.running_jobs import Workloads
-from snapkit.restore.clients.stubs import list_allocations
 from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.state.after_restore import CheckResult
 from snapkit.restore.state.client_status import NOT_PROBED, need_restart
@@ -95,7 +95,7 @@ def _current_record(session: RestoreSession) -> DiskRecord:
         later = [disk for disk in later if disk.target]
     if later:
         # An allocation that the servers list was started after the upload, so it was saved for another one.
-        listed = {stub["ID"] for stub in list_allocations(session.run.find_client())}
+        listed = {stub.ID for stub in list_allocations(session.run.find_client())}
         later = [disk for disk in later if disk.source not in listed]
     if later:
         record = record._replace(disks=tuple(merged(later, record.disks)))

@@ -16,8 +16,8 @@ from msgspec.structs import replace
 
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.client.client import Client
+from snapkit.client.typed_reads import list_allocation_details, list_nodes
 from snapkit.restore.clients.liveness import observe
-from snapkit.restore.clients.stubs import list_details
 from snapkit.restore.journal import JournalEntry, newest_restore
 from snapkit.restore.planning.job_effect import JobEffect, StickyDisk
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk, read_record
@@ -74,10 +74,11 @@ def _without_processes(client: Client, allocations: Collection[str]) -> set[str]
     """Return those that Nomad lists as running, although their clients show that they don't run."""
     if not allocations:
         return set()
-    stubs = [stub for stub in list_details(client) if stub["ID"] in allocations and stub["ClientStatus"] != "pending"]
-    ready = {node["ID"]: node for node in client.nodes() if node["Status"] == "ready"}
+    listed = [stub for stub in list_allocation_details(client) if stub.ID in allocations]
+    stubs = [stub for stub in listed if not stub.is_incomplete and stub.ClientStatus != "pending"]
+    ready = {node.ID: node for node in list_nodes(client) if node.Status == "ready"}
     observations = observe(client, stubs, ready, without_checks=allocations)
-    ended = [stub for stub in stubs if observations[stub["ID"]].sign in ("ended", "forgotten")]
+    ended = [stub for stub in stubs if observations[stub.ID].liveness in ("ended", "forgotten")]
     # A task that has only just exited has its own data. Its client has reported that exit by now.
-    indexes = {stub["ID"]: stub["ModifyIndex"] for stub in list_details(client)}
-    return {stub["ID"] for stub in ended if indexes.get(stub["ID"]) == stub["ModifyIndex"]}
+    indexes = {stub.ID: stub.ModifyIndex for stub in list_allocation_details(client)}
+    return {stub.ID for stub in ended if indexes.get(stub.ID) == stub.ModifyIndex}

@@ -1,0 +1,112 @@
+"""A repair copes with responses that lack fields, and never stops an allocation on a guess."""
+
+import pytest
+
+from snapkit.client.client import ApiResponse
+from snapkit.client.cluster_errors import ClusterError
+from snapkit.restore.clients.operator_steps import operator_steps
+from snapkit.restore.clients.running_jobs import JobWatch
+from snapkit.restore.journal import Journal
+from tests.restore.mock_cluster import MockCluster, simulate_clock
+from tests.restore.test_repair import repairer
+
+pytestmark = pytest.mark.essential
+
+
+class OddCluster(MockCluster):
+    """Has one live job and two dead ones. Each JSON object of a response passes through `change`."""
+
+    def __init__(self, change, only_path=""):
+        super().__init__()
+        self.change = change
+        self.only_path = only_path
+        (self.alive,) = self.add_job("alive", ["n0"], port=80)
+        (self.dead,) = self.add_job("dead", ["n0"], port=0)
+        (self.sticky,) = self.add_job("sticky", ["n1"], sticky=True)
+        self.ended.update((self.dead, self.sticky))
+        self.checks["alive"] = "success"
+
+    def _request(self, method, path, query, accept=(), body=None):
+        value = super()._request(method, path, query, accept, body).value
+        return ApiResponse(self._changed(value) if self.only_path in path else value, 1, True, 200)
+
+    def _changed(self, value):
+        if isinstance(value, dict):
+            return self.change({name: self._changed(item) for name, item in value.items()})
+        return list(map(self._changed, value)) if isinstance(value, list) else value
+
+    @property
+    def stopped(self):
+        return {name for name, alloc in self.allocs.items() if alloc["DesiredStatus"] == "stop"}
+
+
+@pytest.fixture
+def repair(monkeypatch, tmp_path):
+    simulate_clock(monkeypatch)
+
+    def run(cluster, named=()):
+        journal.write("begin", "done")
+        done, workloads = repairer(cluster, journal, JobWatch(cluster, cluster.goals())).run(named, 5)
+        operator_steps(cluster, workloads, done.left, 0)
+        return workloads
+
+    with Journal(tmp_path / "restore.jsonl", new=True) as journal:
+        yield run
+
+
+def without(field):
+    return lambda value: {name: item for name, item in value.items() if name != field}
+
+
+def with_value(field, replacement):
+    return lambda value: value | {field: replacement} if field in value else value
+
+
+@pytest.mark.parametrize("omit", [without, lambda field: with_value(field, None)], ids=["missing", "null"])
+def test_no_missing_field_stops_a_repair_or_harms_a_live_allocation(repair, omit):
+    seen = set()
+    repair(OddCluster(lambda value: seen.update(value) or value))
+    assert {"ID", "ClientStatus", "EvalID", "Time", "AllocID"} <= seen
+    for field in sorted(seen):
+        # The mock has no error for a path that is a socket, so its lists of files stay whole.
+        cluster = OddCluster(lambda value, field=field: value if list(value) == ["Name"] else omit(field)(value))
+        repair(cluster)
+        assert cluster.alive not in cluster.stopped, field
+        assert cluster.alive in cluster.addresses["alive"], field
+        assert {node["SchedulingEligibility"] for node in cluster.node_stubs.values()} == {"eligible"}, field
+
+
+def test_unknown_fields_change_nothing(repair):
+    cluster = OddCluster(lambda value: value | {"New": {"ID": 1}} if "ID" in value else value)
+    assert set(repair(cluster).jobs.values()) == {"running"}
+    assert cluster.stopped == {cluster.dead, cluster.sticky}
+
+
+@pytest.mark.parametrize("field", ["ID", "NodeID", "ClientStatus", "DesiredStatus"])
+def test_an_allocation_without_an_id_or_a_status_is_unknown_and_stays_even_if_named(repair, field):
+    cluster = OddCluster(without(field), "/v1/allocations")
+    workloads = repair(cluster, named=["alive", "dead"])
+    assert set(workloads.jobs.values()) == {"unknown"}
+    assert cluster.writes == []
+
+
+@pytest.mark.parametrize("field", ["ID", "Status"])
+def test_the_allocations_of_a_node_without_an_id_or_a_status_are_unknown(repair, field):
+    cluster = OddCluster(without(field), "/v1/nodes")
+    assert set(repair(cluster).jobs.values()) == {"unknown"}
+    assert cluster.writes == []
+
+
+def test_the_data_of_an_allocation_without_its_job_is_handed_on(repair):
+    cluster = OddCluster(without("Job"))
+    repair(cluster)
+    paths = [path for _, path in cluster.writes if cluster.sticky in path]
+    assert paths[0].endswith("/stop"), "a collection before the stop would delete the data"
+
+
+@pytest.mark.parametrize(("field", "value"), [("ClientStatus", 3), ("TaskStates", []), ("Sticky", "yes")])
+def test_a_wrong_type_is_a_cluster_error(repair, field, value):
+    cluster = OddCluster(with_value(field, value))
+    with pytest.raises(ClusterError, match=field):
+        repair(cluster)
+    assert not cluster.stopped
