@@ -1,6 +1,6 @@
 """Units of time in nanoseconds, in which Nomad stores its durations and most of its times."""
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 MICROSECOND = 1_000
 MILLISECOND = 1_000 * MICROSECOND
@@ -10,3 +10,8 @@ HOUR = 60 * MINUTE
 DAY = 24 * HOUR
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)  # Unix time 0
+
+
+def unix_nanoseconds(moment: datetime) -> int:
+    """Return a time that has a time zone in Unix nanoseconds."""
+    return (moment - EPOCH) // timedelta(microseconds=1) * MICROSECOND

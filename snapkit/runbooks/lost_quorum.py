@@ -13,19 +13,23 @@ from typing import Any
 from snapkit._internal.display.server_status import current_peers, most_advanced
 from snapkit._internal.display.text import counted
 from snapkit._internal.manual import manual_page
+from snapkit._internal.model.servers import AgentSelf, RaftServer
 from snapkit._internal.parameters import as_list, as_path
 from snapkit._internal.procedures import INSTALL_PEERS, REJOIN
 from snapkit._internal.procedures.procedure import UNKNOWN_SERVER_DIRECTORY
 from snapkit.checks import verify
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, NoLeaderWarning, PermissionDeniedError, ServerError, TLSError
+from snapkit.client.typed_reads import get_as
 from snapkit.client.upload_result import grew_from
 from snapkit.errors import SnapshotError
 from snapkit.restore.data_directory.peers import write_peers
 from snapkit.restore.data_directory.remaining_peers import remaining_peers
 from snapkit.restore.planning.preflight_inputs import region_servers
 from snapkit.runbooks.backup_comparison import BackupComparison, compare_with_backups
+from snapkit.runbooks.live_servers import gossip_members, raft_servers
 from snapkit.runbooks.runbook import Runbook, step
+from snapkit.runbooks.structs import incomplete_response
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.timeline import CONFIRMED
 from snapkit.runbooks.verdict import Code, Detail, StepFailedError, Table, Verdict
@@ -105,12 +109,12 @@ class LostQuorum(Runbook):
             peers, survivors = self._query_servers([] if self.practice else as_list(servers))
         by_id = {survivor.id: survivor for survivor in survivors}
         self.survivors = sorted(by_id.values(), key=lambda survivor: survivor.position, reverse=True)
-        self._lost = [f"{peer['Node']} ({peer['Address']})" for peer in peers if peer["ID"] not in by_id]
+        self._lost = [f"{peer.Node} ({peer.Address})" for peer in peers if peer.ID not in by_id]
         rows: list[Sequence[object]] = [(f"{s.name} ({s.rpc})", "survived", s.position[1]) for s in self.survivors]
         rows += [(name, "lost", "") for name in self._lost]
         rows += [(name, "new, joins after the recovery", "") for name in self._empty]
         table = Table("Servers", ("Server", "State", "Last Raft index"), rows)
-        voters = {peer["ID"] for peer in peers if peer["Voter"]}
+        voters = {peer.ID for peer in peers if peer.Voter}
         self._wanted_voters = max(MIN_VOTERS, len(voters))
         if self._has_leader:
             text = "The cluster has a leader, so it needs no peers.json. The next steps only check it."
@@ -129,7 +133,7 @@ class LostQuorum(Runbook):
             self._pause(f"Nomad lists more servers as alive: {', '.join(unlisted)}.", advice, table)
         return self.ok(f"{text}.", table)
 
-    def _query_servers(self, addresses: Sequence[str]) -> tuple[list[dict[str, Any]], list[Survivor]]:
+    def _query_servers(self, addresses: Sequence[str]) -> tuple[list[RaftServer], list[Survivor]]:
         """Return the Raft configuration, and the servers that respond."""
         try:
             self.client = self.log_in()
@@ -137,8 +141,8 @@ class LostQuorum(Runbook):
             if self._has_leader:
                 raise
             self._pause(error.message, f"Check NOMAD_TOKEN. {_UNKNOWN_TOKEN} {_NO_SURVIVOR}")
-        peers = self.client.get("/v1/operator/raft/configuration", stale=True).value["Servers"]
-        survivors = self._query_server(self.client, peers or [])
+        peers = raft_servers(self.client, stale=True)
+        survivors = self._query_server(self.client, peers)
         if not survivors:
             self.fail(f"{self.client.address} is a new server.", f"Set `address` to a survivor. {_NO_SURVIVOR}")
         for address in addresses:
@@ -155,17 +159,13 @@ class LostQuorum(Runbook):
                 continue
         return peers, survivors
 
-    def _outside_of_raft(self, peers: Sequence[dict[str, Any]]) -> list[str]:
+    def _outside_of_raft(self, peers: Sequence[RaftServer]) -> list[str]:
         """Return the names of the gossip members that are not in the Raft configuration."""
-        ids = {peer["ID"] for peer in peers}
-        names = []
-        for member in self.client.members():
-            tags = member["Tags"]
-            if ids.isdisjoint((tags.get("id"), f"{tags.get('rpc_addr')}:{tags.get('port')}")):
-                names.append(member["Name"])
-        return names
+        ids = {peer.ID for peer in peers}
+        identified = [member for member in gossip_members(self.client) if member.raft_ids]
+        return [member.Name for member in identified if ids.isdisjoint(member.raft_ids)]
 
-    def _read_directories(self, directories: Sequence[str]) -> tuple[list[dict[str, Any]], list[Survivor]]:
+    def _read_directories(self, directories: Sequence[str]) -> tuple[list[RaftServer], list[Survivor]]:
         """Return the Raft configuration, and the servers that own these data directories."""
         reports = [verify(as_path(directory)) for directory in directories]
         addresses, _ = remaining_peers(reports, {})
@@ -179,39 +179,49 @@ class LostQuorum(Runbook):
             self.cluster_id = self.cluster_id or status.cluster_id
         self._last_entry = statuses[most_advanced(statuses)[0]].last_entry
         configuration = [
-            {"ID": peer.id, "Node": peer.id[:8], "Address": peer.address, "Voter": peer.voter}
+            RaftServer(ID=peer.id, Node=peer.id[:8], Address=peer.address, Voter=peer.voter)
             for peer in current_peers(statuses)
         ]
         return configuration, survivors
 
-    def _query_server(self, client: Client, peers: Sequence[dict[str, Any]]) -> list[Survivor]:
+    def _query_server(self, client: Client, peers: Sequence[RaftServer]) -> list[Survivor]:
         """Return the server at an address, unless it is a new one without a Raft log."""
-        agent = client.get("/v1/agent/self").value
-        raft = agent["stats"].get("raft")
-        tags = agent["member"].get("Tags") or {}
-        rpc = f"{tags.get('rpc_addr')}:{tags.get('port')}"
-        peer = next((peer for peer in peers if peer["ID"] in (tags.get("id"), rpc)), None)
-        if raft is not None and peer is None and int(raft["last_log_index"]) == 0:
-            self._empty = (*self._empty, agent["member"]["Name"])
+        path = "/v1/agent/self"
+        agent = get_as(client, path, AgentSelf)
+        raft = agent.stats.raft
+        position = None if raft is None else raft.position
+        if raft is not None and position is None:
+            raise incomplete_response(client, path, "the term or the index of the last Raft entry")
+        peer = next((peer for peer in peers if peer.ID in agent.member.raft_ids), None)
+        has_empty_log = position is not None and position[1] == 0
+        if peer is None and has_empty_log:
+            self._empty = (*self._empty, agent.member.Name)
             return []
-        if raft is None or peer is None:
+        if position is None or peer is None:
             advice = "List only servers that were in the cluster, by their direct addresses. Keep new servers stopped."
             self.fail(f"{client.address} is not a server in the Raft configuration.", advice)
-        position = int(raft["last_log_term"]), int(raft["last_log_index"])
-        config = agent["config"]
-        data_dir = (config.get("Server") or {}).get("DataDir") or ""
-        if not data_dir and config.get("DataDir"):
-            data_dir = f"{config['DataDir']}/server"
-        client_config = config.get("Client") or {}
-        is_client = bool(client_config.get("Enabled"))
-        drains = is_client and client_config.get("Drain") is not None
-        name = agent["member"]["Name"]
-        return [Survivor(client, name, peer["ID"], peer["Address"], position, data_dir, is_client, drains)]
+        survivor = Survivor(
+            client,
+            name=agent.member.Name or peer.Node or peer.ID,
+            id=peer.ID,
+            rpc=peer.Address,
+            position=position,
+            data_dir=agent.config.server_directory,
+            may_be_client=agent.config.Client.Enabled,
+            may_drain=agent.config.Client.drains_on_shutdown,
+        )
+        return [survivor]
 
     def _unlisted_servers(self) -> list[str]:
-        """Return the servers that gossip lists as alive, and that have not responded."""
+        """Return the servers that have not responded, and that gossip lists as alive or without a status."""
         known = {survivor.name for survivor in self.survivors} | set(self._empty)
-        return [s.name for s in region_servers(self.client)[1] if s.status == "alive" and s.name not in known]
+        _, servers = region_servers(self.client)
+        others = [server for server in servers if server.name not in known]
+        alive = [server.name for server in others if server.status == "alive"]
+        unknown = [
+            f"possibly {server.name}, whose status is unknown" for server in others if server.status == "unknown"
+        ]
+        return alive + unknown
 
     @step("Save the state", after="Find the surviving servers")
     def save_state(self) -> Verdict:
@@ -325,7 +335,7 @@ class LostQuorum(Runbook):
         self.client = self.log_in()
         missing = self.wait_until_empty(self._not_voting)
         peers = self._peers()
-        rows = [(peer["Node"], peer["Address"], peer["Leader"]) for peer in peers]
+        rows = [(peer.Node, peer.Address, peer.Leader) for peer in peers]
         table = Table("Servers", ("Server", "Address", "Leader"), rows)
         if missing:
             self.fail(
@@ -341,7 +351,7 @@ class LostQuorum(Runbook):
             text += " It has the saved state."
         self._require_newer_backup(text)
         outcome = "The cluster has a leader, and the saved state." if self._saved else "The cluster has a leader."
-        missing_servers = self._missing_servers(sum(peer["Voter"] for peer in peers))
+        missing_servers = self._missing_servers(sum(1 for peer in peers if peer.Voter))
         return self.ok(text, table, warn=missing_servers, outcome=outcome, todo=missing_servers)
 
     def _require_newer_backup(self, text: str) -> None:
@@ -361,7 +371,7 @@ class LostQuorum(Runbook):
         if self.practice:
             return self.not_tried("A served snapshot is a single server.")
         self.wait_until_empty(self._joining, GOSSIP_TIMEOUT)
-        voters = sorted(peer["Node"] for peer in self._peers() if peer["Voter"])
+        voters = sorted(peer.Node for peer in self._peers() if peer.Voter)
         text = f"{counted(len(voters), 'server')} can vote: {', '.join(voters)}."
         missing_servers = self._missing_servers(len(voters))
         self.verdicts[_CHECK] = replace(self.verdicts[_CHECK], status="ok", todo=())  # This count is newer.
@@ -378,14 +388,14 @@ class LostQuorum(Runbook):
 
     def _joining(self) -> list[str]:
         """Return the servers that run, and are not voters yet, unless there are enough voters."""
-        voters = {peer["Node"] for peer in self._peers() if peer["Voter"]}
+        voters = {peer.Node for peer in self._peers() if peer.Voter}
         if len(voters) >= self._wanted_voters:
             return []
         return [s.name for s in region_servers(self.client)[1] if s.status == "alive" and s.name not in voters]
 
-    def _peers(self) -> list[dict[str, Any]]:
-        return list(self.client.get("/v1/operator/raft/configuration").value["Servers"])
+    def _peers(self) -> list[RaftServer]:
+        return raft_servers(self.client)
 
     def _not_voting(self) -> list[str]:
-        voters = {peer["ID"] for peer in self._peers() if peer["Voter"]}
+        voters = {peer.ID for peer in self._peers() if peer.Voter}
         return [survivor.name for survivor in self.survivors if survivor.id not in voters]

@@ -24,6 +24,7 @@ from snapkit.restore.messages import nomad_command
 from snapkit.restore.planning.preflight_inputs import oldest_release, region_servers, release
 from snapkit.runbooks import rotation_tables
 from snapkit.runbooks.inputs import ask_secret
+from snapkit.runbooks.live_tokens import own_accessor, put_token
 from snapkit.runbooks.lock_out.check_step import SAVE_BACKUP
 from snapkit.runbooks.lock_out.steps import CHECK_LOCK_OUT, LIST, LOCK_OUT, REVOKE, wrapped
 from snapkit.runbooks.lock_out.way_back_step import WayBackStep
@@ -38,7 +39,7 @@ from snapkit.runbooks.lock_out.work_files import (
 from snapkit.runbooks.next_runbook import NO_LEADER
 from snapkit.runbooks.runbook import step
 from snapkit.runbooks.summary import Goal
-from snapkit.runbooks.tokens import Token, has_management_rights, management_tokens
+from snapkit.runbooks.tokens import Token, has_management_rights, management_tokens, token_records
 from snapkit.runbooks.verdict import UNKNOWN_SERVER_DIRECTORY, Code, Detail, Verdict
 from snapkit.snapshot import Snapshot, open_snapshot
 
@@ -286,14 +287,14 @@ class LostToken(WayBackStep):
         self.require_confirmation(f'This creates the management token "{name}".')
         # The file is opened first, so that no token is created that can't be saved.
         with token_file_lock(self.work), atomic(self._token_file, overwrite=True) as file:
-            token = self.client.put("/v1/acl/token", {"Name": name, "Type": "management"}).value
-            file.write(token["SecretID"].encode())
-        self.client = self.client.with_token(token["SecretID"])
+            token = put_token(self.client, {"Name": name, "Type": "management"})
+            file.write(token.SecretID.encode())
+        self.client = self.client.with_token(token.SecretID)
         self._borrowed = ""
         if self.practice:
-            self._replacements[token["AccessorID"]] = "NEW-ACCESSOR"
-            self._replacements[token["AccessorID"][:SHORT_ID]] = "NEW-ACCESSOR"
-        created = f'Created the token "{token["Name"]}" ({token["AccessorID"]})'
+            self._replacements[token.AccessorID] = "NEW-ACCESSOR"
+            self._replacements[token.AccessorID[:SHORT_ID]] = "NEW-ACCESSOR"
+        created = f'Created the token "{name}" ({token.AccessorID})'
         self._wrote(f"{created}.")
         # A follower may not have the new token yet.
         if self.wait_until_empty(lambda: [] if has_management_rights(self.client) else ["rejected"]):
@@ -307,7 +308,7 @@ class LostToken(WayBackStep):
         )
 
     def _uses_leaked(self) -> bool:
-        return self._leaked is not None and self.client.self_token()["AccessorID"] == self._leaked.accessor
+        return self._leaked is not None and own_accessor(self.client) == self._leaked.accessor
 
     @step(REVOKE, after=LIST)
     def revoke_token(self) -> Verdict:
@@ -394,8 +395,7 @@ class LostToken(WayBackStep):
 
 def _find_token(snapshot: Snapshot, leaked: object) -> Token:
     """Return the token with a name or an accessor ID. papermill turns a short ID such as `06338844` into a number."""
-    records = snapshot.objects("acl_tokens", dict.fromkeys(("AccessorID", "Name", "SecretID")), reveal=True)
-    tokens = [Token(each.get("AccessorID", ""), each.get("Name") or "", each.get("SecretID", "")) for each in records]
+    tokens = [Token.of(record) for record in token_records(snapshot)]
     as_numbers = [token for token in tokens if is_number_of(leaked, token.accessor[:SHORT_ID])]
     if len(as_numbers) == 1:
         return as_numbers[0]

@@ -9,7 +9,9 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from snapkit._internal.bundled import shared
+from snapkit._internal.model.jobs import Job
 from snapkit.errors import SnapshotError
+from snapkit.runbooks.structs import records_as
 from snapkit.snapshot import Snapshot
 
 if TYPE_CHECKING:
@@ -25,9 +27,8 @@ def sample() -> Path:
 
 def objects_to_delete(snapshot: Snapshot, keystore: Path | None) -> list[tuple[str, ...]]:
     """Choose a service job and a decryptable variable to delete, from one namespace if possible."""
-    jobs = snapshot.objects("jobs", dict.fromkeys(("Namespace", "ID", "Type", "Status")))
-    running = [job for job in jobs if job["Type"] == "service" and job["Status"] == "running"]
-    chosen = sorted(("jobs", str(job["Namespace"]), str(job["ID"])) for job in running)[-1:]
+    running = [job for job in records_as(snapshot, "jobs", Job) if job.Type == "service" and job.Status == "running"]
+    chosen = sorted(("jobs", *job.key) for job in running)[-1:]
     variables: list[tuple[str, ...]] = []
     with suppress(SnapshotError):  # no key
         variables = sorted(("variables", *key) for key in snapshot.unlock(keystore)["Items"].dropna().index)

@@ -14,12 +14,14 @@ from pathlib import Path
 from typing import Any, NoReturn, cast
 
 from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.model import acl
 from snapkit._internal.parameters import as_list, expand_home
 from snapkit._internal.procedures import RESTART_AGENT
 from snapkit.archive import Source, age_encryption
 from snapkit.checks import verify
-from snapkit.client.cluster_errors import ClusterError, ServerError
+from snapkit.client.cluster_errors import ServerError
 from snapkit.client.polling import poll
+from snapkit.client.typed_reads import parse_response
 from snapkit.client.upload_result import origin_of, raft_index, table_indexes
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.findings import CLIENT_ASLEEP, JOB_DATA, Finding, Report
@@ -44,6 +46,8 @@ from snapkit.restore.state.opening import reopen, session_of
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.saved_data import restart_warning, waiting_for_data
 from snapkit.runbooks.job_report import JobReport
+from snapkit.runbooks.live_servers import health_reports
+from snapkit.runbooks.live_tokens import OWN_TOKEN_PATH
 from snapkit.runbooks.plan_details import outcome_details
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.tokens import Token, management_tokens
@@ -176,9 +180,10 @@ class RestoreSteps(Runbook):
     def choose_successor(self) -> str:
         """Choose a token from the restored state if it lacks the operator's. Return a paragraph about that, or ""."""
         self._successor = None
-        own_secret = ""
+        own_token = None
         with suppress(ServerError):  # without ACLs
-            own_secret = self.client.self_token(reveal=True).get("SecretID") or ""
+            own_token = self.client.self_token(reveal=True)
+        own_secret = parse_response(self.client, OWN_TOKEN_PATH, own_token, acl.Token).SecretID
         tokens = {token.secret: token for token in management_tokens(self._wanted, self.now)}
         if self.practice or not own_secret or not tokens or own_secret in tokens:
             return ""
@@ -522,10 +527,8 @@ class RestoreSteps(Runbook):
         rows = [("all", 0, False)]
 
         def behind() -> list[str]:
-            with suppress(ClusterError):
-                servers = self.client.autopilot_health()["Servers"]  # None right after a restore
-                if servers:
-                    rows[:] = sorted((str(s["Name"]), int(s["LastIndex"]), bool(s["Healthy"])) for s in servers)
+            if servers := health_reports(self.client):
+                rows[:] = sorted((server.Name, server.LastIndex, server.Healthy) for server in servers)
             return _behind(rows, index)
 
         poll(behind, self.timeout)

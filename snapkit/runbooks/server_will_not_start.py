@@ -17,6 +17,7 @@ from snapkit._internal.bundled import shared
 from snapkit._internal.display.server_status import RaftPeer, ServerStatus
 from snapkit._internal.display.text import counted
 from snapkit._internal.files import read_errors
+from snapkit._internal.model.variables import Variable
 from snapkit._internal.nomad_releases import KNOWN_SERIES
 from snapkit._internal.parameters import as_list, as_path, as_text
 from snapkit._internal.procedures import BRING_KEYS, INSTALL_DIRECTORY, REJOIN, RESTART_AGENT, START_EMPTY_SERVER
@@ -35,8 +36,10 @@ from snapkit.restore.data_directory.server_files import write_server_directory
 from snapkit.restore.planning.preflight_inputs import live_server_ids
 from snapkit.restore.rebuild import rebuild
 from snapkit.runbooks.backup_comparison import BackupComparison, compare_with_backups
+from snapkit.runbooks.live_servers import gossip_members, health_reports
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.screen import clear_cell, show
+from snapkit.runbooks.structs import records_as
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.verdict import Detail, Table, Verdict, numbered
 from snapkit.snapshot import open_snapshot
@@ -264,14 +267,13 @@ class ServerWillNotStart(Runbook):
     def _rejoin(self, leader: str) -> Verdict:
         """Return the verdict if the cluster has a leader, from which this server can get the state."""
         self.client = self.log_in()
-        members = [member["Tags"] for member in self.client.members()]
+        members = [member for member in gossip_members(self.client) if member.id]
         known_ids = {self.status.node_id, *(peer.id for peer in self.status.peers)}
-        if not known_ids & {tags.get("id") for tags in members}:
+        if not known_ids & {member.id for member in members}:
             with self.client.snapshot() as live:
                 if self.cluster_id not in ("", live.meta.cluster_id):
                     self.fail("`address` belongs to another cluster.", "Set it to a server of this one.")
-        own = [tags for tags in members if tags.get("id") == self.status.node_id]
-        self._addresses |= {f"{tags.get('rpc_addr')}:{tags.get('port')}" for tags in own}
+        self._addresses |= {member.rpc_address for member in members if member.id == self.status.node_id}
         if leader in self._addresses:  # `data_dir` is a copy from before the repair
             self._skipped = "this server is running again"
             return self.ok("This server is the leader, so it is running again.")
@@ -304,8 +306,8 @@ class ServerWillNotStart(Runbook):
         with open_snapshot(self._rescued) as state:
             self.cluster_id = state.meta.cluster_id or ""
             keyring = keyring_of(state, self._keystore)
-            variables = list(state.objects("variables", {"KeyID": None}))
-            locked = sum(keyring.material(str(each["KeyID"])) in ("missing", "damaged") for each in variables)
+            variables = records_as(state, "variables", Variable)
+            locked = sum(keyring.material(each.KeyID) in ("missing", "damaged") for each in variables)
             content = f"{counted(len(state.records('jobs')), 'job')} and {counted(len(variables), 'variable')}"
         text = f"`{self._rescued}` has the state at entry {result.index:,}, with {content}. {result.loss}"
         outcome = f"The state was rescued up to entry {result.index:,}. {result.loss}".strip()
@@ -419,22 +421,22 @@ class ServerWillNotStart(Runbook):
         peers = live_server_ids(self.client)
         if len(peers) == 1 and peers <= ids:  # It is the leader. Autopilot does not list it if its address is new.
             return "This server"
+        addresses = self._addresses - {""}
         reports: dict[str, str] = {}
         joined = ""
 
         def is_missing() -> bool:
             nonlocal joined
-            servers: list[dict[str, Any]] = []
-            with suppress(ClusterError):  # during an election
-                servers = self.client.autopilot_health()["Servers"] or []
-            for server in servers:
-                if server["ID"] not in ids and server["Address"] not in self._addresses:
+            for server in health_reports(self.client):
+                if server.ID not in ids and server.Address not in addresses:
                     continue
-                if not server["Voter"] or not server["Healthy"]:
+                if not server.Voter or not server.Healthy:
                     continue
-                first_report = reports.setdefault(server["ID"], server["LastContact"])
-                if server["Leader"] or server["LastContact"] != first_report:
-                    joined = str(server["Name"])
+                if not server.Leader and not server.LastContact:
+                    continue
+                first_report = reports.setdefault(server.ID, server.LastContact)
+                if server.Leader or server.LastContact != first_report:
+                    joined = server.Name or "This server"
                     return False
             return True
 

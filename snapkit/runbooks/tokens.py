@@ -5,16 +5,25 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import datetime
 
+from snapkit._internal.model import acl
+from snapkit._internal.time_units import unix_nanoseconds
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
+from snapkit.runbooks.structs import records_as
 from snapkit.snapshot import Snapshot
 
 
 @dataclass(frozen=True, slots=True)
 class Token:
+    """A secret to try, with the names under which its token is shown."""
+
     accessor: str
     name: str
     secret: str = field(repr=False)
+
+    @classmethod
+    def of(cls, record: acl.Token) -> Token:
+        return cls(record.AccessorID, record.Name, record.SecretID)
 
     def __str__(self) -> str:
         return f'"{self.name}" ({self.accessor[:8]})'
@@ -38,9 +47,14 @@ def has_management_rights(client: Client) -> bool:
     return True
 
 
+def token_records(snapshot: Snapshot) -> list[acl.Token]:
+    """Return the tokens of a snapshot, with their secrets."""
+    return records_as(snapshot, "acl_tokens", acl.Token)
+
+
 def management_tokens(snapshot: Snapshot, now: datetime) -> list[Token]:
     """Return the management tokens that have not expired: first those that never do, and the oldest first."""
-    tokens = snapshot.table("acl_tokens", ["Name", "Type", "SecretID", "ExpirationTime", "CreateIndex"], reveal=True)
-    valid = tokens[(tokens["Type"] == "management") & ~(tokens["ExpirationTime"] <= now)]
-    valid = valid.sort_values(["ExpirationTime", "CreateIndex"], na_position="first")
-    return [Token(*map(str, row)) for row in zip(valid.index, valid["Name"], valid["SecretID"], strict=True)]
+    management = [record for record in token_records(snapshot) if record.is_management and record.SecretID]
+    valid = [record for record in management if not record.is_expired(unix_nanoseconds(now))]
+    valid.sort(key=lambda record: (record.expires_at, record.CreateIndex))
+    return [Token.of(record) for record in valid]

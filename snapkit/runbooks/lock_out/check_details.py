@@ -6,12 +6,13 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from snapkit._internal.display.text import counted, listed
+from snapkit._internal.model.acl import Token
 from snapkit.investigate.triage.net_differences import NetDifference
 from snapkit.restore.messages import nomad_command
 from snapkit.runbooks.lock_out.differences import Authorship
 from snapkit.runbooks.lock_out.jobs import DownJob
 from snapkit.runbooks.lock_out.leftovers import OldAllocations
-from snapkit.runbooks.lock_out.procedure import ListedToken, created_at
+from snapkit.runbooks.lock_out.procedure import created_at
 from snapkit.runbooks.lock_out.root_keys import OldKeys
 from snapkit.runbooks.lock_out.steps import MAX_NAMES, SET_BASELINE
 from snapkit.runbooks.verdict import Code, Detail, Table
@@ -39,6 +40,11 @@ class ListedDifference(NamedTuple):
 
 def keys_part(keys: OldKeys, rotate_command: str) -> Part:
     """Check that no root key from before the lock-out encrypts new secrets."""
+    if keys.unknown and not keys.will_encrypt:
+        state = f"The state of {counted(len(keys.unknown), 'root key')} from before the lock-out is unknown."
+        task = "Check that no root key from before the lock-out is active or prepublished."
+        command = Code(nomad_command("operator root keyring list"))
+        return Part(state, [task], [f"{state} Run:", command], has_commands=True)
     if not keys.will_encrypt:
         return Part("No key from before the lock-out is active or prepublished.")
     commands = [nomad_command("operator root keyring remove", key_id) for key_id in keys.prepublished]
@@ -126,9 +132,11 @@ def allocations_part(old: Sequence[OldAllocations], release: tuple[int, ...], *,
     for each in old:
         if each.is_blocked:
             tasks.append(f"Repair or stop the job {each.name}, which would not start again: {each.obstacle}.")
-    if jobs := [each.name for each in old if not each.can_reschedule and not each.is_blocked]:
+    if jobs := [each.name for each in old if each.needs_waiting]:
         tasks.append(f"Wait for the end of the old allocations of {listed(jobs, MAX_NAMES)}.")
-    rows = [(each.name, each.type, len(each.running) + len(each.ending), each.next_step) for each in old]
+    if jobs := [each.name for each in old if each.unknown]:
+        tasks.append(f"Check the allocations of {listed(jobs, MAX_NAMES)}, for which Nomad's response is incomplete.")
+    rows = [(each.name, each.type, each.total, each.next_step) for each in old]
     title = "Jobs with old allocations, whose identities may have been copied"
     details: list[Detail] = [Table(title, ("Job", "Type", "Allocations", "Next step"), rows, collapsed=not is_next)]
     commands = [command for each in old for command in each.commands(release)] if is_next else []
@@ -138,7 +146,8 @@ def allocations_part(old: Sequence[OldAllocations], release: tuple[int, ...], *,
             "These commands replace the allocations. First let deployments end, and copy local files that you need:",
             Code.chain(*commands),
         ]
-    state = f"Allocations from before the lock-out are left in {counted(len(old), 'job')}."
+    are = "are" if all(each.running or each.ending for each in old) else "may be"
+    state = f"Allocations from before the lock-out {are} left in {counted(len(old), 'job')}."
     return Part(state, tasks, details, has_commands=bool(commands))
 
 
@@ -161,8 +170,8 @@ def health_part(ran: int, down: Sequence[DownJob], accepted: Collection[str]) ->
     return Part(state, [task], details)
 
 
-def newer_tokens_table(tokens: Sequence[ListedToken], index: int) -> Table:
-    newer = [token for token in tokens if token["CreateIndex"] > index]
-    rows = [(token["Name"], token["AccessorID"][:8], token["Type"], created_at(token)) for token in newer]
+def newer_tokens_table(tokens: Sequence[Token], index: int) -> Table:
+    newer = [token for token in tokens if token.CreateIndex > index or not token.CreateIndex]
+    rows = [(token.Name, token.AccessorID[:8], token.Type, created_at(token) or "unknown") for token in newer]
     title = "Tokens created since the lock-out, other than by this runbook. One that nobody knows shows a NEW leak"
     return Table(title, ("Name", "Accessor", "Type", "Created (UTC)"), rows)

@@ -15,9 +15,9 @@ from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.client.polling import poll
 from snapkit.restore.planning.preflight_inputs import oldest_release, region_servers, release
 from snapkit.runbooks.backups import ListedBackup
+from snapkit.runbooks.live_tokens import live_tokens
 from snapkit.runbooks.lock_out import check_details, differences, jobs, leftovers, root_keys
 from snapkit.runbooks.lock_out.check_details import ListedDifference, Part
-from snapkit.runbooks.lock_out.procedure import live_tokens
 from snapkit.runbooks.lock_out.situation import Situation
 from snapkit.runbooks.lock_out.steps import CHECK_LOCK_OUT, LOCK_OUT, MAX_NAMES, SET_BASELINE, LockOutSteps
 from snapkit.runbooks.lock_out.work_files import LockOutRecord, evidence_files
@@ -127,7 +127,7 @@ class CheckStep(LockOutSteps):
         if any(part.has_commands for part in parts):
             details += ["For the commands below, prepare a shell:", self._shell_setup()]
         details += [detail for part in parts for detail in part.details]
-        others = [token for token in live_tokens(self.client) if token["AccessorID"] not in record.new_tokens]
+        others = [token for token in live_tokens(self.client) if token.AccessorID not in record.new_tokens]
         details += [check_details.newer_tokens_table(others, record.index), _UNSEEN]
         text = f"{secrets} {rejected} {without_token}"
         if todo:

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from snapkit._internal.display.text import counted
+from snapkit._internal.model.acl import AttachedTasks, Policy
 from snapkit.analysis.access.acl import ANONYMOUS, Acl
-from snapkit.analysis.access.scopes import explain_acl
-from snapkit.investigate.triage.net_differences import share_a_job
-from snapkit.investigate.triage.permissions import gained
-from snapkit.runbooks.lock_out.reduction import is_of_job, rules_of, workload_of
-from snapkit.runbooks.lock_out.removed import POLICIES, objects_of
+from snapkit.analysis.access.grant import Grant
+from snapkit.analysis.access.permission_changes import compare_acls
+from snapkit.runbooks.lock_out.reduction import rules_of
 from snapkit.runbooks.lock_out.ways_in import WayIn
 from snapkit.runbooks.verdict import Table
-from snapkit.snapshot import Snapshot
+from snapkit.snapshot.secrets import masker
 
 
 class SurvivingGrant(NamedTuple):
@@ -26,30 +25,39 @@ class SurvivingGrant(NamedTuple):
     grant: str
 
 
-def surviving_grants(policies: Sequence[Mapping[str, Any]], baseline: Snapshot | None) -> Iterator[SurvivingGrant]:
-    """Yield the policies that keep access to variables that the baseline lacks. Without a baseline, yield all."""
-    clean = {} if baseline is None else {each.key[0]: each.fields for each in objects_of(baseline, POLICIES)}
-    of_jobs = [policy for policy in policies if is_of_job(policy) and policy["Name"] != ANONYMOUS]
-    known = [policy for policy in of_jobs if not _grants_more(policy, clean.get(policy["Name"]))]
+def surviving_grants(policies: Sequence[Policy], baseline: Sequence[Policy]) -> Iterator[SurvivingGrant]:
+    """Yield the access to variables that jobs keep, and that the policies of the baseline did not give them."""
+    clean = {policy.Name: policy for policy in baseline}
+    of_jobs = [policy for policy in policies if policy.is_attached and policy.Name != ANONYMOUS]
+    own_gains = {policy.Name: _own_gains(policy, clean.get(policy.Name)) for policy in of_jobs}
+    without_gains = [policy for policy in of_jobs if not own_gains[policy.Name]]
     for policy in of_jobs:
-        variables = _variables_of([policy])
-        # A policy that is unchanged allows more if another one no longer denies a part.
-        before = _variables_of(each for each in clean.values() if share_a_job(policy, each))
-        now = _variables_of(each for each in known if share_a_job(policy, each))
-        if gained(Acl(), variables) and (policy not in known or gained(before, now)):
-            job = "/".join(filter(None, workload_of(policy)))
-            if not policy["JobACL"].get("JobID"):
-                job = f"each job in {job}"
-            yield SurvivingGrant(policy["Name"], job, "; ".join(explain_acl(variables)))
+        gains = own_gains[policy.Name]
+        if not gains:  # A policy that is unchanged allows more if another one no longer denies a part.
+            before = [each for each in baseline if each.shares_a_job_with(policy)]
+            now = [each for each in without_gains if each.shares_a_job_with(policy)]
+            gains = _gains(before, [policy]) if _gains(before, now) else ()
+        if gains:
+            description = "; ".join(grant.describe(masker()) for grant in gains)
+            yield SurvivingGrant(policy.Name, _jobs_text(policy.workload), description)
 
 
-def _grants_more(policy: Mapping[str, Any], clean: Mapping[str, Any] | None) -> bool:
-    """Whether a policy gives its job more variables than its version in the baseline does."""
-    earlier = [clean] if clean is not None and workload_of(clean) == workload_of(policy) else []
-    return bool(gained(_variables_of(earlier), _variables_of([policy])))
+def _own_gains(policy: Policy, clean: Policy | None) -> Sequence[Grant]:
+    """Return the variables that a policy gives its job, and that its version in the baseline does not."""
+    earlier = [clean] if clean is not None and clean.workload == policy.workload else []
+    return _gains(earlier, [policy])
 
 
-def _variables_of(policies: Iterable[Mapping[str, Any]]) -> Acl:
+def _gains(before: Iterable[Policy], after: Iterable[Policy]) -> Sequence[Grant]:
+    return compare_acls(_variables_of(before), _variables_of(after)).gained
+
+
+def _jobs_text(workload: AttachedTasks) -> str:
+    path = "/".join(filter(None, (workload.Namespace, workload.JobID, workload.Group, workload.Task)))
+    return path if workload.JobID else f"each job in {path}"
+
+
+def _variables_of(policies: Iterable[Policy]) -> Acl:
     acl = Acl()
     acl.grants["variable"] = Acl(filter(None, map(rules_of, policies))).grants["variable"]
     return acl

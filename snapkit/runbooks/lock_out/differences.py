@@ -102,7 +102,7 @@ def _other_running_versions(baseline: Snapshot, live: Snapshot) -> Iterator[NetD
     for alloc in ClusterState(live).allocs:
         if alloc.is_live:
             job = bytes(alloc.Job)
-            versions[(alloc.Namespace, alloc.JobID), index_of(job, "JobModifyIndex")] = job
+            versions[alloc.job_key, index_of(job, "JobModifyIndex")] = job
     clean_jobs, current_jobs = baseline.records("jobs"), live.records("jobs")
     for (key, index), job in sorted(versions.items()):
         current = current_jobs.get(key)
@@ -177,7 +177,7 @@ def how_to_undo(difference: NetDifference, situation: Situation, baseline_file: 
         return f"`{nomad_command(_DELETE_COMMANDS[table], key[0])}`"
     recover = f"`{shlex.join(['snapkit', 'recover', baseline_file, difference.path, '--overwrite'])}`"
     clean = find_object(situation.baseline, POLICIES, key) if table == POLICIES else None
-    if clean is None or not is_way_in(clean.fields):
+    if clean is None or not is_way_in(clean.policy):
         return recover
     # `recover` would give all its grants to the old allocations at once.
     if _is_reduced(key, situation):

@@ -9,7 +9,6 @@ from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import Job, JobKey
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.health.desired_allocations import live_slot
-from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.analysis.starting.working_jobs import jobs_at_risk
 from snapkit.snapshot import Snapshot
 
@@ -54,7 +53,7 @@ def down_jobs(ran: Mapping[JobKey, set[str]], live: ClusterHealth) -> list[DownJ
 
 def restart_obstacles(live: ClusterHealth) -> dict[JobKey, str]:
     """Return why each job that works now would not start again."""
-    usable = [node for node in live.evidence.nodes.values() if node.Status == "ready" and node.is_ready]
+    usable = [node for node in live.evidence.nodes.values() if node.is_ready]
     obstacles = {}
     if len(usable) < len(live.evidence.nodes):
         for job in jobs_at_risk(live, nodes=usable):
@@ -67,6 +66,6 @@ def _long_running(state: Snapshot) -> list[Job]:
     jobs = []
     for job in read(state, "jobs", Job):
         has_count = any(group.Count > 0 for group in job.TaskGroups or ())
-        if has_count and not (job.Stop or job.is_batch or is_parent(job)):
+        if has_count and not (job.Stop or job.is_batch or job.is_parent):
             jobs.append(job)
     return jobs

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
+from snapkit._internal.model.jobs import JobKey
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError
+from snapkit.client.typed_reads import list_allocations
 from snapkit.restore.messages import nomad_command
-from snapkit.runbooks.tokens import Token
+from snapkit.runbooks.tokens import Token, token_records
 from snapkit.snapshot import Snapshot
 
 _LISTS = {"jobs": "/v1/jobs", "variables": "/v1/vars", "nodes": "/v1/nodes", "namespaces": "/v1/namespaces"}
-_ENDED = ("complete", "failed", "lost")  # Nomad rejects an identity by this status, and not by the desired one.
 _JOB_RESTART_SINCE = (1, 5, 4)
 _SYSTEM_RESTART_SINCE = (1, 7)
 
@@ -28,10 +29,19 @@ class OldAllocations(NamedTuple):
     running: list[str]  # their IDs
     ending: list[str]  # those that are stopped or disconnected, and whose node has not reported an end
     obstacle: str = ""  # why the job would not start again
+    unknown: int = 0  # how many more lack an ID, a status, a type or an index. No command names them
+
+    @property
+    def has_known_job(self) -> bool:
+        return bool(self.namespace and self.job)
 
     @property
     def name(self) -> str:
-        return f"{self.namespace}/{self.job}"
+        return f"{self.namespace}/{self.job}" if self.has_known_job else "an unknown job"
+
+    @property
+    def total(self) -> int:
+        return len(self.running) + len(self.ending) + self.unknown
 
     @property
     def can_reschedule(self) -> bool:
@@ -44,11 +54,18 @@ class OldAllocations(NamedTuple):
         return bool(self.running and self.obstacle)
 
     @property
+    def needs_waiting(self) -> bool:
+        """Whether they have to end by themselves."""
+        return bool(self.running or self.ending) and not self.can_reschedule and not self.is_blocked
+
+    @property
     def next_step(self) -> str:
         if self.can_reschedule:
             return "reschedule"
         if self.is_blocked:
             return f"Do NOT reschedule. The job would not start again: {self.obstacle}. Fix that, or stop the job."
+        if not self.needs_waiting:
+            return "check them with the nomad command"
         return "let it finish" if self.running else "wait for its node to report the end"
 
     def commands(self, release: tuple[int, ...]) -> list[str]:
@@ -66,12 +83,7 @@ class OldAllocations(NamedTuple):
 
 def old_tokens(state: Snapshot, index: int) -> set[Token]:
     """Return the tokens that were created before a Raft index."""
-    fields = dict.fromkeys(("AccessorID", "Name", "SecretID", "CreateIndex"))
-    tokens = set()
-    for record in state.objects("acl_tokens", fields, reveal=True):
-        if record.get("SecretID") and (record.get("CreateIndex") or 0) < index:
-            tokens.add(Token(record.get("AccessorID", ""), record.get("Name") or "", record["SecretID"]))
-    return tokens
+    return {Token.of(record) for record in token_records(state) if record.SecretID and record.CreateIndex < index}
 
 
 def accepted_tokens(client: Client, tokens: Iterable[Token]) -> list[Token]:
@@ -96,17 +108,21 @@ def anonymous_lists(client: Client) -> list[str]:
     return kinds
 
 
-def old_allocations(client: Client, index: int, obstacles: Mapping[tuple[str, str], str]) -> list[OldAllocations]:
-    """Return the allocations from before a Raft index that have not ended, by job."""
+def old_allocations(client: Client, index: int, obstacles: Mapping[JobKey, str]) -> list[OldAllocations]:
+    """Return the allocations from before a Raft index that are not known to have ended, by job."""
     running = defaultdict(list)
     ending = defaultdict(list)
-    for allocation in client.get("/v1/allocations", namespace="*", task_states="false").value or ():
-        if allocation["CreateIndex"] >= index or allocation["ClientStatus"] in _ENDED:
+    unknown: Counter[tuple[str, str, str]] = Counter()
+    for allocation in list_allocations(client):
+        # Nomad rejects an identity by the client's status, and not by the desired one.
+        if allocation.CreateIndex >= index or allocation.is_client_terminal:
             continue
-        job = (allocation["Namespace"], allocation["JobID"], allocation["JobType"])
-        if allocation["DesiredStatus"] == "run" and allocation["ClientStatus"] != "unknown":
-            running[job].append(allocation["ID"])
+        job = (*allocation.job_key, allocation.JobType)
+        if allocation.is_incomplete or not allocation.JobType or not allocation.CreateIndex:
+            unknown[job] += 1
+        elif allocation.is_live and allocation.is_running_or_pending:
+            running[job].append(allocation.ID)
         else:
-            ending[job].append(allocation["ID"])
-    jobs = sorted({*running, *ending})
-    return [OldAllocations(*job, running[job], ending[job], obstacles.get(job[:2], "")) for job in jobs]
+            ending[job].append(allocation.ID)
+    jobs = sorted({*running, *ending, *unknown})
+    return [OldAllocations(*job, running[job], ending[job], obstacles.get(job[:2], ""), unknown[job]) for job in jobs]

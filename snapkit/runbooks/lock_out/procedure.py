@@ -13,16 +13,19 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, TypeAlias
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.files import atomic, read_errors
+from snapkit._internal.model.acl import Token
+from snapkit._internal.model.decoding import nanoseconds
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.access.lock_out_tokens import run_of, token_name
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError
 from snapkit.restore.planning.lock_outs import RECORD_FILE
+from snapkit.runbooks.live_tokens import TOKENS_PATH, live_tokens, put_token
 from snapkit.runbooks.lock_out.root_keys import prepublished_keys
 from snapkit.runbooks.lock_out.ways_in import WayIn, ways_in
 from snapkit.runbooks.lock_out.work_files import (
@@ -32,9 +35,8 @@ from snapkit.runbooks.lock_out.work_files import (
     token_file_lock,
     write_record,
 )
+from snapkit.runbooks.structs import incomplete_response
 from snapkit.runbooks.tokens import has_management_rights
-
-ListedToken: TypeAlias = dict[str, Any]
 
 MAX_ROUNDS = 5
 REPLICATION_TIMEOUT = 30.0  # seconds until a follower must know a new token
@@ -42,19 +44,10 @@ REJECTED = (400, 404)  # Nomad's responses to an invalid object
 _UNSUPPORTED = (404, 501)  # Nomad has no keyring before 1.4, and a served snapshot lacks some writes.
 
 
-def live_tokens(client: Client) -> list[ListedToken]:
-    """Return the tokens without their secrets, the oldest first."""
-    return sorted(client.get("/v1/acl/tokens").value or (), key=lambda token: token["CreateIndex"])
-
-
-def created_at(token: ListedToken) -> str:
-    """Return the time of a token's creation, in UTC."""
-    return format_time(datetime.fromisoformat(token["CreateTime"]).astimezone(UTC))
-
-
-def run_of_token(token: ListedToken) -> str:
-    """Return the lock-out that a token is named after, or ""."""
-    return run_of(token.get("Name") or "")
+def created_at(token: Token) -> str:
+    """Return the time of a token's creation in UTC, or "" if it is unknown."""
+    created = nanoseconds(token.CreateTime)
+    return format_time(datetime.fromtimestamp(created // SECOND, UTC)) if created else ""
 
 
 class LockOutProcedure:
@@ -68,7 +61,7 @@ class LockOutProcedure:
         client: Client,
         work: Path,
         record: LockOutRecord,
-        seen: Iterable[ListedToken],
+        seen: Iterable[Token],
         on_write: Callable[[str], None],
     ) -> None:
         """`seen` are the tokens about which the operator was asked."""
@@ -76,7 +69,7 @@ class LockOutProcedure:
         self._work = work
         self._record = record
         self._is_first = not (work / RECORD_FILE).exists()
-        self._known = {token["AccessorID"] for token in seen}
+        self._known = {token.AccessorID for token in seen}
         self._on_write = on_write
         self._accessor = ""
         self._index = 0
@@ -128,23 +121,26 @@ class LockOutProcedure:
     def _switch_token(self) -> None:
         name = token_name(self._record.run, done=False)
         with atomic(self._work / TOKEN_FILE, overwrite=True) as file:
-            token = self.client.put("/v1/acl/token", {"Name": name, "Type": "management"}).value
+            token = put_token(self.client, {"Name": name, "Type": "management"})
             self._on_write(f'Created the token "{name}".')
-            client = self.client.with_token(token["SecretID"])
+            client = self.client.with_token(token.SecretID)
             # The old file may have the only other secret.
             if poll(lambda: not has_management_rights(client), REPLICATION_TIMEOUT):
                 raise SnapshotError("The cluster does not accept the new token.", "", "Run all cells again.")
-            file.write(token["SecretID"].encode())
+            file.write(token.SecretID.encode())
         self.client = client
-        self._accessor = token["AccessorID"]
-        self._index = token["CreateIndex"]
+        self._accessor = token.AccessorID
+        self._index = token.CreateIndex
         self._known.add(self._accessor)
 
-    def _other_tokens(self) -> list[ListedToken]:
-        others = [token for token in live_tokens(self.client) if token["AccessorID"] != self._accessor]
+    def _other_tokens(self) -> list[Token]:
+        tokens = live_tokens(self.client)
+        if not tokens:  # The token of this request exists, so such a list proves nothing.
+            raise incomplete_response(self.client, TOKENS_PATH, "the token of this lock-out")
+        others = [token for token in tokens if token.AccessorID != self._accessor]
         for token in others:
-            if run_of_token(token) and token["AccessorID"] not in self._known:
-                message = f'Another lock-out has begun, with the token "{token["Name"]}".'
+            if run_of(token.Name) and token.AccessorID not in self._known:
+                message = f'Another lock-out has begun, with the token "{token.Name}".'
                 raise SnapshotError(message, "", "Agree on who goes on. That person runs all cells again.")
         return others
 
@@ -153,13 +149,13 @@ class LockOutProcedure:
 
     def _delete_other_tokens(self) -> list[str]:
         """Delete them, those that can create others first. Return their accessor IDs."""
-        tokens = sorted(self._other_tokens(), key=lambda token: token["Type"] != "management")
+        tokens = sorted(self._other_tokens(), key=lambda token: not token.is_management)
         for token in tokens:
-            accessor = token["AccessorID"]
-            short_id = "" if run_of_token(token) == self._record.run else f" ({accessor[:8]})"
-            self._delete(f"/v1/acl/token/{accessor}", f'the token "{token["Name"]}"{short_id}')
+            accessor = token.AccessorID
+            short_id = "" if run_of(token.Name) == self._record.run else f" ({accessor[:8]})"
+            self._delete(f"/v1/acl/token/{accessor}", f'the token "{token.Name}"{short_id}')
             self.deleted_tokens += 1
-        return [token["AccessorID"] for token in tokens]
+        return [token.AccessorID for token in tokens]
 
     def _delete(self, path: str, description: str) -> None:
         try:

@@ -10,35 +10,27 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+import msgspec
+
+from snapkit._internal.model.acl import Policy
 from snapkit.analysis.access.acl import ANONYMOUS, Acl
 from snapkit.analysis.access.rules import DENY, LABELLED, UNLABELLED, Rules, parse_rules
 from snapkit.errors import SnapshotError
 
 
-def rules_of(policy: Mapping[str, Any]) -> Rules | None:
+def rules_of(policy: Policy) -> Rules | None:
     """Return the parsed rules of a policy, or None if snapkit can't parse them."""
     try:
-        return parse_rules(policy.get("Rules") or "", skip_leading_slash=True)
+        return parse_rules(policy.Rules, skip_leading_slash=True)
     except SnapshotError:
         return None
 
 
-def workload_of(policy: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the namespace, the job, the group and the task that a policy is associated with. Each may be empty."""
-    workload = policy.get("JobACL") or {}
-    return tuple(workload.get(name) or "" for name in ("Namespace", "JobID", "Group", "Task"))
-
-
-def is_of_job(policy: Mapping[str, Any]) -> bool:
-    """Whether a policy is associated with a workload."""
-    return any(workload_of(policy))
-
-
-def is_way_in(policy: Mapping[str, Any]) -> bool:
+def is_way_in(policy: Policy) -> bool:
     """Whether a policy is `anonymous`, or may grant a job more than variables."""
-    if policy.get("Name") == ANONYMOUS:
+    if policy.Name == ANONYMOUS:
         return True
-    if not is_of_job(policy):
+    if not policy.is_attached:
         return False
     rules = rules_of(policy)
     if rules is None:  # Nomad has accepted these rules, so they may grant anything.
@@ -50,19 +42,19 @@ def is_way_in(policy: Mapping[str, Any]) -> bool:
     return bool(capabilities - {DENY})
 
 
-def reduced(policy: Mapping[str, Any]) -> dict[str, Any] | None:
-    """Return the reduced form of a policy for Nomad's API. None if the policy can only be deleted."""
+def reduced(policy: Policy) -> Policy | None:
+    """Return the reduced form of a policy. None if the policy can only be deleted."""
     rules = rules_of(policy)
-    if rules is None or policy.get("Name") == ANONYMOUS:
+    if rules is None or policy.Name == ANONYMOUS:
         return None
     lines = [*_labelled_blocks(rules), *_unlabelled_denials(rules)]
     text = "".join(f"{line}\n" for line in lines)
-    return {**policy_body(policy), "Rules": text}
+    return msgspec.structs.replace(policy, Rules=text)
 
 
-def policy_body(policy: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields of a policy that a user writes."""
-    return {name: policy.get(name) for name in ("Name", "Description", "Rules", "JobACL")}
+def policy_body(fields: Mapping[str, Any], rules: str) -> dict[str, Any]:
+    """Return the request that writes a policy with these rules. `JobACL` keeps fields that snapkit does not know."""
+    return {name: fields.get(name) for name in ("Name", "Description", "JobACL")} | {"Rules": rules}
 
 
 def _labelled_blocks(rules: Rules) -> Iterator[str]:

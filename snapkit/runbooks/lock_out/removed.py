@@ -8,18 +8,19 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.schema.codec import as_list, maps
+from snapkit._internal.model.acl import BindingRule, Policy, Role, Token
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.lock_out_tokens import run_of
 from snapkit.analysis.records.packed import Key, index_of, json_of
 from snapkit.investigate.triage.acl_grants import describe_grant
-from snapkit.investigate.triage.net_differences import BINDING_FIELDS
-from snapkit.runbooks.lock_out.reduction import is_way_in, reduced, workload_of
+from snapkit.runbooks.lock_out.reduction import is_way_in, reduced
+from snapkit.runbooks.structs import record_as
 from snapkit.snapshot import Snapshot
 
 TOKENS = "acl_tokens"
 RULES = "acl_binding_rules"
 POLICIES = "acl_policies"
+ROLES = "acl_roles"
 
 
 @dataclass(frozen=True)
@@ -33,7 +34,23 @@ class AclObject:
 
     @cached_property
     def fields(self) -> Mapping[str, Any]:
+        """Its JSON, from which it is written back. Decisions read the struct of its table."""
         return json_of(self.table, self.record)
+
+    @cached_property
+    def token(self) -> Token:
+        assert self.table == TOKENS
+        return record_as(TOKENS, self.fields, Token)
+
+    @cached_property
+    def rule(self) -> BindingRule:
+        assert self.table == RULES
+        return record_as(RULES, self.fields, BindingRule)
+
+    @cached_property
+    def policy(self) -> Policy:
+        assert self.table == POLICIES
+        return record_as(POLICIES, self.fields, Policy)
 
     @property
     def place(self) -> tuple[str, Key]:
@@ -47,7 +64,9 @@ class AclObject:
     @property
     def name(self) -> str:
         """Its name as it may be shown. A binding rule has only an ID."""
-        name = str(self.fields.get("Name") or self.key[0])
+        name = str(self.key[0])
+        if self.table == TOKENS:
+            name = self.token.Name or name
         return plain_line(mask_credentials(name, self.state.mask))
 
     @property
@@ -64,41 +83,44 @@ class AclObject:
     @cached_property
     def policies(self) -> list[str]:
         """The names of a token's own policies."""
-        return sorted(map(str, as_list(self.fields.get("Policies"))))
+        return sorted(self.token.Policies or ())
 
     @cached_property
     def roles(self) -> list[str]:
         """The names of a token's roles. A recovered role has a new ID, and Nomad ignores a link to a deleted one."""
-        roles = self.state.records("acl_roles")
-        keys = [(link.get("ID"),) for link in maps(self.fields, "Roles")]
-        return sorted(str(json_of("acl_roles", bytes(roles[key])).get("Name")) for key in keys if key in roles)
+        records = self.state.records(ROLES)
+        names = []
+        for link in self.token.Roles or ():
+            if (link.ID,) in records:
+                fields = json_of(ROLES, bytes(records[link.ID,]))
+                names.append(record_as(ROLES, fields, Role).Name)
+        return sorted(names)
 
     @cached_property
     def content(self) -> tuple[object, ...]:
         """What it grants, and to whom. A token or a rule that was brought back has a new ID, and the same content."""
         if self.table == POLICIES:
-            return policy_content(self.fields)
+            return policy_content(self.policy)
         if self.table == RULES:
-            return tuple(self.fields.get(name) or "" for name in BINDING_FIELDS)
-        settings = [self.fields.get(name) or None for name in ("Name", "Type", "Global")]
-        return *settings, tuple(self.policies), tuple(self.roles)
+            return self.rule.AuthMethod, self.rule.Selector, self.rule.BindType, self.rule.BindName
+        return self.token.Name, self.token.Type, self.token.Global, tuple(self.policies), tuple(self.roles)
 
     @property
     def grant(self) -> str:
         """What it grants, in words."""
         if self.table != TOKENS:
             return describe_grant(self.table, self.key, None, self.record, self.state.mask)
-        if self.fields.get("Type") == "management":
+        if self.token.is_management:
             return "management"
         parts = [f"policy {name}" for name in self.policies] + [f"role {name}" for name in self.roles]
         return mask_credentials(", ".join(parts), self.state.mask) or "nothing"
 
     def is_reduction_of(self, original: AclObject) -> bool:
         """Whether this is what the lock-out makes of a policy."""
-        if self.table != POLICIES or not is_way_in(original.fields):
+        if self.table != POLICIES or original.table != POLICIES or not is_way_in(original.policy):
             return False
-        body = reduced(original.fields)
-        return body is not None and policy_content(body) == self.content
+        reduction = reduced(original.policy)
+        return reduction is not None and policy_content(reduction) == self.content
 
 
 class Removed(NamedTuple):
@@ -119,8 +141,8 @@ class Removed(NamedTuple):
         return [self.last]
 
 
-def policy_content(policy: Mapping[str, Any]) -> tuple[object, ...]:
-    return policy.get("Name"), policy.get("Rules") or "", workload_of(policy)
+def policy_content(policy: Policy) -> tuple[object, ...]:
+    return policy.Name, policy.Rules, policy.workload
 
 
 def objects_of(state: Snapshot, table: str) -> Iterator[AclObject]:
@@ -148,7 +170,7 @@ def removed_objects(evidence: Sequence[Snapshot], baseline: Snapshot | None, run
                     last[each.place] = each
     removed = []
     for each in last.values():
-        if each.table == POLICIES and not is_way_in(each.fields):
+        if each.table == POLICIES and not is_way_in(each.policy):
             continue
         if each.table == TOKENS and run_of(each.name) == run:
             continue

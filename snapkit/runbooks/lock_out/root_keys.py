@@ -6,11 +6,14 @@ Source: UpsertRootKey in nomad/state, and rootKeyRotate and variablesRekey in no
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from snapkit._internal.display.text import key_text
+from snapkit._internal.model.variables import RootKey
 from snapkit._internal.schema.codec import pick, text_field
 from snapkit.client.client import Client
+from snapkit.client.typed_reads import find_as
+from snapkit.runbooks.structs import records_as
 from snapkit.snapshot import Snapshot
 
 #: The nonce and the tag of AES-GCM have 28 bytes, and a variable without items is `null` or `{}`.
@@ -24,6 +27,7 @@ class OldKeys(NamedTuple):
     prepublished: list[str]
     variables: list[str]  # the names of those that an old key encrypts
     empty_variables: list[str]  # those of them without items, such as locks. Nomad stops re-encrypting at the first
+    unknown: list[str]  # the IDs of keys without a state
 
     @property
     def will_encrypt(self) -> bool:
@@ -31,33 +35,37 @@ class OldKeys(NamedTuple):
         return bool(self.active or self.prepublished)
 
 
-def live_keys(client: Client) -> list[dict[str, Any]]:
+def live_keys(client: Client) -> list[RootKey]:
     """Return the metadata of the root keys. Nomad has no keyring before 1.4."""
-    response = client.find("/v1/operator/keyring/keys")
-    return list(response.value or ()) if response else []
+    return find_as(client, "/v1/operator/keyring/keys", list[RootKey]) or []
 
 
 def prepublished_keys(client: Client) -> list[str]:
-    return [key["KeyID"] for key in live_keys(client) if key["State"] == "prepublished"]
+    """Return the IDs of the keys to delete. `old_keys()` finds one that the API lists without its ID or state."""
+    return [key.KeyID for key in live_keys(client) if key.is_prepublished and key.KeyID]
 
 
 def is_reencrypting(client: Client) -> bool:
-    return any(key["State"] == "rekeying" for key in live_keys(client))
+    return any(key.is_rekeying for key in live_keys(client))
 
 
 def old_keys(live: Snapshot, index: int) -> OldKeys:
     """Return the uses of the keys that were created before a Raft index."""
-    states = {}
+    keys = {}
     for table in ("root_key_meta", "root_keys"):  # Nomad 1.9 replaced the first by the second.
-        for key in live.objects(table, dict.fromkeys(("KeyID", "State", "CreateIndex"))):
-            if (key.get("CreateIndex") or 0) < index:
-                states[key.get("KeyID")] = key.get("State")
-    found = OldKeys([], [], [], [])
-    found.active.extend(str(key_id) for key_id, state in states.items() if state == "active")
-    found.prepublished.extend(str(key_id) for key_id, state in states.items() if state == "prepublished")
+        for key in records_as(live, table, RootKey):
+            if key.CreateIndex < index:
+                keys[key.KeyID] = key
+    found = OldKeys(
+        active=[key.KeyID for key in keys.values() if key.is_active],
+        prepublished=[key.KeyID for key in keys.values() if key.is_prepublished],
+        variables=[],
+        empty_variables=[],
+        unknown=[key.KeyID for key in keys.values() if not key.State],
+    )
     for name, record in live.records("variables").items():
         fields = pick(record, dict.fromkeys(("KeyID", "Data")))
-        if text_field(fields.get(b"KeyID")) not in states:
+        if text_field(fields.get(b"KeyID")) not in keys:
             continue
         found.variables.append(key_text(name))
         if len(fields.get(b"Data") or b"") <= _MAX_EMPTY_SIZE:

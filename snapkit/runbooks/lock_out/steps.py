@@ -6,7 +6,7 @@ import os
 import shlex
 import textwrap
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
@@ -16,15 +16,19 @@ from typing import Any, Literal, TypeAlias
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.manual import manual_page
+from snapkit._internal.model import acl
 from snapkit._internal.parameters import as_flag, as_text
+from snapkit.analysis.access.lock_out_tokens import run_of
 from snapkit.archive.age_encryption import IdentityMissingError
 from snapkit.errors import SnapshotError
 from snapkit.restore.planning.lock_outs import INCIDENTS, RECORD_FILE
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError
 from snapkit.runbooks.backups import ListedBackup, newest_first
 from snapkit.runbooks.inputs import ask, in_notebook
+from snapkit.runbooks.live_tokens import live_tokens
 from snapkit.runbooks.lock_out import consequences
-from snapkit.runbooks.lock_out.procedure import ListedToken, LockOutProcedure, created_at, live_tokens, run_of_token
+from snapkit.runbooks.lock_out.procedure import LockOutProcedure, created_at
+from snapkit.runbooks.lock_out.removed import POLICIES
 from snapkit.runbooks.lock_out.ways_in import known_regions, live_policies, ways_in
 from snapkit.runbooks.lock_out.work_files import (
     EVIDENCE_FILE,
@@ -38,6 +42,7 @@ from snapkit.runbooks.next_runbook import with_next_runbook
 from snapkit.runbooks.practice import sample
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.screen import clear_cell, show
+from snapkit.runbooks.structs import records_as
 from snapkit.runbooks.tokens import Token
 from snapkit.runbooks.verdict import Code, Table, Verdict
 
@@ -166,7 +171,7 @@ class LockOutSteps(Runbook):
         tokens = live_tokens(self.client)
         record = read_record(self.work, self.cluster_id)
         earlier = self._earlier_lock_outs(tokens, record)
-        is_undone = record is not None and any(token["CreateIndex"] < record.index for token in tokens)
+        is_undone = record is not None and any(0 < token.CreateIndex < record.index for token in tokens)
         answer = self._ask_phrase(len(tokens), earlier, is_undone=is_undone)
         if answer != "lock out":
             return self._skipped(earlier, answer)
@@ -182,15 +187,17 @@ class LockOutSteps(Runbook):
         todo = f"Lock out all regions by hand, in the order of {manual_page('investigate.md#in-several-regions')}."
         return self.ok(text, reason, warn=True, todo=todo)
 
-    def _earlier_lock_outs(self, tokens: Sequence[ListedToken], record: LockOutRecord | None) -> list[str]:
+    def _earlier_lock_outs(self, tokens: Sequence[acl.Token], record: LockOutRecord | None) -> list[str]:
         """Describe each lock-out except this directory's interrupted one."""
         own_run = record.run if record else ""
         sentences = []
         if record and record.finished:
             sentences.append(f"A lock-out from this work directory finished at {record.finished} UTC.")
         for token in tokens:
-            if run_of_token(token) not in ("", own_run):
-                sentences.append(f'Another lock-out\'s token, "{token["Name"]}", is from {created_at(token)} UTC.')
+            if run_of(token.Name) not in ("", own_run):
+                created = created_at(token)
+                time = f"{created} UTC" if created else "an unknown time"
+                sentences.append(f'Another lock-out\'s token, "{token.Name}", is from {time}.')
         return sentences[-MAX_NAMES:]
 
     def _ask_phrase(self, token_count: int, earlier: Sequence[str], *, is_undone: bool) -> _Answer:
@@ -238,16 +245,16 @@ class LockOutSteps(Runbook):
     def _consequences(self, token_count: int) -> tuple[list[Table], list[str]]:
         """Return the tables above the prompt, and the warnings in it."""
         ways = ways_in(self.client)
-        policies = live_policies(self.client)
-        with ExitStack() as stack:
-            baseline = None
-            with suppress(SnapshotError):  # The check reports a bad baseline. It must not delay the lock-out.
-                if backup := self._baseline():
-                    baseline = stack.enter_context(self.open_backup(backup))
-            grants = list(consequences.surviving_grants(policies, baseline))
+        policies = [live.policy for live in live_policies(self.client)]
+        clean_policies = None
+        with suppress(SnapshotError):  # The check reports a bad baseline. It must not delay the lock-out.
+            if backup := self._baseline():
+                with self.open_backup(backup) as baseline:
+                    clean_policies = records_as(baseline, POLICIES, acl.Policy)
+        grants = list(consequences.surviving_grants(policies, clean_policies or ()))
         tables = [
             consequences.consequences_table(token_count, ways, self._token_file),
-            consequences.grants_table(grants, has_baseline=baseline is not None),
+            consequences.grants_table(grants, has_baseline=clean_policies is not None),
         ]
         return tables, list(consequences.prompt_warnings(ways, grants))
 
@@ -266,7 +273,7 @@ class LockOutSteps(Runbook):
     def _token_task(self) -> str:
         return self._keep_token_task if self._token_file.exists() else ""
 
-    def _perform(self, record: LockOutRecord, tokens: Sequence[ListedToken]) -> Verdict:
+    def _perform(self, record: LockOutRecord, tokens: Sequence[acl.Token]) -> Verdict:
         if self.practice:
             self._replacements[record.run] = "RUN"
         procedure = LockOutProcedure(self.client, self.work, record, tokens, self._wrote)

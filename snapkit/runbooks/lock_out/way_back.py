@@ -10,16 +10,19 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.model.acl import Policy, Role
+from snapkit._internal.time_units import unix_nanoseconds
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.lock_out_tokens import run_of
 from snapkit.analysis.access.permissions import Access
-from snapkit.analysis.records.packed import index_of, json_of
-from snapkit.investigate.triage.net_differences import BINDING_FIELDS, NetDifference, policy_names, share_a_job
+from snapkit.analysis.records.packed import index_of
+from snapkit.investigate.triage.net_differences import BINDING_FIELDS, NetDifference
 from snapkit.runbooks.lock_out.differences import unsettled_differences
 from snapkit.runbooks.lock_out.leftovers import OldAllocations
-from snapkit.runbooks.lock_out.reduction import is_of_job, is_way_in, policy_body, reduced, workload_of
+from snapkit.runbooks.lock_out.reduction import is_way_in, policy_body, reduced
 from snapkit.runbooks.lock_out.removed import (
     POLICIES,
+    ROLES,
     RULES,
     TOKENS,
     AclObject,
@@ -30,6 +33,7 @@ from snapkit.runbooks.lock_out.removed import (
 )
 from snapkit.runbooks.lock_out.situation import Situation
 from snapkit.runbooks.lock_out.work_files import LockOutRecord
+from snapkit.runbooks.structs import records_as
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import job_of_run
 
@@ -97,11 +101,11 @@ class WayBack:
 
     def _item(self, removed: Removed, replacements: list[AclObject]) -> Item:
         doubt = self._doubt(removed)
+        is_new = removed.in_baseline is None
+        differs = is_new or removed.is_changed or bool(self._lost_grants(removed.last))
         comparison = "as in the baseline"
-        if removed.in_baseline is None:
-            comparison = "new"
-        elif removed.is_changed or self._lost_grants(removed.last):
-            comparison = "changed"
+        if differs:
+            comparison = "new" if is_new else "changed"
         item = Item(removed, comparison, Stage.BACK, "", removed.last, saves_backups=self._saves_backups(removed.last))
 
         if live := self._replacement(removed, replacements):
@@ -116,7 +120,7 @@ class WayBack:
         accepted = [version for version in removed.versions if version.id in self._situation.accepted]
         if len(accepted) > 1:
             return item._replace(stage=Stage.WAITING, note="Both versions are in `accepted`. Remove one of them.")
-        if not accepted and (doubt or comparison != "as in the baseline"):
+        if not accepted and (doubt or differs):
             return item._replace(stage=Stage.UNACCEPTED, note=doubt)
         version = accepted[0] if accepted else removed.last
         return self._when_wanted(item._replace(version=version))
@@ -154,6 +158,12 @@ class WayBack:
         """The policies of each role, by its name."""
         return _roles_of(self._situation.live)
 
+    @cached_property
+    def _clean_roles(self) -> set[str]:
+        """The names of the roles in the baseline."""
+        baseline = self._situation.baseline
+        return set() if baseline is None else set(_roles_of(baseline))
+
     def _live_grants(self, token: AclObject) -> tuple[list[str], list[str]]:
         """Return the policies and the roles of a token that still exist. Nomad rejects the others."""
         policies = self._situation.live.records(POLICIES)
@@ -184,9 +194,8 @@ class WayBack:
         if baseline is None or each.table == POLICIES:
             return []
         policies, roles = self._named_by(each)
-        clean_roles = _roles_of(baseline)
         live_policies = self._situation.live.records(POLICIES)
-        lost = [f"the role {name}" for name in roles if name in clean_roles and name not in self._live_roles]
+        lost = [f"the role {name}" for name in roles if name in self._clean_roles and name not in self._live_roles]
         for name in policies:
             if (name,) in baseline.records(POLICIES) and (name,) not in live_policies:
                 lost.append(f"the policy {name}")
@@ -194,16 +203,15 @@ class WayBack:
 
     def _reason_to_omit(self, each: AclObject) -> str:
         if each.table == RULES:
-            has_method = (each.fields.get("AuthMethod"),) in self._situation.live.records("acl_auth_methods")
+            has_method = (each.rule.AuthMethod,) in self._situation.live.records("acl_auth_methods")
             return "" if has_method else "Its auth method no longer exists."
         if each.table != TOKENS:
             return ""
-        expires = each.fields.get("ExpirationTime")
-        if expires and datetime.fromisoformat(expires) < self._now + MIN_LIFETIME:
+        if each.token.is_expired(unix_nanoseconds(self._now + MIN_LIFETIME)):
             return "It had less than a day left, like the token of a login."
         if run_of(each.name):
             return "It is named like the token of another lock-out."
-        if each.fields.get("Type") != "management" and not any(self._live_grants(each)):
+        if not each.token.is_management and not any(self._live_grants(each)):
             return "None of its policies and roles exists."
         return ""
 
@@ -213,8 +221,8 @@ class WayBack:
         involved = [difference.id for difference in self._unsettled if self._involves(each, difference)]
         if involved:
             return f"First settle {listed([f'`{name}`' for name in involved], MAX_NAMES)}."
-        if each.table == POLICIES and is_way_in(each.fields):
-            jobs = [old.name for old in self._old if _serves(each.fields, old.namespace, old.job)]
+        if each.table == POLICIES and is_way_in(each.policy):
+            jobs = [old.name for old in self._old if _may_serve(each.policy, old)]
             if jobs:
                 return f"First end the old allocations of {listed(jobs, MAX_NAMES)}."
         return ""
@@ -223,18 +231,18 @@ class WayBack:
         """Whether an object would give somebody the use of a difference, or a difference the use of the object."""
         if each.table == POLICIES:
             if difference.table == "jobs":
-                return _serves(each.fields, *difference.key)
+                return _serves(each.policy, *difference.key)
             if difference.table == POLICIES and difference.key != each.key:  # It may have denied a part of the grants.
                 states = (self._situation.baseline, self._situation.live)
                 others = filter(None, (find_object(state, POLICIES, difference.key) for state in states))
-                return any(share_a_job(each.fields, other.fields) for other in others)
-            return difference.table == "nodes" and is_of_job(each.fields)  # A node has the identities of its tasks.
+                return any(each.policy.shares_a_job_with(other.policy) for other in others)
+            return difference.table == "nodes" and each.policy.is_attached  # A node has the identities of its tasks.
         if difference.table == "acl_auth_methods":
-            return difference.key == (each.fields.get("AuthMethod"),)
-        if "${" in (each.fields.get("BindName") or ""):  # The claims of a login choose the name.
-            return difference.table in ("acl_roles", POLICIES)
+            return each.table == RULES and difference.key == (each.rule.AuthMethod,)
+        if each.table == RULES and "${" in each.rule.BindName:  # The claims of a login choose the name.
+            return difference.table in (ROLES, POLICIES)
         policies, roles = self._named_by(each)
-        if difference.table == "acl_roles":
+        if difference.table == ROLES:
             return difference.name in roles
         return difference.table == POLICIES and difference.key[0] in policies
 
@@ -243,9 +251,9 @@ class WayBack:
         if each.table == TOKENS:
             policies, roles = list(each.policies), each.roles
         else:
-            names = [str(each.fields.get("BindName"))]
-            policies = names if each.fields.get("BindType") == "policy" else []
-            roles = names if each.fields.get("BindType") == "role" else []
+            names = [each.rule.BindName]
+            policies = names if each.rule.BindType == "policy" else []
+            roles = names if each.rule.BindType == "role" else []
         for role in roles:
             policies += self._live_roles.get(role, ())
         return policies, roles
@@ -254,7 +262,7 @@ class WayBack:
 
     def _body(self, each: AclObject) -> Mapping[str, Any]:
         if each.table == POLICIES:
-            return policy_body(each.fields)
+            return policy_body(each.fields, each.policy.Rules)
         if each.table == RULES:
             return {name: each.fields.get(name) for name in (*BINDING_FIELDS, "Description")}
         policies, roles = self._live_grants(each)
@@ -266,13 +274,13 @@ class WayBack:
 
         The cluster lacks it if the responder chose the baseline's version, or if snapkit 0.9.0 deleted the policy.
         """
-        body = reduced(each.fields) if each.table == POLICIES else None
+        reduction = reduced(each.policy) if each.table == POLICIES else None
         live = find_object(self._situation.live, POLICIES, each.key)
-        if body is None or (live is not None and live.content == policy_content(body)):
+        if reduction is None or (live is not None and live.content == policy_content(reduction)):
             return None
         if live is None and any(self._involves(each, difference) for difference in self._unsettled):
             return None
-        return body
+        return policy_body(each.fields, reduction.Rules)
 
     def _saves_backups(self, each: AclObject) -> bool:
         """Nomad does not record which token saves the backups, so permissions and names decide."""
@@ -281,7 +289,7 @@ class WayBack:
         if id(each.state) not in self._accesses:
             self._accesses[id(each.state)] = Access(each.state, None, strict=False)
         access = self._accesses[id(each.state)]
-        if each.fields.get("Type") == "management":
+        if each.table == TOKENS and each.token.is_management:
             return bool(_FOR_BACKUPS.search(each.name))
         policies = [str(each.key[0])] if each.table == POLICIES else self._named_by(each)[0]
         return access.acl(policies).allow_operator("snapshot-save")
@@ -293,11 +301,15 @@ def _order(item: Item) -> tuple[int, bool, str]:
 
 
 def _roles_of(state: Snapshot) -> dict[str, list[str]]:
-    roles = (json_of("acl_roles", bytes(record)) for record in state.records("acl_roles").values())
-    return {str(role.get("Name")): sorted(policy_names(role)) for role in roles}
+    return {role.Name: sorted(role.policy_names) for role in records_as(state, ROLES, Role)}
 
 
-def _serves(policy: Mapping[str, Any], namespace: str, job: str) -> bool:
+def _may_serve(policy: Policy, old: OldAllocations) -> bool:
+    """Whether a policy may apply to some old allocations. If their job is unknown, that of any job may."""
+    return _serves(policy, old.namespace, old.job) if old.has_known_job else policy.is_attached
+
+
+def _serves(policy: Policy, namespace: str, job: str) -> bool:
     """Whether a policy may apply to a job. Before Nomad 1.10.2, one for `shop-worker` also served the job `shop`."""
-    its_namespace, its_job, *_ = workload_of(policy)
-    return its_namespace == namespace and (not its_job or its_job.startswith(job_of_run(job)))
+    workload = policy.workload
+    return workload.Namespace == namespace and (not workload.JobID or workload.JobID.startswith(job_of_run(job)))

@@ -6,15 +6,16 @@ its secret, the next run finds that token, and neither creates a second one nor 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.files import atomic, read_errors
+from snapkit._internal.model.acl import Token
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ServerError
+from snapkit.runbooks.live_tokens import put_token
 from snapkit.runbooks.lock_out.procedure import REJECTED
 from snapkit.runbooks.lock_out.removed import POLICIES, TOKENS
 from snapkit.runbooks.lock_out.way_back import Item, Stage
@@ -38,7 +39,7 @@ class WayBackWriter:
         for item in items:
             if item.live is not None and item.removed.last.id == self._record.returning:
                 if item.live.table == TOKENS:
-                    self._save_secret(item.live.fields, item)
+                    self._save_secret(item.live.token, item)
                 self._mark_as_returned(item)
 
     def write_all(self, items: Iterable[Item]) -> dict[str, str]:
@@ -58,14 +59,14 @@ class WayBackWriter:
         assert item.body is not None
         version = item.version
         if item.stage is not Stage.READY:
-            self._client.put(policy_path(item.body["Name"]), item.body)
+            self._client.put(policy_path(version.policy.Name), item.body)
             self._on_write(f"Wrote the variables and denials of `{version.id}`.")
             return
         self._update(replace(self._record, returning=item.removed.last.id))
         if version.table == POLICIES:
-            self._client.put(policy_path(item.body["Name"]), item.body)
+            self._client.put(policy_path(version.policy.Name), item.body)
         elif version.table == TOKENS:
-            self._save_secret(self._client.put("/v1/acl/token", item.body).value, item)
+            self._save_secret(put_token(self._client, item.body), item)
         else:
             self._client.put("/v1/acl/binding-rule", item.body)
         self._mark_as_returned(item)
@@ -78,14 +79,14 @@ class WayBackWriter:
         write_record(self._work, record)
         self._record = record
 
-    def _save_secret(self, token: Mapping[str, Any], item: Item) -> None:
-        self._record = replace(self._record, new_tokens=(*self._record.new_tokens, token["AccessorID"]))
+    def _save_secret(self, token: Token, item: Item) -> None:
+        self._record = replace(self._record, new_tokens=(*self._record.new_tokens, token.AccessorID))
         path = self._work / NEW_TOKENS_FILE
         with read_errors(path):
             content = path.read_bytes() if path.exists() else _HEADER
-        if token["AccessorID"].encode() in content:
+        if token.AccessorID.encode() in content:
             return
-        cells = (token["SecretID"], token["AccessorID"], token.get("Name") or "", item.version.grant)
+        cells = (token.SecretID, token.AccessorID, token.Name, item.version.grant)
         line = "\t".join(map(plain_line, (*cells, item.removed.last.key[0])))
         with atomic(path, overwrite=True) as file:
             file.write(content.rstrip(b"\r\n") + f"\n{line}\n".encode())

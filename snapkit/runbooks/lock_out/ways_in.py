@@ -2,40 +2,66 @@
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 from urllib.parse import quote
 
+from snapkit._internal.model.acl import BindingRule, Policy
+from snapkit._internal.model.servers import AgentSelf
 from snapkit.client.client import Client
-from snapkit.runbooks.lock_out.reduction import is_way_in, reduced
+from snapkit.client.typed_reads import find_as, get_as, parse_response
+from snapkit.runbooks.live_servers import gossip_members
+from snapkit.runbooks.lock_out.reduction import is_way_in, policy_body, reduced
+from snapkit.runbooks.structs import incomplete_response
+
+_RULES_PATH = "/v1/acl/binding-rules"
+_POLICIES_PATH = "/v1/acl/policies"
 
 
 class WayIn(NamedTuple):
     """A binding rule or a policy that the lock-out deletes or reduces."""
 
-    kind: str
+    kind: Literal["binding rule", "policy"]
     name: str
     api_path: str
     reduced: dict[str, Any] | None = None  # the policy that replaces it. None: it is deleted
 
 
+class LivePolicy(NamedTuple):
+    policy: Policy
+    fields: dict[str, Any]  # the whole response, from which the policy is written back
+
+
 def ways_in(client: Client) -> list[WayIn]:
     """Return what could create or read a new token. An auth method grants nothing without its binding rules."""
     found = []
-    rules = client.find("/v1/acl/binding-rules")  # Nomad 1.4 has no logins.
-    for rule in (rules.value or ()) if rules else ():
-        name = f"{rule['ID'][:8]} of {rule['AuthMethod']}"
-        found.append(WayIn("binding rule", name, f"/v1/acl/binding-rule/{rule['ID']}"))
-    for policy in live_policies(client):
+    for rule in find_as(client, _RULES_PATH, list[BindingRule]) or ():  # Nomad 1.4 has no logins.
+        if not rule.ID:
+            raise incomplete_response(client, _RULES_PATH, "the ID of a binding rule")
+        name = f"{rule.ID[:8]} of {rule.AuthMethod or 'an unknown auth method'}"
+        found.append(WayIn("binding rule", name, f"/v1/acl/binding-rule/{rule.ID}"))
+    for policy, fields in live_policies(client):
         if is_way_in(policy):
-            found.append(WayIn("policy", policy["Name"], policy_path(policy["Name"]), reduced(policy)))
+            reduction = reduced(policy)
+            body = None if reduction is None else policy_body(fields, reduction.Rules)
+            found.append(WayIn("policy", policy.Name, policy_path(policy.Name), body))
     return found
 
 
-def live_policies(client: Client) -> list[dict[str, Any]]:
-    """Return the policies with their rules."""
-    stubs = client.get("/v1/acl/policies").value or ()
-    responses = [client.find(policy_path(stub["Name"])) for stub in stubs]
-    return [response.value for response in responses if response]
+def live_policies(client: Client) -> list[LivePolicy]:
+    """Return the policies with their rules. One without a name is an error, because it could be a way in."""
+    policies = []
+    for stub in get_as(client, _POLICIES_PATH, list[Policy]):
+        if not stub.Name:
+            raise incomplete_response(client, _POLICIES_PATH, "the name of a policy")
+        path = policy_path(stub.Name)
+        response = client.find(path)
+        if response is None:  # It has just been deleted.
+            continue
+        policy = parse_response(client, path, response.value, Policy)
+        if not policy.Name:
+            raise incomplete_response(client, path, "the name of the policy")
+        policies.append(LivePolicy(policy, response.value))
+    return policies
 
 
 def policy_path(name: str) -> str:
@@ -44,7 +70,7 @@ def policy_path(name: str) -> str:
 
 def known_regions(client: Client) -> list[str]:
     """Return this region and the others. `/v1/regions` omits those that are down."""
-    regions = {(member.get("Tags") or {}).get("region") for member in client.members()}
-    config = client.get("/v1/agent/self").value.get("config") or {}
-    regions.add((config.get("Server") or {}).get("AuthoritativeRegion"))
+    regions = {member.region for member in gossip_members(client)}
+    agent = get_as(client, "/v1/agent/self", AgentSelf)
+    regions.add(agent.config.Server.AuthoritativeRegion)
     return sorted(filter(None, regions))

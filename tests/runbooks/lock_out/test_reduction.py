@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from snapkit._internal.model.acl import AttachedTasks, Policy
 from snapkit.analysis.access.acl import Acl, variable
 from snapkit.analysis.access.rules import UNLABELLED, parse_rules
 from snapkit.runbooks.lock_out.reduction import is_way_in, reduced
@@ -16,7 +17,7 @@ PATHS = ("a", "a/*", "*", "a/b")
 
 
 def policy_of_job(rules, name="p"):
-    return {"Name": name, "Rules": rules, "JobACL": {"Namespace": "shop"}}
+    return Policy(Name=name, Rules=rules, JobACL=AttachedTasks(Namespace="shop"))
 
 
 def block(template, *choices):
@@ -54,10 +55,10 @@ def allowed(*rules):
 @settings(derandomize=True, max_examples=200, deadline=None)
 @given(RULES, RULES)
 def test_it_allows_nothing_new_with_any_other_policy(rules, other):
-    body = reduced(policy_of_job(rules))
-    assert allowed(body["Rules"], other) <= allowed(rules, other)
-    assert allowed(body["Rules"]) == {each for each in allowed(rules) if each[0] == "variable"}
-    assert not is_way_in(body)
+    reduction = reduced(policy_of_job(rules))
+    assert allowed(reduction.Rules, other) <= allowed(rules, other)
+    assert allowed(reduction.Rules) == {each for each in allowed(rules) if each[0] == "variable"}
+    assert not is_way_in(reduction)
 
 
 @pytest.mark.parametrize("path", ['a"b', "${a}\\n", "${", "é\ue123\n"])
@@ -65,7 +66,7 @@ def test_a_path_stays_text(path):
     rules = json.dumps(
         {"namespace": {"a": {"policy": "read", "variables": {"path": {path: {"capabilities": ["list"]}}}}}}
     )
-    (namespace,) = parse_rules(reduced(policy_of_job(rules))["Rules"])["Namespaces"]
+    (namespace,) = parse_rules(reduced(policy_of_job(rules)).Rules)["Namespaces"]
     assert namespace["Variables"]["Paths"] == [{"PathSpec": path, "Capabilities": ["list"]}]
 
 
@@ -81,7 +82,7 @@ def test_a_path_stays_text(path):
 )
 def test_a_jobs_policy_is_a_way_in_only_if_it_may_grant_more_than_variables(rules, expected):
     assert is_way_in(policy_of_job(rules)) == expected
-    assert not is_way_in({"Name": "p", "Rules": rules, "JobACL": {"Namespace": "", "JobID": ""}})
+    assert not is_way_in(Policy(Name="p", Rules=rules, JobACL=AttachedTasks()))
 
 
 def test_anonymous_and_unreadable_rules_can_only_be_deleted():

@@ -59,8 +59,8 @@ def test_the_runbook_refuses_and_the_manual_locks_out(tmp_path, monkeypatch):
         commands = "\n".join(plain_commands("lost-token")["Lock out"][-2:])
         for client, region, name in ((east, primary, "east-3"), (west, secondary, "west-3")):
             client.put("/v1/operator/keyring/rotate", {}, publish_time=time.time_ns() + DAY)
-            old_keys = {key["KeyID"] for key in live_keys(client)}
+            old_keys = {key.KeyID for key in live_keys(client)}
             shell(commands, tmp_path, region.nomad, ADDRESS=region.address, NOMAD_TOKEN=new_secret(client, name))
-            in_use = {key["KeyID"] for key in live_keys(client) if key["State"] in ("active", "prepublished")}
+            in_use = {key.KeyID for key in live_keys(client) if key.State in ("active", "prepublished")}
             assert in_use
             assert not in_use & old_keys

@@ -3,6 +3,8 @@
 import pytest
 
 from snapkit import Client
+from snapkit._internal.model.acl import Policy
+from snapkit.client.typed_reads import get_as
 from snapkit.runbooks.lock_out.reduction import is_way_in
 from tests.runbooks.lock_out.responder import (
     answer_with,
@@ -55,7 +57,7 @@ def test_the_lock_out_and_the_way_back(tmp_path, monkeypatch, each_release):
 
         run = before_lock_out(server.address, secret, "work")
         run.lock_out()
-        assert not [name for name in POLICIES if is_way_in(run.client.get(f"/v1/acl/policy/{name}").value)]
+        assert not [name for name in POLICIES if is_way_in(get_as(run.client, f"/v1/acl/policy/{name}", Policy))]
         reader = run.client.with_token(new_secret(run.client, "reader", "mixed"))
         assert [each["Path"] for each in reader.get("/v1/vars").value] == ["shared/db"]
         until(lambda: run.check_lock_out(baseline).status == "ok")
