@@ -11,7 +11,6 @@ import pandas as pd
 
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit._internal.schema.codec import pick
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.rotation import delete_command
 from snapkit.analysis.actions import ActionTimes, find_actions, mask_of, names_of_tokens
@@ -19,10 +18,11 @@ from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.log import Log
 from snapkit.analysis.records.changed_fields import content_of
-from snapkit.analysis.records.packed import Key, index_of, time_of
+from snapkit.analysis.records.packed import Key, index_of
 from snapkit.investigate.triage.acl_grants import describe_grant, masked_fields
+from snapkit.investigate.triage.acl_records import as_policy, has_expired
 from snapkit.investigate.triage.lock_out import RotationRow
-from snapkit.investigate.triage.permissions import acl_of, workload_of
+from snapkit.investigate.triage.permissions import acl_of
 from snapkit.snapshot import Snapshot
 
 _KINDS = {
@@ -44,7 +44,7 @@ class AclReview:
         self._given = given
         self._states = states
         self._log = log
-        self._now = now
+        self._now = None if now is None else pd.to_datetime(now, utc=True)
         self._baseline = min(given, key=lambda snapshot: snapshot.meta.index or 0) if len(given) > 1 else None
         self._tokens = names_of_tokens(states, log)
         self._times = ActionTimes(states)
@@ -80,7 +80,7 @@ class AclReview:
         return by_key
 
     def _is_valid(self, write: Action) -> bool:
-        return _exists(write, self._states) and not _has_expired(write, self._now)
+        return _exists(write, self._states) and not has_expired(write.after, self._now)
 
     def _in_baseline(self, table: str, key: Key) -> bytes | None:
         record = None if self._baseline is None else self._baseline.records(table).get(key)
@@ -129,7 +129,7 @@ class AclReview:
 def _is_way_in(table: str, key: Key, record: bytes) -> bool:
     """Whether an object gives access without a token, or to the secrets of new tokens."""
     if table == "acl_policies":
-        return key == (ANONYMOUS,) or bool(workload_of(record)) or acl_of(record).allow_operator("snapshot-save")
+        return key == (ANONYMOUS,) or as_policy(record).is_attached or acl_of(record).allow_operator("snapshot-save")
     return table in ("acl_auth_methods", "acl_binding_rules")
 
 
@@ -149,10 +149,3 @@ def _exists(write: Action, states: Sequence[Snapshot]) -> bool:
     if not states or write.latest_index > (states[-1].meta.index or 0):
         return True
     return write.key in states[-1].records(write.table)
-
-
-def _has_expired(write: Action, now: datetime | None) -> bool:
-    if write.after is None or now is None:
-        return False
-    expires = time_of(pick(write.after, {"ExpirationTime": None}), "ExpirationTime")
-    return expires is not None and expires <= pd.to_datetime(now, utc=True).value

@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING
 from snapkit._internal.display.text import told_apart
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import EMPTY_MAP, Buffer, pick, text_field
-from snapkit._internal.time_units import SECOND
 from snapkit.analysis.access.lock_out_tokens import newest_lock_out, tokens_of
 from snapkit.analysis.actions import BY_NOMAD, SAME_CONTENT, Action, find_actions, mask_of, name_of, names_of_tokens
 from snapkit.analysis.actions.restores import restorations
 from snapkit.analysis.actions.selection import ALL
 from snapkit.analysis.records.excerpts import Excerpt
-from snapkit.analysis.records.packed import Key, index_of, json_of, time_of
+from snapkit.analysis.records.packed import Key, index_of, json_of
+from snapkit.investigate.triage.acl_records import as_token, has_expired
 from snapkit.investigate.triage.changed_values import is_tuning
 from snapkit.investigate.triage.routines import Routines
 from snapkit.snapshot import Snapshot
@@ -84,7 +84,10 @@ class ClusterActions:
         by_index = {snapshot.meta.index or 0: snapshot for snapshot in self.snapshots}
         lock_out_in = cache(lambda index: newest_lock_out(tokens_of(by_index[index])))
         for action in self.restorations:
-            if action.table not in _ACCESS_TABLES or _has_expired(action, by_index.get(action.between[1])):
+            if action.table not in _ACCESS_TABLES:
+                continue
+            following = by_index.get(action.between[1])
+            if following is not None and has_expired(action.after, following.meta.taken):
                 continue
             lock_out = lock_out_in(action.between[0])
             if lock_out is not None and index_of(action.after) < lock_out.created_at:
@@ -195,7 +198,7 @@ class ClusterActions:
     def management(self) -> set[str]:
         """The AccessorIDs of all management tokens."""
         tokens = self.newest("acl_tokens").items()
-        return {str(id) for (id,), token in tokens if pick(token, {"Type": None}).get(b"Type") == b"management"}
+        return {str(id) for (id,), token in tokens if as_token(token).is_management}
 
     @cached_property
     def idle(self) -> set[str]:
@@ -206,13 +209,6 @@ class ClusterActions:
         routine = Routines((action.accessor, action.between[0]) for action in self.actions)
         unused = {str(key[0]) for key in self.snapshots[0].records("acl_tokens")} & self.management - active
         return {accessor for accessor in unused if accessor not in routine}
-
-
-def _has_expired(action: Action, snapshot: Snapshot | None) -> bool:
-    """Whether the object of an action is a token that has expired at the time of a snapshot."""
-    expires = time_of(pick(action.after or EMPTY_MAP, {"ExpirationTime": None}), "ExpirationTime")
-    taken = snapshot.meta.taken if snapshot is not None else None
-    return expires is not None and taken is not None and expires <= taken.timestamp() * SECOND
 
 
 def purpose_of_rule(action: Action) -> str:

@@ -8,7 +8,6 @@ from collections.abc import Container, Hashable, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import cached_property
 
-from snapkit._internal.display.dates import format_clock, format_time
 from snapkit._internal.display.details import MAX_LENGTH
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import capitalized, counted, joined
@@ -19,6 +18,7 @@ from snapkit._internal.shortening import shorten
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import Action, ActionTimes, action_clause, author_of, author_phrase, time_text
 from snapkit.analysis.actions.summaries import is_by_nomad
+from snapkit.analysis.actions.times import time_phrase
 from snapkit.analysis.records.packed import Key, job_of, number, time_of
 from snapkit.investigate.triage.deciding_values import DecidingValues
 from snapkit.investigate.triage.findings import Event, RecordedToken
@@ -190,7 +190,7 @@ class ActionTexts:
             self._entries[action] = Entry(
                 clause=plain_line(capitalized(action_clause(action, names))),
                 author=plain_line(author_phrase(action, names)) if self.known_author(action) else "",
-                time=_time_phrase(*self._span([action])),
+                time=_when_in_sentence(*self._span([action])),
                 actions=(action,),
                 details=tuple(plain_line(shorten(line, MAX_LENGTH)) for line in self._details(action)),
             )
@@ -207,7 +207,7 @@ class ActionTexts:
         if len(actions) == 1:
             return entry
         clause = f"{entry.clause} ({len(actions):,} times)"
-        return entry._replace(clause=clause, time=_time_phrase(*self._span(actions)), actions=tuple(actions))
+        return entry._replace(clause=clause, time=_when_in_sentence(*self._span(actions)), actions=tuple(actions))
 
     def context(self, action: Action) -> list[str]:
         """Return sentences on where a job ran, and on its token and its namespace if these are notable."""
@@ -268,19 +268,13 @@ def _as_datetime(nanoseconds: int | None) -> datetime | None:
     return datetime.fromtimestamp(nanoseconds // SECOND, UTC)
 
 
-def _time_phrase(first: int | None, last: int | None) -> str:
+def _when_in_sentence(first: int | None, last: int | None) -> str:
     """Return `at 2026-12-24 09:00:00`, or `between 2026-12-24 09:00:00 and 10:00:00`."""
-    if last is not None and last != first:
-        last += SECOND - 1  # round up, because the action may have happened within this second
-    earliest, latest = _as_datetime(first), _as_datetime(last)
-    if earliest is None:
-        return "at an unknown time" if latest is None else f"before {format_time(latest)}"
-    if latest is None:
-        return f"after {format_time(earliest)}"
-    if earliest == latest:
-        return f"at {format_time(earliest)}"
-    end = format_clock(latest) if earliest.date() == latest.date() else format_time(latest)
-    return f"between {format_time(earliest)} and {end}"
+    if first is None and last is None:
+        return "at an unknown time"
+    if first is not None and last is not None and last <= first:
+        return f"at {time_text(first, first)}"
+    return time_phrase(first, last).lower()
 
 
 def _limited(lines: Sequence[str], limit: int, noun: str) -> list[str]:

@@ -9,10 +9,9 @@ from functools import cache, cached_property
 
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit._internal.schema.codec import pick
-from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import Action
-from snapkit.analysis.records.packed import Key, time_of
+from snapkit.analysis.records.packed import Key
+from snapkit.investigate.triage.acl_records import has_expired
 from snapkit.investigate.triage.rule_files import NEXT_STEPS, FactFinder
 from snapkit.investigate.triage.scoring import Match
 
@@ -109,9 +108,7 @@ class Exposures:
         record = self._cluster.remaining("acl_tokens").get((accessor,))
         if record is None:
             return last.salvage is None  # Otherwise its record may be lost.
-        expires = time_of(pick(record, {"ExpirationTime": None}), "ExpirationTime")
-        taken = last.meta.taken
-        return expires is not None and taken is not None and expires <= taken.timestamp() * SECOND
+        return has_expired(record, last.meta.taken)
 
     @cached_property
     def _uses(self) -> Mapping[str, Sequence[Action]]:

@@ -10,11 +10,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import cache, cached_property
 from typing import Any
 
+from snapkit._internal.model.acl import Role
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit._internal.schema.codec import entries, maps
 from snapkit.analysis.access.acl import ANONYMOUS, matches
 from snapkit.analysis.actions import Action
 from snapkit.analysis.records.packed import json_of
+from snapkit.investigate.triage.acl_records import as_policy, as_role
 from snapkit.investigate.triage.action_index import token_in_version
 from snapkit.investigate.triage.logins import TokenProfile, token_profile
 from snapkit.investigate.triage.permissions import Permission
@@ -88,7 +89,7 @@ class GrantedAccess:
             return token.type == "management"
         names = set(token.policies)
         if rule.get("BindType") == "role":
-            names = {str(self._role(id_).get("Name")) for id_ in token.roles}
+            names = {self._role(id_).Name for id_ in token.roles}
         prefix, interpolation, _ = str(rule.get("BindName")).partition("${")
         return any(name.startswith(prefix) for name in names) if interpolation else prefix in names
 
@@ -99,20 +100,21 @@ class GrantedAccess:
             return [accessor for accessor, token in self._tokens.items() if name in token.roles]
         roles = set()
         for id_ in self._records("acl_roles"):
-            if any(link.get("Name") == name for link in maps(self._role(id_), "Policies")):
+            if name in self._role(id_).policy_names:
                 roles.add(id_)
         holders = [
             accessor for accessor, token in self._tokens.items() if name in token.policies or roles & token.roles
         ]
         if name == ANONYMOUS:
             holders.append(ANONYMOUS)
-        if workload := dict(entries(json_of(grant.table, grant.after), "JobACL")):
-            tasks = f"task of {workload.get('Namespace')}/{workload.get('JobID') or '*'}"
+        policy = as_policy(grant.after)
+        if policy.is_attached:
+            tasks = f"task of {policy.workload.Namespace}/{policy.workload.JobID or '*'}"
             holders += [author for author in self._by_author if matches(tasks, job_of_run(author))]
         return holders
 
-    def _role(self, id_: str) -> Mapping[str, Any]:
-        return json_of("acl_roles", self._records("acl_roles").get(id_))
+    def _role(self, id_: str) -> Role:
+        return as_role(self._records("acl_roles").get(id_))
 
     @cached_property
     def _tokens(self) -> Mapping[str, TokenProfile]:

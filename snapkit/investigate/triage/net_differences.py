@@ -19,19 +19,24 @@ import pandas as pd
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import key_text, listed
-from snapkit._internal.schema.codec import as_list, entries, maps, pick
+from snapkit._internal.model.acl import Role
+from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.schema.codec import as_list
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.acl import split_name
+from snapkit.analysis.access.acl_lines import attached_workload
 from snapkit.analysis.access.rules import DENY
 from snapkit.analysis.records.changed_fields import changes_of, noun
 from snapkit.analysis.records.field_labels import change_lines
 from snapkit.analysis.records.node_fields import is_configured
 from snapkit.analysis.records.one_cluster import require_one_cluster
-from snapkit.analysis.records.packed import Key, Records, differing, index_of, is_dead, job_of, json_of
+from snapkit.analysis.records.packed import Key, Records, differing, index_of, is_dead, json_of
 from snapkit.errors import SnapshotError
 from snapkit.investigate.triage.acl_grants import describe_grant
+from snapkit.investigate.triage.acl_records import as_policy, as_role
 from snapkit.investigate.triage.job_differences import MAX_PARTS, changed_job_reason, list_of_changes, new_job_reason
-from snapkit.investigate.triage.permissions import acl_of, gained, workload_of
+from snapkit.investigate.triage.permissions import acl_of, gained
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
 from snapkit.snapshot.ids import job_of_run
 
@@ -162,7 +167,7 @@ class _Comparison:
             parts = list(self._node_changes(before, after))
         if not parts:
             return ""
-        jobs = sorted(self._jobs_by_node.get(key_text(key).encode(errors="replace"), ()))
+        jobs = sorted(self._jobs_by_node.get(key_text(key), ()))
         state = f"runs {listed(jobs, MAX_PARTS) or 'no job'}"
         if node.get("Status") != "ready":
             state = f"is {node.get('Status')}"
@@ -180,14 +185,12 @@ class _Comparison:
                 yield from change_lines([change], self._mask)
 
     @cached_property
-    def _jobs_by_node(self) -> Mapping[bytes, set[str]]:
+    def _jobs_by_node(self) -> Mapping[str, set[str]]:
         jobs = defaultdict(set)
         for record in self._current.records("allocs").values():
-            fields = pick(record, dict.fromkeys(("Namespace", "JobID", "NodeID", "ClientStatus")))
-            node = fields.get(b"NodeID")
-            if isinstance(node, bytes) and fields.get(b"ClientStatus") in (b"pending", b"running"):
-                namespace, job = job_of(fields)
-                jobs[node].add(f"{namespace}/{job_of_run(job)}")
+            allocation = decoded(record, Alloc)
+            if allocation is not None and allocation.is_running_or_pending:
+                jobs[allocation.NodeID].add(f"{allocation.Namespace}/{job_of_run(allocation.JobID)}")
         return jobs
 
     # -- ACL objects
@@ -209,12 +212,12 @@ class _Comparison:
         return self._grant("acl_binding_rules", key, before, after)
 
     def _role(self, key: Key, before: bytes | None, after: bytes) -> str:
-        role = json_of("acl_roles", after)
+        role = as_role(after)
         # Binding rules refer to the name, and a recovered role has a new ID.
-        known = next((each for each in self._baseline_roles if each.get("Name") == role.get("Name")), None)
+        known = next((each for each in self._baseline_roles if each.Name == role.Name), None)
         if known is None:
             return self._grant("acl_roles", key, before, after)
-        was, now = policy_names(known), policy_names(role)
+        was, now = known.policy_names, role.policy_names
         policies = self._baseline.records("acl_policies")
         parts = [f"the role now also has the policy {name}" for name in sorted(now - was)]
         for name in sorted(was - now):
@@ -232,8 +235,8 @@ class _Comparison:
         return bool(gained(acl_of(*kept, lost), acl_of(*kept)))
 
     @cached_property
-    def _baseline_roles(self) -> list[dict[str, Any]]:
-        return list(_objects(self._baseline, "acl_roles"))
+    def _baseline_roles(self) -> list[Role]:
+        return list(map(as_role, self._baseline.records("acl_roles").values()))
 
     def _policy(self, key: Key, before: bytes | None, after: bytes) -> str:
         if before is None:
@@ -253,7 +256,7 @@ class _Comparison:
         if table != "acl_policies":
             return ""
         denied = _denied(before)
-        if workload := workload_of(before):
+        if workload := attached_workload(before):
             if denied:
                 return f"the policy was deleted, and no longer denies {listed(sorted(denied), MAX_PARTS)} to {workload}"
             if self._limited(key_text(key), self._of_same_jobs(key, before)):
@@ -261,8 +264,8 @@ class _Comparison:
         if not denied:
             return ""
         names = {str(rule.get("BindName")) for rule in _objects(self._current, "acl_binding_rules")}
-        for role in _objects(self._current, "acl_roles"):
-            names |= policy_names(role)
+        for role in self._current.records("acl_roles").values():
+            names |= as_role(role).policy_names
         for token in _objects(self._current, "acl_tokens"):
             names.update(map(str, as_list(token.get("Policies"))))
         if key_text(key) not in names:
@@ -272,7 +275,7 @@ class _Comparison:
     def _of_same_jobs(self, key: Key, policy: bytes | None) -> Iterator[str]:
         """Yield the names of the baseline's other policies for the jobs of a policy."""
         for other_key, other in self._baseline.records("acl_policies").items():
-            if other_key != key and share_a_job(json_of("acl_policies", policy), json_of("acl_policies", bytes(other))):
+            if other_key != key and as_policy(policy).shares_a_job_with(as_policy(other)):
                 yield key_text(other_key)
 
     # -- namespaces and jobs
@@ -317,19 +320,6 @@ class _Comparison:
 
 def _objects(snapshot: Snapshot, table: str) -> Iterator[dict[str, Any]]:
     return (json_of(table, bytes(record)) for record in snapshot.records(table).values())
-
-
-def policy_names(role: Mapping[str, Any]) -> set[str]:
-    """Return the names of a role's policies."""
-    return {str(link.get("Name")) for link in maps(role, "Policies")}
-
-
-def share_a_job(policy: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
-    """Whether two policies are associated with the same job. One without a job ID applies to its whole namespace."""
-    first, second = (dict(entries(each, "JobACL")) for each in (policy, other))
-    if not first.get("Namespace") or first.get("Namespace") != second.get("Namespace"):
-        return False
-    return not first.get("JobID") or not second.get("JobID") or first["JobID"] == second["JobID"]
 
 
 def _denied(policy: bytes | None) -> set[str]:

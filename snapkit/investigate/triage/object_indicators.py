@@ -9,10 +9,11 @@ from functools import cache, cached_property
 
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit._internal.schema.codec import EMPTY_MAP, maps, pick, text
+from snapkit._internal.schema.codec import EMPTY_MAP, pick, text
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.actions import Action, resembles
 from snapkit.analysis.records.packed import Key, index_of, json_of
+from snapkit.investigate.triage.acl_records import as_role, as_token
 from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.changed_values import changed_tenfold, is_other_account, is_tuning, without_numbers
 from snapkit.investigate.triage.indicators import Indicator, public
@@ -90,7 +91,7 @@ class ObjectIndicators:
         """Return the ACL of a packed policy or role."""
         if table == "acl_policies":
             return acl_of(record)
-        return acl_of(*(self._policies.get(str(each.get("Name"))) for each in maps(json_of(table, record), "Policies")))
+        return acl_of(*map(self._policies.get, sorted(as_role(record).policy_names)))
 
     @cached_property
     def _policies(self) -> Mapping[str, bytes]:
@@ -126,9 +127,9 @@ class ObjectIndicators:
         """Yield the indicators for the deletion of a non-expiring token."""
         if self._non_expiring_deletions[action.between] >= BULK_DELETION:
             yield Indicator("bulk-deletion")
-        token = json_of("acl_tokens", action.before)
-        is_administrator = token.get("Type") == "management" and (action.table, action.key) not in self._cluster.created
-        if is_administrator and str(token.get("Name")) not in self._remaining_names:
+        token = as_token(action.before)
+        is_administrator = token.is_management and (action.table, action.key) not in self._cluster.created
+        if is_administrator and token.Name not in self._remaining_names:
             yield Indicator("no-successor")
 
     @cached_property
@@ -257,4 +258,4 @@ class ObjectIndicators:
 
 def _expires(token: bytes | None) -> bool:
     """Whether a packed token expires. An unknown token is assumed to expire."""
-    return token is None or bool(json_of("acl_tokens", token).get("ExpirationTime"))
+    return token is None or bool(as_token(token).expires_at)

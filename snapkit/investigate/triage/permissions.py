@@ -8,8 +8,8 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
 
-from snapkit._internal.schema.codec import entries
 from snapkit.analysis.access.acl import Acl
+from snapkit.analysis.access.acl_lines import attached_workload
 from snapkit.analysis.access.grant import Grant
 from snapkit.analysis.access.permission_changes import compare_acls
 from snapkit.analysis.access.rules import UNLABELLED, parse_rules
@@ -17,6 +17,7 @@ from snapkit.analysis.access.scopes import SECRET_READS
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.records.packed import json_of
 from snapkit.errors import SnapshotError
+from snapkit.investigate.triage.acl_records import as_policy
 from snapkit.investigate.triage.indicators import Indicator, public
 
 #: The names of read-only capabilities.
@@ -81,30 +82,20 @@ def permission_indicators(was: Acl, now: Acl) -> Iterator[Indicator]:
 
 def workload_indicators(action: Action) -> Iterator[Indicator]:
     """Yield indicators for new permissions that a workload-associated policy grants outside its namespace."""
-    attached_before, attached = (
-        dict(entries(json_of("acl_policies", policy), "JobACL")) for policy in (action.before, action.after)
-    )
-    namespace, job = attached.get("Namespace"), attached.get("JobID")
-    if not namespace and not job:
+    policy = as_policy(action.after)
+    if not policy.is_attached:
         return
-    added = gained(acl_of(action.before if attached_before == attached else None), acl_of(action.after))
+    namespace = policy.workload.Namespace
+    has_same_workload = as_policy(action.before).workload == policy.workload
+    added = gained(acl_of(action.before if has_same_workload else None), acl_of(action.after))
     outside = [each for each in added if each.scope in ("namespace", "variable") and each.name != namespace]
-    workload = public(workload_of(action.after))
+    workload = public(attached_workload(action.after))
     if _writes(each for each in outside if each[:2] == ("namespace", "*")):
         yield Indicator("workload-writes-everywhere", "JobACL", workload)
     if any(each.capability == "snapshot-save" for each in added):
         yield Indicator("workload-saves-snapshots", "JobACL", workload)
     if outside:
         yield Indicator("workload-crosses-namespaces", "JobACL", workload)
-
-
-def workload_of(policy: bytes | None) -> str:
-    """Return the jobs that a packed policy is associated with: `job shop/web`. Empty if there are none."""
-    attached = dict(entries(json_of("acl_policies", policy), "JobACL"))
-    namespace, job = attached.get("Namespace"), attached.get("JobID")
-    if job:
-        return f"job {namespace}/{job}"
-    return f"each job in {namespace}" if namespace else ""
 
 
 def _writes(permissions: Iterable[Permission]) -> bool:

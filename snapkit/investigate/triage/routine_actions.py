@@ -13,10 +13,11 @@ from functools import lru_cache
 
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit._internal.schema.codec import Buffer, entries, pick
+from snapkit._internal.schema.codec import entries
 from snapkit.analysis.actions import Action, name_of
 from snapkit.analysis.records.changed_fields import task_settings
-from snapkit.analysis.records.packed import json_of, time_of
+from snapkit.analysis.records.packed import json_of
+from snapkit.investigate.triage.acl_records import as_token
 from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.changed_values import changed_tenfold
 from snapkit.investigate.triage.job_contents import payload_text
@@ -40,7 +41,7 @@ class RoutineActions:
     def __init__(self, cluster: ClusterActions) -> None:
         self._cluster = cluster
         tokens = cluster.newest("acl_tokens")
-        self._permanent_tokens = {key[0] for key, token in tokens.items() if not _expires(token)}
+        self._permanent_tokens = {key[0] for key, token in tokens.items() if not as_token(token).expires_at}
         self._traits = {action: set(self._traits_of(action)) for action in cluster.user_actions}
         occurrences = []
         for action, traits in self._traits.items():
@@ -140,10 +141,6 @@ def form_of_parameter(value: str) -> str:
     if value.isdigit():
         return "#" * len(value.lstrip("0")) or "0"
     return shape(value)
-
-
-def _expires(token: Buffer) -> bool:
-    return time_of(pick(token, {"ExpirationTime": None}), "ExpirationTime") is not None
 
 
 def _new_value(was: object, now: object) -> str | None:
