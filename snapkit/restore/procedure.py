@@ -47,7 +47,8 @@ from snapkit.restore.screens.outcome_screen import outcome_screen
 from snapkit.restore.screens.plan_screen import has_unknown_clients
 from snapkit.restore.screens.step_list import StepList
 from snapkit.restore.state import client_status, planned_restore, raised_index, rollback
-from snapkit.restore.state.after_restore import BLOCKED, CheckResult, blocked_findings, has_leader
+from snapkit.restore.state.after_restore import BLOCKED, blocked_findings, has_leader
+from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.removed_allocations import RemovedAllocations
 from snapkit.restore.state.session import NextStep, RestoreSession
 from snapkit.restore.state.state_check import compare_named_servers, compare_state, journal_details

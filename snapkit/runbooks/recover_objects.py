@@ -19,8 +19,9 @@ from snapkit.client.upload_result import last_writes
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.findings import Finding
 from snapkit.restore.clients.job_goals import Goals
+from snapkit.restore.clients.job_watch import JobWatch
 from snapkit.restore.clients.last_reports import LastReports
-from snapkit.restore.clients.running_jobs import JobWatch, Workloads
+from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.objects.selection import TABLES, TableAndKey, finished_jobs, is_pattern, matching, parse
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.recover import RecoverError, Recovery, recover

@@ -40,7 +40,8 @@ from snapkit.restore.planning.impact import Effect
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError, Plan
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.state import client_status, raised_index
-from snapkit.restore.state.after_restore import CheckResult, ready_nodes
+from snapkit.restore.state.after_restore import ready_nodes
+from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.client_status import probe_findings
 from snapkit.restore.state.opening import reopen, session_of
 from snapkit.restore.state.session import RestoreSession

@@ -32,7 +32,9 @@ def test_the_conditions_of_a_start_come_before_it() -> None:
     assert re.search("(?s)bootstrap_expect.*alloc/data.*Stop Nomad", text_of(REJOIN))
     assert VALUES["others"] in INSTALL_DIRECTORY.instructions(VALUES)[0].text
     for procedure in (INSTALL_PEERS, INSTALL_DIRECTORY):
-        assert re.search("(?s)5 minutes to let the removed server rejoin.*Start Nomad.*#rejoin-a-cluster", text_of(procedure))
+        assert re.search(
+            "(?s)5 minutes to let the removed server rejoin.*Start Nomad.*#rejoin-a-cluster", text_of(procedure)
+        )
 
 
 @pytest.mark.parametrize(("procedure", "verb"), [(RESTART_AGENT, "restart"), (REJOIN, "stop")])

@@ -7,12 +7,12 @@ import snapkit
 from snapkit.findings import Report
 from snapkit.restore import procedure
 from snapkit.restore.clients.client_probe import Probed
-from snapkit.restore.clients.running_jobs import JobWatch
+from snapkit.restore.clients.job_watch import JobWatch
 from snapkit.restore.clients.unreachable import running_elsewhere
 from snapkit.restore.options import Options
 from snapkit.restore.outcome.next_steps import next_steps
 from snapkit.restore.state import client_status
-from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.session import RestoreSession
 from tests.conftest import path_of
 from tests.restore.mock_cluster import MockCluster

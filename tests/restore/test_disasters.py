@@ -8,7 +8,7 @@ import pytest
 
 import snapkit
 from snapkit.restore.clients.job_goals import Goals
-from snapkit.restore.clients.running_jobs import JobWatch
+from snapkit.restore.clients.job_watch import JobWatch
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Plan, PlanChangedError, plan, preflight
 from tests.conftest import path_of

@@ -11,8 +11,8 @@ from snapkit._internal.model.json_values import from_api
 from snapkit.client.cluster_errors import ClusterTimeoutError, ServerError
 from snapkit.restore.clients.dead_addresses import address_findings, dead_addresses, delete_addresses
 from snapkit.restore.clients.job_goals import Goals
+from snapkit.restore.clients.job_watch import JobWatch
 from snapkit.restore.clients.last_reports import LastReports, client_work, last_reports
-from snapkit.restore.clients.running_jobs import JobWatch
 from snapkit.restore.journal import Journal
 from tests.restore.mock_cluster import ADDRESS, MockCluster, simulate_clock
 from tests.support import samples

@@ -4,8 +4,8 @@ import pytest
 
 from snapkit.client.client import ApiResponse
 from snapkit.client.cluster_errors import ClusterError
+from snapkit.restore.clients.job_watch import JobWatch
 from snapkit.restore.clients.operator_steps import operator_steps
-from snapkit.restore.clients.running_jobs import JobWatch
 from snapkit.restore.journal import Journal
 from tests.restore.mock_cluster import MockCluster, simulate_clock
 from tests.restore.test_repair import repairer

@@ -13,15 +13,15 @@ from snapkit.findings import Report
 from snapkit.restore.clients.client_probe import probe_clients
 from snapkit.restore.clients.held_resources import claimed
 from snapkit.restore.clients.job_findings import crowded_jobs, job_findings
+from snapkit.restore.clients.job_watch import JobWatch
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.operator_steps import operator_steps
 from snapkit.restore.clients.repair import Repair, Repairer
 from snapkit.restore.clients.restarted_agents import wait_for_reports
-from snapkit.restore.clients.running_jobs import JobWatch
 from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.journal import Journal
 from snapkit.restore.procedure import check_goal
-from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.check_result import CheckResult
 from tests.restore.mock_cluster import MockCluster, large_cluster, simulate_clock
 
 

@@ -22,7 +22,6 @@ from snapkit._internal.display.html import AMBER, RED, plain_line, render
 from snapkit._internal.display.text import aligned, counted, duration_text, listed
 from snapkit._internal.display.theme import SIZES, text_colour, tone_of
 from snapkit._internal.formats import OVERVIEW_SCHEMA
-from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.schema.types import format_version_range
 from snapkit._internal.shortening import shorten
 from snapkit.analysis.access.acl import ANONYMOUS

@@ -17,7 +17,8 @@ from snapkit.client.polling import poll
 from snapkit.restore.clients import dead_allocations
 from snapkit.restore.clients.dead_addresses import KeptAddress, dead_addresses, delete_addresses
 from snapkit.restore.clients.job_traits import JobTraits, live_traits
-from snapkit.restore.clients.running_jobs import Allocation, JobWatch, State, Workloads
+from snapkit.restore.clients.job_watch import JobWatch
+from snapkit.restore.clients.running_jobs import Allocation, State, Workloads
 from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.journal import Journal
 from snapkit.restore.options import Tell

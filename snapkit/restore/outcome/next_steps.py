@@ -33,7 +33,7 @@ from snapkit.restore.messages import (
 )
 from snapkit.restore.outcome.other_regions import region_steps
 from snapkit.restore.state import client_status
-from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.saved_data import disks_to_unpack, jobs_to_put_back, sticky_jobs, without_saved_disk
 

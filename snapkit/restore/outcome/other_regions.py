@@ -9,7 +9,7 @@ from snapkit._internal.remedies import remedy
 from snapkit.restore.clients.running_jobs import OperatorStep
 from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.planning.replication import REGION_DIFFERS, REGION_UNREAD
-from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.session import RestoreSession
 
 

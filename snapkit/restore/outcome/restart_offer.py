@@ -14,7 +14,7 @@ from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.dialog import RestartOffer
 from snapkit.restore.state import client_status
-from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.saved_data import sticky_jobs
 

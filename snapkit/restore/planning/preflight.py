@@ -121,7 +121,7 @@ def limit_findings(findings: Iterable[Finding], hint: str = "") -> Iterator[Find
         yield from group[:MAX_FINDINGS]
         if len(group) > MAX_FINDINGS:
             message = f"found {len(group):,} times; the first {MAX_FINDINGS} are listed. {hint}"
-            yield replace(group[-1], place=MORE_FINDINGS, message=message.rstrip())
+            yield replace(group[-1], place=MORE_FINDINGS, message=message.rstrip(), total=f"{len(group):,}")
 
 
 def _servers(inputs: PreflightInputs) -> Iterator[Finding]:

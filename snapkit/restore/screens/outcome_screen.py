@@ -20,7 +20,8 @@ from snapkit.restore.screens.outcome_layout import OutcomeScreen
 from snapkit.restore.screens.outcome_table import job_rows
 from snapkit.restore.screens.step_list import StepList
 from snapkit.restore.state import raised_index
-from snapkit.restore.state.after_restore import BLOCKED, CheckResult
+from snapkit.restore.state.after_restore import BLOCKED
+from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.saved_data import restart_warning
 

@@ -11,7 +11,7 @@ from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.screens.outcome_layout import JobRow, short_names
 from snapkit.restore.screens.step_list import StepList
 from snapkit.restore.state import client_status
-from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.check_result import CheckResult
 
 MAX_LISTED = 5  # names in a cell
 WAITS_FOR_DATA = "waiting for data. A restart now means an old or empty disk"

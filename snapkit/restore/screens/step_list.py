@@ -22,7 +22,7 @@ from snapkit.restore.screens.numbering import (
     numbered,
 )
 from snapkit.restore.state import client_status
-from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.disk_commands import NodeCommand, caption, node_blocks
 

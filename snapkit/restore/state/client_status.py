@@ -10,7 +10,8 @@ from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.messages import CHECKS, CLIENT_DOES_NOT_CONNECT
 from snapkit.restore.planning.plan_content import is_server
-from snapkit.restore.state.after_restore import CheckResult, ready_nodes
+from snapkit.restore.state.after_restore import ready_nodes
+from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.session import RestoreSession
 
 RESTART_CLIENTS = "check.restart-clients"

@@ -20,7 +20,7 @@ from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.node_effects import DATA_LOST, job_effects
 from snapkit.restore.planning.plan import Plan, PlanChangedError, RestoreError, plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
-from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.planned_stops import stopped_as_planned, without_objects
 from snapkit.restore.state.run_context import RestoreRun
 from snapkit.restore.state.safety_save import details_of

@@ -27,7 +27,7 @@ from snapkit.restore.planning.plan import ConfirmationError, Plan, RestoreError,
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.screens.plan_layout import PlanScreen
 from snapkit.restore.screens.plan_screen import rollback_screen
-from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.planned_restore import preflight_error
 from snapkit.restore.state.run_context import RestoreRun
 from snapkit.restore.state.safety_save import details_of, unused_path

@@ -20,7 +20,7 @@ from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.options import Options
 from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.plan import Plan
-from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.check_result import CheckResult
 
 
 @dataclass(frozen=True, slots=True)

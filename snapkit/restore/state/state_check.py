@@ -23,7 +23,8 @@ from snapkit.restore.planning.node_effects import DATA_LOST, deleted_data
 from snapkit.restore.planning.preflight import limit_findings
 from snapkit.restore.planning.preflight_inputs import RegionServer, region_servers
 from snapkit.restore.planning.replication import compare_regions
-from snapkit.restore.state.after_restore import CheckResult, check_cluster
+from snapkit.restore.state.after_restore import check_cluster
+from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.client_status import advice_to_restart
 from snapkit.restore.state.planned_stops import stopped_as_planned
 from snapkit.restore.state.safety_save import SafetySave

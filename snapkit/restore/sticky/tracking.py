@@ -10,7 +10,7 @@ from snapkit.client.typed_reads import list_allocations
 from snapkit.findings import CLIENT_ASLEEP, JOB_DATA
 from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.journal_steps import JournalStep
-from snapkit.restore.state.after_restore import CheckResult
+from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.client_status import NOT_PROBED, need_restart
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.arrival import arrival_findings, read_arrivals
