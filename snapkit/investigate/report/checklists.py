@@ -71,7 +71,9 @@ def _repairs(incident: Incident, files: Sequence[EvidenceFile]) -> list[Checklis
         if explanation is None or not explanation.advice:
             without_advice.append(job)
             continue
-        problem = explanation.cause.headline if explanation.cause else explanation.diagnosis or job.reason
+        problem = explanation.diagnosis or job.reason
+        if cause := explanation.cause:
+            problem = f"{cause.role}: {cause.headline}"
         groups.setdefault((problem, explanation.advice, explanation.command), []).append(job)
     steps = []
     for (problem, advice, command), jobs in groups.items():
@@ -96,7 +98,7 @@ def _inquiries(incident: Incident, limit: int | None) -> list[ChecklistItem]:
     for number, finding in list(incident.to_review.items())[:limit]:
         commands = [finding.advice] if finding.advice else []
         details = [] if finding.exposure is None else list(exposure_lines(finding.exposure))
-        steps.append(ChecklistItem(f"{number}. {capitalized(finding.subject)}", finding.why, commands, details=details))
+        steps.append(ChecklistItem(f"{number}. {finding.named_title}", finding.why, commands, details=details))
     if unlisted := len(incident.to_review) - len(steps):
         steps.append(ChecklistItem(f"{counted(unlisted, 'more finding')} to review", f"To see all, use {NO_LIMIT}."))
     return steps
@@ -115,7 +117,7 @@ def _lock_out(incident: Incident, files: Sequence[EvidenceFile], lock_out: LockO
         text = "These objects give access or run code, so they could leak new secrets. Ordinary releases are included."
         steps.append(ChecklistItem(title, text, objects=_limited(differences, limit)))
     if others := list(dict.fromkeys(other_ways_in(incident, lock_out))):  # Repeated logins share a line.
-        text = "These are the new tokens, and the objects that give access without a token, even if unchanged."
+        text = "These objects are new, changed or flagged, or they give access without a token."
         steps.append(ChecklistItem("Review the other ways in", text, objects=_limited(others, limit)))
     is_cut = limit is not None and len(lock_out.rotation.rows) > limit
     if incident.errors and (is_cut or not lock_out.has_secrets):

@@ -15,7 +15,7 @@ from snapkit.investigate.triage.findings import TriageFinding, count_severities
 
 MAX_NAMES = 3  # of jobs in a sentence
 MAX_NAMES_LENGTH = 40  # characters of those names together
-MAX_TITLE = 200  # characters. Only an absurdly long name makes a title exceed it
+MAX_TITLE = 200  # characters. Only a very long name makes a title or a cause exceed it
 
 
 class Answer(NamedTuple):
@@ -123,7 +123,8 @@ def _shared_cause(jobs: Sequence[JobFacts]) -> str:
             return ""
         if cause.role != "cause":
             word = "probably because"
-    return f", {word} {shorten_middle(first.headline, MAX_TITLE)}"
+    reason = first.reason if len(jobs) == 1 else ""  # It can name its job.
+    return f", {word} {shorten_middle(reason or first.headline, MAX_TITLE)}"
 
 
 def _subject(jobs: Sequence[JobFacts], total: int) -> str:

@@ -15,6 +15,7 @@ from snapkit.analysis.access.permission_changes import PermissionChange, compare
 from snapkit.analysis.records.changed_fields import changes_of, content_of
 from snapkit.analysis.records.field_labels import change_lines
 from snapkit.analysis.records.packed import Key
+from snapkit.investigate.triage.acl_records import as_role
 
 
 def describe_grant(table: str, key: Key, earlier: bytes | None, record: bytes, mask: Mask) -> str:
@@ -37,10 +38,21 @@ def _difference(table: str, key: Key, earlier: bytes | None, record: bytes, mask
             return f"{grant} (before, the policy was attached to {attached_workload(earlier) or 'no job'})"
         if change := compare_policies(earlier, record):
             return "; ".join(_changed_permissions(_holders(key, record), change, mask))
+    if table == "acl_roles" and (changes := _changed_policies(earlier, record)):
+        return changes
     earlier_grant = _grant(table, key, earlier, mask)
     if grant == earlier_grant or table == "acl_policies":
         return f"{grant} ({'; '.join(change_lines(changes_of(table, earlier, record), mask))})"
     return f"{grant} (before: {earlier_grant})"
+
+
+def _changed_policies(earlier: bytes, role: bytes) -> str:
+    if as_role(earlier).Name != as_role(role).Name:
+        return ""  # Binding rules refer to the name, so all of its policies matter.
+    was, now = as_role(earlier).policy_names, as_role(role).policy_names
+    gained = [f"the role now also has the policy {name}" for name in sorted(now - was)]
+    lost = [f"the role lost the policy {name}" for name in sorted(was - now)]
+    return "; ".join([*gained, *lost])
 
 
 def _changed_permissions(holders: str, change: PermissionChange, mask: Mask) -> Iterator[str]:

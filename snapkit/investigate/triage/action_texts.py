@@ -16,7 +16,7 @@ from snapkit._internal.schema.codec import Buffer, GoTime, entries, pick, text_f
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.shortening import shorten
 from snapkit._internal.time_units import SECOND
-from snapkit.analysis.actions import Action, ActionTimes, action_clause, author_of, author_phrase, time_text
+from snapkit.analysis.actions import Action, ActionText, ActionTimes, action_clause, author_of, author_phrase, time_text
 from snapkit.analysis.actions.summaries import is_by_nomad
 from snapkit.analysis.actions.times import time_phrase
 from snapkit.analysis.records.packed import Key, job_of, number, time_of
@@ -29,6 +29,7 @@ from snapkit.investigate.triage.scoring import Match
 from snapkit.snapshot.ids import job_of_run
 
 MAX_LINES = 8  # of the changes of one action
+MAX_DIFFERENCES = 3  # lines below the title of a finding in the picture
 MAX_NAMES = 10  # of other objects with the same change
 MAX_STEPS = 12  # of a trail
 MAX_SHARED_LINE = 100  # characters of several changed fields in one line
@@ -223,10 +224,13 @@ class ActionTexts:
             sentences.append(f"Namespace {action.key[0]} is new, and was created {self.entry(creation).time}.")
         return [plain_line(sentence) for sentence in sentences if sentence]
 
+    def _text(self, action: Action) -> ActionText:
+        flagged = {each.path for each in self._finder.indicators(action) if each.path}
+        return self._values.text(action, flagged)
+
     def _details(self, action: Action) -> list[str]:
         indicators = self._indicators(action)
-        flagged = {each.path for each in self._finder.indicators(action) if each.path}
-        text = self._values.text(action, flagged)
+        text = self._text(action)
         changes = list(text.changes)
         if not action.changes_permissions:
             changes = _limited(changes, MAX_LINES, "more change")
@@ -254,12 +258,13 @@ class ActionTexts:
         return sorted(first.values(), key=lambda each: (each.id not in HARD_EVIDENCE, each.id not in named)) + rest
 
     def difference(self, action: Action, rule: Rule) -> str:
-        """Return what a rule has found in an action: its indicator, or else the first line of the details."""
+        """Return what a rule has found in an action: its indicator, or else a line for each of its first changes."""
         named = rule.condition.values_of("Indicators")
         for indicator in self._indicators(action):
             if indicator.id in named:
                 return plain_line(indicator.described(action.table, self._cluster.mask))
-        return "".join(self.entry(action).details[:1])
+        changes = _limited(self._text(action).changes, MAX_DIFFERENCES, "more change")
+        return "\n".join(map(plain_line, changes))
 
 
 def _as_datetime(nanoseconds: int | None) -> datetime | None:

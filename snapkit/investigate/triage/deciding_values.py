@@ -15,6 +15,7 @@ from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.shortening import shorten
 from snapkit.analysis.access.acl_lines import COVERED_FIELDS
 from snapkit.analysis.actions import Action, ActionFormatter, ActionText
+from snapkit.analysis.actions.objects import USER_CREATED_TABLES, USER_TABLES
 from snapkit.analysis.records.changed_fields import changes_of, noun, task_settings
 from snapkit.analysis.records.field_labels import change_lines, field_label
 from snapkit.analysis.records.packed import Key
@@ -25,6 +26,7 @@ from snapkit.investigate.triage.settings import changed_settings
 
 MAX_LENGTH = 200  # characters of a value
 MIN_RUNS = 2  # other runs of a job that show what its parameters usually are
+_WITH_INITIAL_VALUES = {*USER_TABLES, *USER_CREATED_TABLES} - {*COVERED_FIELDS, "variables"}
 _BEFORE_OPERATOR = re.compile(r" (?=(?:and|or) )")
 
 
@@ -63,7 +65,7 @@ class DecidingValues:
             return self._dispatch(action, action.after)
         if action.action == Verb.REGISTERED and action.before is None and self._mask is not None:
             return self._programs(action.after)  # With secrets, the common text has them.
-        if action.action == Verb.CREATED and action.table not in (*COVERED_FIELDS, "variables") and not action.note:
+        if action.action == Verb.CREATED and action.table in _WITH_INITIAL_VALUES:
             return list(self._initial_values(action.table, action.after))
         return []
 

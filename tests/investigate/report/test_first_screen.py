@@ -369,7 +369,7 @@ def test_an_object_of_a_finding_is_not_counted_as_unflagged():
 def test_jobs_with_one_remedy_share_a_step_and_names_are_quoted():
     jobs = [WEB, job("api", "down", "down", role="cause"), job("a b", "down", "down")]
     [checklist] = checklists(incident_with(*jobs), INTACT, LockOut(), 200)
-    assert (checklist.steps[0].title, checklist.steps[0].details) == ("Jobs web, api", ["Node a was drained."])
+    assert (checklist.steps[0].title, checklist.steps[0].details) == ("Jobs web, api", ["Cause: node a was drained."])
     assert [step.commands for step in checklist.steps] == [
         ["nomad node status a"],
         ["snapkit why 'default/a b' a.snap b.snap"],
@@ -415,7 +415,7 @@ def without_charts(monkeypatch):
 def above_the_evidence(page):
     """Return the text of a page without its folded sections."""
     top = page.partition("<body")[2].partition('<h2 id="evidence">')[0]
-    return " ".join(html.unescape(re.sub("<[^>]+>", " ", top)).split())
+    return " ".join(html.unescape(re.sub("<[^>]+>", " ", re.sub("</?b>", "", top))).split())
 
 
 def text_of(*sources, **options):
@@ -428,7 +428,8 @@ def test_an_outage_has_its_causes_and_the_commands_of_why():
     assert "Jobs checkout, search and storefront were down at 07:20." in text
     assert f"{snapkit.health(OUTAGE[-1]).Down.sum()} down" in text
     assert re.search("Cause: policy checkout-db was changed .* shared/reporting/.* search: ", text)
-    assert "Trigger: node a was drained · 07:19:44 · by token Bootstrap Token" in text
+    assert 'Trigger: node a was drained · 07:19:44 · with token "Bootstrap Token"' in text
+    assert "Job analytics reserved the memory" in text
     assert "catalog Stopped · 07:20:03 · token not recorded" in text
     assert snapkit.why("checkout", *OUTAGE).command in text
     assert "catalog was stopped 07:20:03 · token not recorded This change can explain the trouble of storefront" in text
@@ -439,7 +440,7 @@ def test_an_outage_has_its_causes_and_the_commands_of_why():
 def test_an_intrusion_leads_with_its_findings_and_accuses_nobody():
     text = text_of(*INTRUSION)
     assert "Job metrics-agent looks like a cryptominer. Anonymous requests were granted write access." in text
-    assert "by token svc-backup (flagged in finding 4)" in text
+    assert 'with token "svc-backup" (flagged in finding 4)' in text
     assert 'Ask who used token "svc-backup" for the change to job default/metrics-agent (finding 1).' in text
     assert text.count("may be benign") == 1
     assert text.index("Suspicious changes between") < text.index("Jobs in each snapshot")
@@ -498,7 +499,7 @@ def test_a_raft_log_adds_tokens_and_a_column_for_later_changes():
     text = text_of(case / "monday.snap", log=case / "server")
     assert "1 snapshot and a Raft log" in text
     assert "Raft log afterwards" in text
-    assert "by token carol (contractor)" in text
+    assert 'with token "carol (contractor)"' in text
 
 
 @pytest.mark.slow

@@ -185,7 +185,7 @@ def test_a_revert_has_its_own_author():
     [finding] = found.finding_list
     assert [(event.verb, event.author) for event in finding.by_others] == [("reverted", "bob")]
     assert [entry.author for entry in finding.entries] == ['with token "ci"', 'with token "bob"']
-    assert "reverted by token <b>bob</b>" in found._repr_html_()
+    assert 'reverted with token "<b>bob</b>"' in found._repr_html_()
 
 
 def test_a_nightly_scaling_to_zero_is_routine_unless_its_message_differs():

@@ -181,7 +181,7 @@ def test_only_the_domain_of_a_url_in_a_job_is_unmasked(name, value, shown):
 
 def test_a_host_in_a_variable_stays_masked():
     text = triage(variable(url="https://db.example.com"), variable(url="https://evil.example.net")).to_text()
-    assert "new host. The value is masked." in text
+    assert 'A new host appears in item "url". The value is masked.' in text
     assert "example.net" not in text
 
 

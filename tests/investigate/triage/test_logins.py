@@ -45,7 +45,7 @@ def test_logins_are_no_finding_and_a_returning_policy_has_gained(has_log, tmp_pa
     assert [place for place in by_place if place.startswith("acl_tokens")] == []
     assert by_place["acl_policies/vendor-sync"].checks == ("triage.policy-wider",)
     assert by_place["acl_policies/vendor-sync"].difference == "Now allowed in namespace finance: submit jobs"
-    assert found.finding_list[0].difference == 'Added to the selector: or "guests" in list.groups'
+    assert found.finding_list[0].difference.splitlines()[0] == 'Added to the selector: or "guests" in list.groups'
     assert found.lacks_authors != has_log
 
 

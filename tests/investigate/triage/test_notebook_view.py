@@ -25,7 +25,7 @@ def test_the_counts_lead_and_each_finding_is_one_row(found):
     rows = [re.sub("<.*?>", "", row) for row in re.findall('<th scope="row".*?</tr>', html, re.DOTALL)]
     assert len(rows) == len(found.finding_list)
     assert rows[0].startswith("1. Error: Job metrics-agent ")
-    assert "22:08:55 · by token svc-backup" in rows[0]
+    assert '22:08:55 · with token "svc-backup"' in rows[0]
     assert all(finding.entries[0].time in html for finding in found.finding_list)
     assert html.count("Job default/metrics-agent was purged") == 1
     assert "6 objects with changes that no finding describes" in html
