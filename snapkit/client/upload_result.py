@@ -6,6 +6,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias
 
+from snapkit._internal.model.json_values import WrongTypeError, from_api
+from snapkit._internal.model.servers import AgentSelf, AutopilotHealth, RaftStats
 from snapkit._internal.schema.types import index_row
 from snapkit.analysis.records.packed import index_of
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError
@@ -53,10 +55,10 @@ def is_rejection(error: ServerError) -> bool:
 def raft_index(client: ClusterReader) -> int:
     """Return the newest index of the servers' Raft logs; 0 if it is unknown."""
     try:
-        servers = client.autopilot_health()["Servers"]
-        return max(int(server["LastIndex"]) for server in servers)
-    except (ClusterError, KeyError, TypeError, ValueError):
+        health = from_api(client.autopilot_health(), AutopilotHealth)
+    except (ClusterError, WrongTypeError):
         return 0
+    return max((server.LastIndex for server in health.Servers or ()), default=0)
 
 
 def table_indexes(client: ClusterReader) -> dict[str, int]:
@@ -73,14 +75,9 @@ def table_indexes(client: ClusterReader) -> dict[str, int]:
 
 def is_unwritten_since(client: ClusterReader, index: int) -> bool:
     """Whether the contacted server proves that its region's Raft log ends at this index."""
-    try:
-        agent = client.get("/v1/agent/self").value  # an agent never forwards this to another region
-        raft = agent["stats"]["raft"]
-        is_in_region = client.region in (None, "", agent["config"]["Region"])
-        is_current = raft["state"] == "Leader" or raft["last_contact"].endswith(("ms", "µs"))
-        return is_in_region and is_current and int(raft["last_log_index"]) == index
-    except (ClusterError, KeyError, TypeError, ValueError):
-        return False  # such as a client agent
+    raft = _raft_stats(client)
+    is_current = raft.state == "Leader" or raft.last_contact.endswith(("ms", "µs"))
+    return is_current and raft.last_log_index == str(index)
 
 
 def wait_for_snapshot(client: ClusterReader, index: int, seconds: float) -> int | None:
@@ -101,12 +98,20 @@ def wait_for_snapshot(client: ClusterReader, index: int, seconds: float) -> int 
 
 def _last_snapshot_index(client: ClusterReader) -> int | None:
     try:
-        agent = client.get("/v1/agent/self").value  # an agent never forwards this to another region
-        if client.region and client.region != agent["config"]["Region"]:
-            return None
-        return int(agent["stats"]["raft"]["last_snapshot_index"])
-    except (ClusterError, KeyError, TypeError, ValueError):
-        return None  # such as a client agent
+        return int(_raft_stats(client).last_snapshot_index)
+    except ValueError:
+        return None
+
+
+def _raft_stats(client: ClusterReader) -> RaftStats:
+    """Return those of the contacted agent. They are empty unless it responds as a server of the client's region."""
+    try:
+        agent = from_api(client.get("/v1/agent/self").value, AgentSelf)
+    except (ClusterError, WrongTypeError):
+        return RaftStats()
+    if client.region and client.region != agent.config.Region:  # An agent never forwards this request.
+        return RaftStats()
+    return agent.stats.raft or RaftStats()
 
 
 def grew_from(live: Snapshot, origin: Snapshot, index: int) -> bool:

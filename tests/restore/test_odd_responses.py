@@ -1,12 +1,14 @@
-"""A repair copes with responses that lack fields, and never stops an allocation on a guess."""
+"""A restore copes with responses that lack fields, and never stops an allocation on a guess."""
 
 import pytest
 
+import snapkit
 from snapkit.client.client import ApiResponse
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.restore.clients.job_watch import JobWatch
 from snapkit.restore.clients.operator_steps import operator_steps
-from snapkit.restore.journal import Journal
+from snapkit.restore.journal import Journal, read
+from tests.conftest import path_of
 from tests.restore.mock_cluster import MockCluster, simulate_clock
 from tests.restore.test_repair import repairer
 
@@ -110,3 +112,27 @@ def test_a_wrong_type_is_a_cluster_error(repair, field, value):
     with pytest.raises(ClusterError, match=field):
         repair(cluster)
     assert not cluster.stopped
+
+
+def with_null_leaves(value):
+    if isinstance(value, dict):
+        return {name: with_null_leaves(item) if isinstance(item, dict | list) else None for name, item in value.items()}
+    return list(map(with_null_leaves, value)) if isinstance(value, list) else value
+
+
+class NullClient(snapkit.Client):
+    def get(self, path, **query):
+        response = super().get(path, **query)
+        return ApiResponse(with_null_leaves(response.value), response.index, response.known_leader, response.status)
+
+
+def test_a_whole_restore_ends_although_each_field_of_each_response_is_null(tmp_path):
+    backup = path_of("v2.0.5/thursday")
+    with snapkit.serve(path_of("v2.0.5/friday")) as server:
+        client = NullClient(server.address, token=server.token)
+        plan = snapkit.plan_restore(client, backup)
+        outcome = snapkit.apply_restore(
+            client, plan, backup, journal=tmp_path / "j.jsonl", confirm=plan.confirmation, timeout=0, restart_lost=True
+        )
+    assert (outcome.status, outcome.state_ok) == ("restored", True)
+    assert "restart-lost" not in [entry.step for entry in read(outcome.journal)]

@@ -46,3 +46,8 @@ def test_a_token_that_expires_soon_is_named(seconds, severities):
     token = TOKEN | {"ExpirationTime": (NOW + timedelta(seconds=seconds)).isoformat()}
     found = findings({"acl_tokens": [TOKEN]}, token)
     assert [each.severity for each in found if each.check == "preflight.token"] == severities
+
+
+def test_a_response_without_the_secret_does_not_stop_the_restore():
+    (finding,) = findings({"acl_tokens": [TOKEN]}, TOKEN | {"SecretID": None})
+    assert (finding.check, finding.severity) == ("preflight.untold", "warning")

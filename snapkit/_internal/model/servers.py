@@ -26,6 +26,10 @@ class Member(msgspec.Struct, gc=False):
         return self._tag("region")
 
     @property
+    def build(self) -> str:
+        return self._tag("build")
+
+    @property
     def rpc_address(self) -> str:
         """Its host and port. Empty if one of them is unknown."""
         host, port = self._tag("rpc_addr"), self._tag("port")
@@ -90,6 +94,7 @@ class ClientConfig(msgspec.Struct, gc=False):
 class AgentConfig(msgspec.Struct, gc=False):
     Server: ServerConfig = msgspec.field(default_factory=ServerConfig)
     Client: ClientConfig = msgspec.field(default_factory=ClientConfig)
+    Region: str = ""
     DataDir: str = ""
 
     @property
@@ -102,6 +107,9 @@ class AgentConfig(msgspec.Struct, gc=False):
 class RaftStats(msgspec.Struct, gc=False):
     last_log_term: str = ""
     last_log_index: str = ""
+    last_snapshot_index: str = ""
+    last_contact: str = ""  # a duration, such as `12ms`, or `never`
+    state: str = ""
 
     @property
     def position(self) -> tuple[int, int] | None:

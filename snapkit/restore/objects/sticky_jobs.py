@@ -12,10 +12,12 @@ from collections.abc import Sequence
 from urllib.parse import quote
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.model.allocations import AllocStub
 from snapkit._internal.model.jobs import JobGroup
 from snapkit._internal.model.json_values import WrongTypeError, from_api
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ServerError
+from snapkit.client.typed_reads import get_as
 from snapkit.restore.messages import STICKY_LIMIT
 from snapkit.restore.objects.api_objects import ApiObject, Object
 from snapkit.restore.objects.live_objects import plan_job
@@ -75,8 +77,8 @@ def _groups_at_risk(client: Client, step: Step) -> list[str]:
 
 def _count_allocations(client: Client, namespace: str, job: str) -> Counter[str]:
     """Count by group the allocations that have not ended. One whose task keeps crashing is `pending`."""
-    stubs = client.get(f"/v1/job/{quote(job, safe='')}/allocations", namespace=namespace).value or ()
-    return Counter(stub["TaskGroup"] for stub in stubs if stub["ClientStatus"] in ("pending", "running", "unknown"))
+    stubs = get_as(client, f"/v1/job/{quote(job, safe='')}/allocations", list[AllocStub], namespace=namespace)
+    return Counter(stub.TaskGroup for stub in stubs if not stub.is_client_terminal)
 
 
 def _keeps_all(updates: Object, allocations: int) -> bool:

@@ -208,11 +208,8 @@ def region_servers(client: Client) -> tuple[str, list[RegionServer]]:
     region = client.region or members.ServerRegion  # an agent never forwards this request
     servers = []
     for member in members.Members or ():
-        tags = member.Tags or {}  # gossip also lists the servers of other regions
-        if tags.get("region") in (None, "", region) or not region:
-            build = tags.get("build", "")
-            address = f"{tags.get('rpc_addr')}:{tags.get('port')}"
-            servers.append(RegionServer(member.Name, build, member.Status or "unknown", address))
+        if member.region in ("", region) or not region:  # Gossip also lists the servers of other regions.
+            servers.append(RegionServer(member.Name, member.build, member.Status or "unknown", member.rpc_address))
     return region, servers
 
 

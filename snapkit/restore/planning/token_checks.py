@@ -25,6 +25,9 @@ def token_findings(inputs: PreflightInputs) -> Iterator[Finding]:
         name = token.Name or token.AccessorID
         message = f"{name!r} is a {token.Type} token, and a restore needs a management token."
         yield CHECKS["preflight.token"].finding("the token", message)
+    elif token.AccessorID and not token.SecretID:
+        message = "The server did not return the token's secret, so it is unknown whether the backup has this token."
+        yield CHECKS["preflight.untold"].finding("the token", message)
     elif token != Token() and inputs.backup is not None:
         yield from _expiry("Your token", token, inputs.now)
         yield from _token_after(inputs, inputs.backup)

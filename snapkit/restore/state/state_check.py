@@ -132,7 +132,7 @@ def compare_named_servers(session: RestoreSession) -> Iterator[Finding]:
     with suppress(ClusterError):  # The list then stays empty.
         _, servers = region_servers(client)
         leader = client.leader()
-    compared = {server.name for server in servers if server.address == leader}
+    compared = {server.name for server in servers if leader and server.address == leader}
     for address in session.run.options.servers:
         name = ""
         try:
