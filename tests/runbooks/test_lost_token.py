@@ -12,7 +12,7 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
-from snapkit.runbooks.lost_token import _find_token
+from snapkit.runbooks.leak_step import _find_token
 from snapkit.runbooks.tokens import has_management_rights
 from snapkit.runbooks.verdict import Code, StepFailedError, Table
 from tests.restore.restoring import CONFIRM, THURSDAY
