@@ -317,7 +317,7 @@ def _lacking_everywhere(group: JobGroup, nodes: Sequence[Node]) -> str:
 
 
 def why_ineligible(nodes: Sequence[Node]) -> str:
-    names = name_or_count([node.Name for node in nodes], "node")
+    names = name_or_count([f"node {node.Name}" for node in nodes], "node")
     if all(node.is_unresponsive for node in nodes):
         return f"{names} {'is' if len(nodes) == 1 else 'are'} unreachable"
     if all(node.is_draining for node in nodes):

@@ -161,6 +161,7 @@ def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
         start_obstacle="; ".join(obstacles),
         symptoms=symptom_lines(outage),
         first_symptom=first_symptom(outage),
+        was_reverted=bool(outage.reverted),
     )
 
 

@@ -23,7 +23,7 @@ from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange, rank
 from snapkit.investigate.why.versions import VersionComparison, awaiting_promotion
 
 _RESUME = NextStep(
-    "Unless the scheduler was paused on purpose, resume it:",
+    "Unless the pause is intended, resume the scheduler:",
     ("nomad", "operator", "scheduler", "set-config", "-pause-eval-broker=false"),
 )
 

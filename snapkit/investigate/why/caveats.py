@@ -17,6 +17,7 @@ from snapkit.analysis.health.tasks import failure_of
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import JobEdit, is_off
 from snapkit.investigate.why.suspects import Rank, SuspectChange, sentence
+from snapkit.investigate.why.symptoms import recorded_fault
 
 NOTHING = "The search for a cause covered the job's versions, nodes, variables and services."
 
@@ -78,7 +79,9 @@ def _history_notes(outage: Outage) -> Iterator[str]:
     """Yield the restarts of a job, and the automatic reverts since the first snapshot."""
     health_notes = outage.now.health.notes
     yield from (note.detail or note.summary for note in health_notes)
-    if len(outage.observations) > 1 and all(note.kind != Kind.ROLLED_BACK for note in health_notes):
+    _, symptom = recorded_fault(outage)
+    is_revert_shown = any(fault.kind == Kind.ROLLED_BACK for fault in (symptom, *health_notes))
+    if len(outage.observations) > 1 and not is_revert_shown:
         reverts = [edit for edit in outage.edits if edit.action.action == Verb.ROLLED_BACK]
         reverts = [edit for edit in reverts if edit.version > outage.observations[0].index]
         if reverts:

@@ -76,6 +76,7 @@ class Explanation:
     survey: Survey | None = None  # the jobs that need attention, if the caller named no job
     symptoms: Sequence[str] = ()  # the reason for its state and `evidence`, unless one repeats the other
     first_symptom: str = ""  # the reason in `first_failed`, if the fault was another one then
+    was_reverted: bool = False  # whether Nomad has reverted its last release, and the old version does not fail
 
     @property
     def cause(self) -> Change | None:
@@ -118,7 +119,9 @@ class Explanation:
         if self._is_own_stop(cause):  # there is no doubt about these
             is_gone_since = cause.verb == "stopped" and now.state == "absent"
             return "was stopped, and no longer exists." if is_gone_since else f"was {cause.verb}."
-        if self.works is not False:
+        if self.was_reverted:
+            state += " after an automatic revert. The release failed"
+        elif self.works is not False:
             return f"{state}, but needs attention because {cause.reason}."
         if cause.role == "cause":
             return f"{state} because {cause.reason}."

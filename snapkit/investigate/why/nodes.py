@@ -239,7 +239,7 @@ class NodeHistory:
             if name not in now:
                 parts.append(f"lacks {with_article(name)}" if " " in name else f"lacks {name}")
             elif is_secret:
-                parts.append(f"has another {name}" if name in was else f"has {name}")
+                parts.append(f"has a different value of {name}" if name in was else f"has {name}")
             elif name not in was:
                 parts.append(f"has {with_article(name)}" if " " in name else f"has {name}={now[name]}")
             elif name in (MEMORY, CPU):

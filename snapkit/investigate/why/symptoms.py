@@ -14,7 +14,7 @@ _PLAIN = (Kind.EXITED, Kind.CHECK_FAILED)
 
 def evidence(outage: Outage) -> str:
     """Return Nomad's evidence of the worst fault. After a garbage collection, an earlier snapshot has it."""
-    seen, fault = _recorded_fault(outage)
+    seen, fault = recorded_fault(outage)
     if seen is outage.now:
         return fault.detail
     return f"{fault.detail or fault.summary} (from {seen.source})"
@@ -26,7 +26,7 @@ def symptom_lines(outage: Outage) -> list[str]:
     reason = now.health.why
     if now.spec is None or (now.spec.Stop and any(fault.summary == reason for fault in now.health.faults)):
         return []  # the answer says that the job is gone or stopped
-    seen, fault = _recorded_fault(outage)
+    seen, fault = recorded_fault(outage)
     if seen is now and fault.has_full_detail and fault.summary == reason:
         return [fault.detail]
     if seen is now and fault.kind in _PLAIN and fault.summary in reason:
@@ -39,14 +39,14 @@ def symptom_lines(outage: Outage) -> list[str]:
 
 def first_symptom(outage: Outage) -> str:
     """Return the reason in the first snapshot of the outage, if its fault is not among the present symptoms."""
-    _, recorded = _recorded_fault(outage)
+    _, recorded = recorded_fault(outage)
     shown = {fault.summary for fault in (recorded, *outage.now.health.faults)}
     health = outage.first_bad.health
     telling = [fault for fault in health.faults if facts_of(fault.kind).has_evidence]
     return health.why if telling and telling[0].summary not in shown else ""
 
 
-def _recorded_fault(outage: Outage) -> tuple[Observation, Fault]:
+def recorded_fault(outage: Outage) -> tuple[Observation, Fault]:
     """Return the last snapshot with evidence of a fault, and that fault. Without evidence, the fault has no text."""
     for seen in () if is_off(outage.now.spec) else reversed(outage.since_good):
         reverts = [note for note in seen.health.notes if note.kind == Kind.ROLLED_BACK and seen is not outage.now]
