@@ -20,7 +20,7 @@ from snapkit.analysis.health.desired_allocations import live_slot
 from snapkit.analysis.health.drains import describe_drain
 from snapkit.analysis.health.job_health import deleted_job_health, judge
 from snapkit.analysis.health.job_states import NOT_FINE, STATES, JobHealth, state_word
-from snapkit.analysis.health.periodic_jobs import is_parent, parent_health
+from snapkit.analysis.health.periodic_jobs import parent_health
 from snapkit.analysis.health.reasons import clock_time, waiting_time
 from snapkit.archive import Source
 from snapkit.snapshot import Snapshot, enter_snapshot
@@ -169,7 +169,7 @@ class ClusterHealth:
     def health_of(self, some_jobs: Iterable[Job]) -> dict[JobKey, JobHealth]:
         """Return the health of some jobs. A periodic or parameterized job is judged by its children among them."""
         jobs = {job.key: job for job in some_jobs}
-        parents = {key: job for key, job in jobs.items() if not job.Stop and is_parent(job)}
+        parents = {key: job for key, job in jobs.items() if not job.Stop and job.is_parent}
         health = {key: judge(self.evidence, job) for key, job in jobs.items() if key not in parents}
         runs = defaultdict(list)
         for job in sorted(jobs.values(), key=lambda job: job.CreateIndex):

@@ -72,13 +72,13 @@ class ClusterState:
     @cached_property
     def deployments(self) -> dict[JobKey, Deployment]:
         """The latest deployment of each job."""
-        return {(each.Namespace, each.JobID): each for each in self._all_deployments}
+        return {each.job_key: each for each in self._all_deployments}
 
     @cached_property
     def rollbacks(self) -> dict[tuple[JobKey, tuple[int, int]], Deployment]:
         """The deployments that failed and reverted their job, by job and version."""
         reverted = [each for each in self._all_deployments if "rolling back to job version" in each.StatusDescription]
-        return {((each.Namespace, each.JobID), (each.JobCreateIndex, each.JobVersion)): each for each in reverted}
+        return {(each.job_key, (each.JobCreateIndex, each.JobVersion)): each for each in reverted}
 
     def failed_predecessors(self, alloc: Alloc) -> list[Alloc]:
         """Return the failed allocations that an allocation has replaced in a row, the newest first."""
@@ -154,7 +154,7 @@ class ClusterState:
         record = self._variables.get((namespace, path))
         if record is None:
             return None
-        variable: Variable = decoded(record, Variable) or Variable()
+        variable = decoded(record, Variable) or Variable()
         return variable.CreateTime
 
     @cached_property

@@ -7,8 +7,6 @@ Source: `CSIVolume.claimWrite` in nomad/structs/csi.go, and client/allocrunner/c
 from __future__ import annotations
 
 from snapkit._internal.model.allocations import Alloc
-from snapkit._internal.model.decoding import decoded
-from snapkit._internal.model.jobs import Job, JobGroup
 from snapkit._internal.model.tasks import VolumeRequest
 from snapkit._internal.model.volumes import CsiVolume
 from snapkit._internal.time_units import SECOND
@@ -22,9 +20,7 @@ def blocking_claim(evidence: ClusterState, alloc: Alloc) -> Fault | None:
     """Return the claim of another allocation on a volume that only one may write to. None if there is none."""
     if alloc.ClientStatus != "pending" or alloc.CreateTime > evidence.now - HANDOVER or not evidence.csi_volumes:
         return None
-    job: Job = decoded(alloc.Job, Job) or Job()
-    group = job.group(alloc.TaskGroup) or JobGroup()
-    for request in group.volumes:
+    for request in alloc.group.volumes:
         if request.Type != "csi" or request.ReadOnly:
             continue
         name = _volume_id(request, alloc)

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 
 from snapkit._internal.display.text import listed
 from snapkit._internal.model.allocations import Alloc
-from snapkit._internal.model.decoding import decoded, nanoseconds
-from snapkit._internal.model.jobs import Job, JobGroup
+from snapkit._internal.model.decoding import nanoseconds
+from snapkit._internal.model.jobs import Job
 from snapkit._internal.model.scheduling import Deployment, Rollout
 from snapkit._internal.time_units import DAY, MINUTE
 from snapkit.analysis.health.cluster_state import ClusterState
@@ -204,10 +204,8 @@ def _unhealthy(alloc: Alloc) -> Fault:
 
 def _checks(alloc: Alloc) -> list[str]:
     """Return the health checks of an allocation, such as `http check of the service web`."""
-    job: Job = decoded(alloc.Job, Job) or Job()
-    group = job.group(alloc.TaskGroup) or JobGroup()
     checks = []
-    for service in group.all_services:
+    for service in alloc.group.all_services:
         checks += [f"{check.Type} check of the service {service.Name}" for check in service.Checks or ()]
     return checks
 

@@ -64,8 +64,7 @@ class Slot(NamedTuple):
         """Whether a main task runs, or may run. One in a crash loop does not count."""
         if self.state != "recovering" or self.alloc is None or not self.alloc.is_live:
             return self.works or self.state in ("degraded", "unknown")
-        hooks = self.alloc.hooks
-        return any(task.State == "running" for name, task in self.alloc.tasks.items() if name not in hooks)
+        return any(task.State == "running" for task in self.alloc.main_tasks.values())
 
     @property
     def rank(self) -> int:

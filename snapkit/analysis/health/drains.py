@@ -8,13 +8,11 @@ from __future__ import annotations
 
 from typing import Literal
 
-import msgspec
-
 from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.model.allocations import Alloc
-from snapkit._internal.model.decoding import NIL, decoded, nanoseconds
-from snapkit._internal.model.jobs import Job, JobKey
-from snapkit._internal.model.nodes import DrainMetadata, Node
+from snapkit._internal.model.decoding import decoded, nanoseconds
+from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.model.nodes import DrainMetadata, DrainStrategy, Node
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.reasons import clock_time
@@ -23,19 +21,11 @@ from snapkit.analysis.health.reasons import clock_time
 _MIGRATED = ("alloc is being migrated", "alloc not needed as node is tainted")
 
 
-class DrainStrategy(msgspec.Struct, gc=False):
-    ForceDeadline: msgspec.Raw = NIL
-
-
-class MigrateStrategy(msgspec.Struct, gc=False):
-    MaxParallel: int = 1
-
-
 def stopped_by(evidence: ClusterState, alloc: Alloc) -> Literal["drain", "user"] | None:
     """Return what stopped an interrupted allocation. None if the snapshot does not show it."""
     if alloc.DesiredDescription not in _MIGRATED:
         return "user"
-    evals = evidence.evals_of.get((alloc.Namespace, alloc.JobID), ())
+    evals = evidence.evals_of.get(alloc.job_key, ())
     triggers = {each.TriggeredBy for each in evals if each.CreateIndex > alloc.CreateIndex}
     by_user, by_drain = "alloc-stop" in triggers, "node-drain" in triggers
     if by_user and not by_drain:
@@ -52,7 +42,7 @@ def was_moved_by_drain(evidence: ClusterState, alloc: Alloc) -> bool:
 
 
 def _was_drained_since(node: Node, time: int) -> bool:
-    drain: DrainMetadata | None = decoded(node.LastDrain, DrainMetadata)
+    drain = decoded(node.LastDrain, DrainMetadata)
     if node.is_draining:
         return True
     return drain is not None and nanoseconds(drain.UpdatedAt) + SECOND > time  # Nomad stores whole seconds
@@ -60,7 +50,7 @@ def _was_drained_since(node: Node, time: int) -> bool:
 
 def describe_drain(evidence: ClusterState, node: Node) -> str:
     """Return when the drain of a node ends, and what it waits for."""
-    strategy: DrainStrategy = decoded(node.DrainStrategy, DrainStrategy) or DrainStrategy()
+    strategy = decoded(node.DrainStrategy, DrainStrategy) or DrainStrategy()
     deadline = nanoseconds(strategy.ForceDeadline)
     jobs = listed([key_text(job) for job in blocking_jobs(evidence, node)], 2)
     if deadline > 0:
@@ -76,17 +66,16 @@ def blocking_jobs(evidence: ClusterState, node: Node) -> list[JobKey]:
     if not node.is_draining:
         return []
     stuck = [alloc for alloc in evidence.resources.holders(node) if alloc.is_live and _is_stuck(evidence, alloc)]
-    return sorted({(alloc.Namespace, alloc.JobID) for alloc in stuck})
+    return sorted({alloc.job_key for alloc in stuck})
 
 
 def _is_stuck(evidence: ClusterState, alloc: Alloc) -> bool:
-    key = alloc.Namespace, alloc.JobID
+    key = alloc.job_key
     if not any(each.Status == "blocked" and alloc.TaskGroup in each.failed for each in evidence.evals_of.get(key, ())):
         return False
-    job: Job = decoded(alloc.Job, Job) or Job()
+    job = alloc.job
     group = job.group(alloc.TaskGroup)
     if job.Type != "service" or group is None:
         return False
-    migrate: MigrateStrategy = decoded(group.Migrate, MigrateStrategy) or MigrateStrategy()
     live = sum(each.is_live and each.TaskGroup == group.Name for each in evidence.allocs_of[key])
-    return live <= group.Count - migrate.MaxParallel
+    return live <= group.Count - group.migrate.MaxParallel

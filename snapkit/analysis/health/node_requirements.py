@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from snapkit._internal.model.decoding import decoded
 from snapkit._internal.model.jobs import JobGroup
 from snapkit._internal.model.nodes import Node, NodeResources
 from snapkit._internal.model.tasks import Network, Task, VolumeRequest
@@ -76,7 +75,6 @@ def _plugins(task: Task, node: Node) -> Iterator[str]:
     if driver is not None and not driver.Healthy:
         yield f"{HEALTHY_DRIVER} {task.Driver}"
     for secret in task.Secrets or ():
-        if secret.Provider not in BUILT_IN_SECRETS:
-            attributes = decoded(node.Attributes, dict[str, str]) or {}
-            if f"plugins.secrets.{secret.Provider}.version" not in attributes:
-                yield f"secrets provider {secret.Provider}"
+        is_plugin = secret.Provider not in BUILT_IN_SECRETS
+        if is_plugin and f"plugins.secrets.{secret.Provider}.version" not in node.attributes:
+            yield f"secrets provider {secret.Provider}"

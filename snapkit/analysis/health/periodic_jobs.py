@@ -15,7 +15,6 @@ from zoneinfo import ZoneInfo
 from cronsim import CronSim, CronSimError
 
 from snapkit._internal.display.text import counted
-from snapkit._internal.model.decoding import NIL, decoded
 from snapkit._internal.model.jobs import Job, Periodic
 from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.health.cluster_state import ClusterState
@@ -44,22 +43,13 @@ LAST_RUNS = {
 }
 
 
-def is_parent(job: Job) -> bool:
-    """Whether a job is periodic or parameterized, and so launches child jobs."""
-    return _is_parameterized(job) or job.Periodic != NIL
-
-
-def _is_parameterized(job: Job) -> bool:
-    return job.ParameterizedJob != NIL and not job.Dispatched
-
-
 def parent_health(evidence: ClusterState, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
     """Return the health of a parent job. `children` has each child job with its health, oldest first."""
     if job.TaskGroups and not any(group.Count > 0 for group in job.TaskGroups):
         why = "its count is 0, so runs start nothing"
         return JobHealth("scaled down", why, (job.path,), faults=(Fault(Kind.STOPPED, why, job=job.ID),))
     runs = [health for _, health in children]
-    if _is_parameterized(job):  # if it has a schedule, too, the schedule applies to its runs
+    if job.is_parameterized:  # if it has a schedule, too, the schedule applies to its runs
         health = _stuck_run(children, evidence.now) or _parameterized_health(runs)
     else:
         health = _periodic_health(evidence, job, children)
@@ -78,7 +68,7 @@ def parent_health(evidence: ClusterState, job: Job, children: Sequence[tuple[Job
 def _periodic_health(evidence: ClusterState, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
     now = evidence.now
     runs = [health for _, health in children]
-    schedule = decoded(job.Periodic, Periodic) or Periodic()
+    schedule = job.schedule
     if not schedule.Enabled:
         why = "its schedule is disabled"
         return JobHealth("stopped", why, faults=(Fault(Kind.STOPPED, why, job=job.ID),))

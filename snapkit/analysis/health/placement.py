@@ -277,7 +277,7 @@ class Placement:
         """The allocations that use each port, on any node."""
         ports: dict[int, list[Alloc]] = {}
         for alloc in self._allocs:
-            if alloc.ClientStatus in ("running", "pending"):
+            if alloc.is_running_or_pending:
                 for port in alloc.ports:
                     ports.setdefault(port, []).append(alloc)
         return ports
@@ -301,7 +301,7 @@ class Placement:
     def _volume_holder(self, job: Job, id: str) -> str:
         packed = self._snapshot.records("csi_volumes").get((job.Namespace, id), NIL)
         volume = decoded(packed, CsiVolume) or CsiVolume()
-        running = {alloc.ID for alloc in self._allocs if alloc.ClientStatus in ("running", "pending", "unknown")}
+        running = {alloc.ID for alloc in self._allocs if not alloc.is_client_terminal}
         stale_claims = {*(volume.ReadAllocs or ()), *(volume.WriteAllocs or ())} - running
         if not stale_claims:
             return f"volume {id} is in use"

@@ -15,7 +15,7 @@ import msgspec
 
 from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import decoded
-from snapkit._internal.model.jobs import Job, JobGroup
+from snapkit._internal.model.jobs import JobGroup
 from snapkit._internal.model.nodes import Node
 from snapkit._internal.model.reservations import peak
 from snapkit._internal.model.tasks import Lifecycle
@@ -41,7 +41,7 @@ class Resources:
     def ask(self, group: JobGroup, node: Node | None = None) -> Counter[str]:
         """Return what one allocation of a task group takes. On a node, reserved cores also take their share of CPU."""
         tasks = group.tasks
-        ask = Counter({ALLOCATIONS: 1, DISK: _number(group.EphemeralDisk, "SizeMB")})
+        ask = Counter({ALLOCATIONS: 1, DISK: group.disk.SizeMB})
         ask[MEMORY] = self._peak((task.Lifecycle, task.resources.MemoryMB) for task in tasks)
         ask[CPU] = self._peak((task.Lifecycle, task.resources.CPU) for task in tasks if not task.resources.Cores)
         ask[CORES] = sum(task.resources.Cores for task in tasks)
@@ -59,8 +59,7 @@ class Resources:
 
     def held(self, alloc: Alloc) -> Counter[str]:
         """Return what an allocation holds while it is among `holders()`."""
-        job: Job = decoded(alloc.Job, Job) or Job()
-        held = self.ask(job.group(alloc.TaskGroup) or JobGroup())
+        held = self.ask(alloc.group)
         for resource in UNITS:
             held[resource] = self._allocated(alloc, resource)
         return held | Counter(f"{PORT} {port}" for port in alloc.ports)

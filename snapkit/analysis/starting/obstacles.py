@@ -70,7 +70,7 @@ class StartCheck:
 
     def version_to_start(self, job: Job, group: JobGroup) -> tuple[Job, JobGroup]:
         """Return the version with which Nomad replaces an allocation: until canaries are promoted, the old one."""
-        if not (decoded(group.Update, dict) or {}).get("Canary"):
+        if not group.update.Canary:
             return job, group
         deployment = self._evidence.deployments.get(job.key)
         if deployment and deployment.JobVersion == job.Version and deployment.is_promoted(group.Name):
@@ -80,7 +80,7 @@ class StartCheck:
         if not live:
             return job, group
         oldest = min(live, key=lambda alloc: alloc.version)
-        old: Job = decoded(oldest.Job, Job) or job
+        old = decoded(oldest.Job, Job) or job
         return old, old.group(group.Name) or group
 
     def fitting_nodes(self, job: Job, group: JobGroup) -> list[Node]:

@@ -10,15 +10,14 @@ from typing import TYPE_CHECKING, NamedTuple
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.text import counted
 from snapkit._internal.memory import gc_paused
-from snapkit._internal.model.decoding import decoded, read
-from snapkit._internal.model.jobs import Job, JobGroup, JobKey, Periodic
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import Job, JobGroup, JobKey
 from snapkit._internal.model.nodes import Node
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import is_in_datacenter, is_in_pool
 from snapkit.analysis.health.desired_allocations import live_slot
 from snapkit.analysis.health.job_states import NOT_FINE
-from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.analysis.starting.obstacles import Obstacle, ObstacleKind, StartCheck
 from snapkit.archive import Source
 from snapkit.archive.copy_marks import describe_copy
@@ -94,7 +93,7 @@ def jobs_at_risk(
         obstacles = list(_obstacles(check, cluster.evidence, job))
         if not obstacles:
             continue
-        is_failing = is_parent(job) and cluster.health_of([job, *runs[job.key]])[job.key].state in NOT_FINE
+        is_failing = job.is_parent and cluster.health_of([job, *runs[job.key]])[job.key].state in NOT_FINE
         if not is_failing:
             found.append(JobAtRisk(job.key, obstacles))
     return sorted(found, key=lambda each: each.key)
@@ -107,14 +106,13 @@ def _is_faithful(snapshot: Snapshot) -> bool:
 
 def _starts_again(job: Job) -> bool:
     """Whether a job is meant to run all the time, or to launch runs."""
-    periodic: Periodic | None = decoded(job.Periodic, Periodic)
-    if job.Stop or job.ParentID or (periodic is not None and not periodic.Enabled):
+    if job.Stop or job.ParentID or (job.is_periodic and not job.schedule.Enabled):
         return False
-    return is_parent(job) or not job.is_batch
+    return job.is_parent or not job.is_batch
 
 
 def _obstacles(check: StartCheck, evidence: ClusterState, job: Job) -> Iterator[tuple[str, Obstacle]]:
-    find = _of_next_run if is_parent(job) else _of_running_group
+    find = _of_next_run if job.is_parent else _of_running_group
     for group in job.TaskGroups or ():
         if group.Count > 0:
             for obstacle in find(check, evidence, job, group):

@@ -11,9 +11,9 @@ from snapkit._internal.display.text import counted
 from snapkit._internal.display.theme import tone_of
 from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import Job
+from snapkit._internal.model.statuses import CLIENT_TERMINAL
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
-from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.archive import Source
 from snapkit.errors import SnapshotError
 from snapkit.investigate.charts.canvas import CHIP, GAP, LABEL, LEFT, PAINT, POINT, RIGHT, ROW, SMALL, Canvas, Key
@@ -23,7 +23,6 @@ from snapkit.investigate.charts.time_axis import AXIS_HEIGHT, NAMES_HEIGHT, Time
 from snapkit.snapshot import Snapshot, enter_snapshot
 
 FAILED = ("failed", "lost")
-TERMINAL = (*FAILED, "complete")
 COLUMNS = ["Name", "NodeName", "Job.Version", "ClientStatus", "CreateTime", "End", "Restarts", "ExitCode"]
 KEYS = {
     "healthy": Key("running", "healthy"),
@@ -74,7 +73,7 @@ def allocation_chart(snapshot: Source | Snapshot, job: str | None = None, *, mos
     is_unhealthy = health is not None and health.state in NOT_FINE
     shown = shown.assign(Colour=[_colour(alloc, is_unhealthy) for alloc in shown.to_dict("records")])
     outage_start = None
-    if health is not None and health.is_down and allocs["ClientStatus"].isin(TERMINAL).all():
+    if health is not None and health.is_down and allocs["ClientStatus"].isin(CLIENT_TERMINAL).all():
         outage_start = allocs["FinishedAt"].fillna(allocs["ModifyTime"]).max()
 
     def draw(canvas: Canvas) -> float:
@@ -134,7 +133,7 @@ def _health(snapshot: Snapshot, key: tuple[str, ...]) -> JobHealth | None:
 
 def _runs(snapshot: Snapshot, parent: Job) -> list[Job]:
     """Return the runs of a periodic or parameterized job, which determine its health."""
-    if not is_parent(parent):
+    if not parent.is_parent:
         return []
     return [job for job in read(snapshot, "jobs", Job) if (job.Namespace, job.ParentID) == parent.key]
 
@@ -144,13 +143,13 @@ def _selected(allocs: pd.DataFrame, most: int, taken: pd.Timestamp | None) -> pd
     allocs = allocs.sort_values(["Failures", "CreateTime"], kind="stable").tail(most)
     allocs = allocs.sort_values(["Name", "CreateTime"], kind="stable")
     last = allocs["ModifyTime"].max() if taken is None else taken
-    ends = allocs["FinishedAt"].fillna(allocs["ModifyTime"]).where(allocs["ClientStatus"].isin(TERMINAL), last)
+    ends = allocs["FinishedAt"].fillna(allocs["ModifyTime"]).where(allocs["ClientStatus"].isin(CLIENT_TERMINAL), last)
     return allocs.assign(End=ends.fillna(allocs["CreateTime"]))
 
 
 def _colour(alloc: Any, job_is_unhealthy: bool) -> str:
     """Return the colour of a bar. That of a failed allocation is not red, because it may have worked until its end."""
-    if alloc["ClientStatus"] in TERMINAL:
+    if alloc["ClientStatus"] in CLIENT_TERMINAL:
         return "rule"
     if alloc["ClientStatus"] != "running":
         return "impaired"

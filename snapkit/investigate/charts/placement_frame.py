@@ -41,7 +41,7 @@ def placement_frame(workload: ClusterHealth, limit: int) -> pd.DataFrame:
     running: Counter[tuple[JobKey, str]] = Counter()  # by job and node ID
     failed: Counter[tuple[JobKey, str]] = Counter()
     for alloc in workload.allocs:
-        job = parents.get((alloc.Namespace, alloc.JobID), (alloc.Namespace, alloc.JobID))
+        job = parents.get(alloc.job_key, alloc.job_key)
         if alloc.ClientStatus == "running":
             running[job, alloc.NodeID] += 1
         elif alloc.ClientStatus in ("failed", "lost", "unknown") and job in unhealthy:

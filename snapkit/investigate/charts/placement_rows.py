@@ -79,7 +79,7 @@ def _allocations(workload: ClusterHealth, unhealthy: set[JobKey]) -> dict[JobKey
     counts: dict[JobKey, Allocations] = defaultdict(Counter)
     unreachable = {id for id, node in workload.nodes.items() if node.state in ("down", "disconnected")}
     for alloc in workload.allocs:
-        key = (alloc.Namespace, alloc.JobID)
+        key = alloc.job_key
         tone = CELL_TONES.get(alloc.ClientStatus)
         if tone is None or key not in health:
             continue

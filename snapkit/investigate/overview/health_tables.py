@@ -39,7 +39,6 @@ TONES: Mapping[str, Tone] = {
     # A deployment that was successful says nothing about the job now.
     **dict.fromkeys(("successful", "complete", "dead", "cancelled", "canceled"), "quiet"),
 }
-TERMINAL = ("complete", "failed", "lost")  # terminal client statuses
 #: A job state -> its name in the first release, the worst first.
 LEGACY_STATES: Mapping[str, str] = {
     **dict.fromkeys(("failed", "degraded", "recovering"), "failed"),
@@ -109,7 +108,7 @@ def with_health(
 def volume_claims(snapshot: Snapshot) -> dict[tuple[str, str], str]:
     """Return the claims on each CSI volume by namespace and ID, such as `shop/db; 2 that no longer run`."""
     allocs = ClusterHealth(snapshot).allocs
-    jobs = {each.ID: f"{each.Namespace}/{each.JobID}" for each in allocs if each.ClientStatus not in TERMINAL}
+    jobs = {each.ID: f"{each.Namespace}/{each.JobID}" for each in allocs if not each.is_client_terminal}
     claims = {}
     for volume in snapshot.objects("csi_volumes", dict.fromkeys(("Namespace", "ID", "ReadAllocs", "WriteAllocs"))):
         alloc_ids = [*(volume.get("WriteAllocs") or ()), *(volume.get("ReadAllocs") or ())]

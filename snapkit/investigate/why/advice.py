@@ -123,7 +123,7 @@ def _stopped_run(outage: Outage) -> NextStep:
 def _logs_command(outage: Outage, fault: Fault) -> tuple[str, ...]:
     """Return the command that prints the logs of a fault. Nomad needs a task's name if the group has several."""
     alloc = outage.evidence.allocs_by_id[fault.alloc]
-    main_tasks = [name for name in alloc.tasks if name not in alloc.hooks]
+    main_tasks = list(alloc.main_tasks)
     tasks = [fault.task] if fault.task else main_tasks[:1]
     return "nomad", "alloc", "logs", "-stderr", _namespace(outage), "--", alloc.ID, *tasks
 

@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from snapkit._internal.model.allocations import Alloc
-from snapkit._internal.model.decoding import decoded, read
+from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import Job, JobGroup, JobKey
 from snapkit._internal.model.nodes import Node
 from snapkit._internal.raftlog.verbs import Verb
@@ -56,7 +56,7 @@ class Capacity:
         holders = self._holders[node.ID] = []
         for alloc in () if node.is_unresponsive else self._resources.holders(node):
             # A new version replaces the old allocations, and gets their resources. A canary runs beside them.
-            is_outdated = (alloc.Namespace, alloc.JobID) == self._job.key and alloc.version != self._job.version
+            is_outdated = alloc.job_key == self._job.key and alloc.version != self._job.version
             if not is_outdated or self._outage.update.Canary:
                 holders.append(Reservation(alloc, self._held(alloc)))
         return holders
@@ -81,15 +81,14 @@ class Capacity:
 
     def held_by_old_versions(self, node: Node, resource: str) -> int:
         """Return how much of a resource the job itself keeps from its canaries."""
-        own = [each for each in self.holders(node) if (each.alloc.Namespace, each.alloc.JobID) == self._job.key]
+        own = [each for each in self.holders(node) if each.alloc.job_key == self._job.key]
         return sum(each.held[resource] for each in own if each.alloc.version != self._job.version)
 
     def could_preempt(self, priority: int, node: Node, resource: str, shortage: int) -> bool:
         """Whether a job with a priority can get enough of a resource from other jobs."""
         available = 0
         for holder in self.holders(node):
-            other: Job = decoded(holder.alloc.Job, Job) or Job()
-            if other.Priority <= priority - PREEMPTION_MARGIN:
+            if holder.alloc.job.Priority <= priority - PREEMPTION_MARGIN:
                 available += holder.held[resource]
         return available >= shortage
 

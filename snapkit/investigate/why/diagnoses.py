@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from snapkit._internal.model.allocations import Alloc, TaskRun
-from snapkit._internal.model.decoding import nanoseconds
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pack
 from snapkit._internal.schema.credentials import mask_credentials
@@ -99,7 +98,7 @@ def _expired_tokens(outage: Outage) -> Iterator[Diagnosis]:
     for held in InputComparison(outage, failure).held_tokens():
         if outage.failures and all(each.task != held.task for each in outage.failures):
             continue
-        expiry = nanoseconds(held.token.ExpirationTime)
+        expiry = held.token.expires_at
         last_start = max((each.started for each in outage.successes if each.task == held.task), default=0)
         was_deleted = any(action.action == Verb.DELETED for action in outage.actions("acl_tokens", held.key))
         if last_start < expiry <= failure.ended + SKEW and not was_deleted:

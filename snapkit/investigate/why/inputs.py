@@ -13,10 +13,9 @@ from dataclasses import replace
 from functools import cached_property
 from typing import NamedTuple
 
-import msgspec
-
 from snapkit._internal.display.text import joined, key_text
-from snapkit._internal.model.decoding import NIL, decoded
+from snapkit._internal.model.acl import Role, Token
+from snapkit._internal.model.decoding import decoded
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.model.variables import Variable
 from snapkit._internal.raftlog.verbs import Verb
@@ -43,21 +42,6 @@ from snapkit.investigate.why.suspects import Rank, SuspectChange
 _UUID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
-class AclLink(msgspec.Struct, gc=False):
-    """The reference of a token to a role, or of a role to a policy."""
-
-    ID: str = ""
-    Name: str = ""
-
-
-class Token(msgspec.Struct, gc=False):
-    SecretID: str = ""
-    Policies: list[str] | None = None
-    Roles: list[AclLink] | None = None
-    Name: str = ""
-    ExpirationTime: msgspec.Raw = NIL
-
-
 class HeldToken(NamedTuple):
     """An ACL token whose secret a task gets."""
 
@@ -65,10 +49,6 @@ class HeldToken(NamedTuple):
     token: Token
     task: TaskKey
     place: str  # such as `variable shop/nomad/jobs/web`
-
-
-class Role(msgspec.Struct, gc=False):
-    Policies: list[AclLink] | None = None
 
 
 def may_explain(outage: Outage, action: Action, task: TaskKey, failure: Attempt, *, is_routine: bool = False) -> bool:
@@ -134,7 +114,7 @@ class InputComparison:
 
     def _key_deletions(self, read: Read) -> list[Action]:
         """Return the deletion of the root key that encrypts a variable."""
-        variable: Variable = decoded(self._record(read.key) or b"", Variable) or Variable()
+        variable = decoded(self._record(read.key) or b"", Variable) or Variable()
         key = (variable.KeyID,)
         actions = [*self._outage.actions("root_keys", key), *self._outage.actions("root_key_meta", key)]
         return [action for action in actions if action.action == Verb.DELETED]
@@ -281,7 +261,7 @@ class InputComparison:
         secrets = self._possible_secrets()
         for snapshot in self._outage.series.snapshots if secrets else ():
             for key, record in snapshot.records("acl_tokens").items():
-                token: Token = decoded(record, Token) or Token()
+                token = decoded(record, Token) or Token()
                 if token.SecretID in secrets:
                     yield HeldToken(key, token, *secrets.pop(token.SecretID))
 
@@ -306,7 +286,7 @@ class InputComparison:
             yield action, "That is {}."
         for link in token.Roles or ():
             for action in outage.actions("acl_roles", (link.ID,)):
-                role: Role = decoded(action.after or b"", Role) or Role()
+                role = decoded(action.after or b"", Role) or Role()
                 policies += [each.Name for each in role.Policies or ()]
                 yield action, "That token has the {}."
         for name in dict.fromkeys(policies):

@@ -24,7 +24,7 @@ def job_name(key: Sequence[str]) -> str:
 
 def version_name(action: Action) -> str:
     """Return the version that made the changes of an action: `version 7`, or `one of versions 4 to 7`."""
-    job: Job | None = decoded(action.after or b"", Job)
+    job = decoded(action.after or b"", Job)
     number = action.version
     if number is None and job is not None:
         number = job.Version

@@ -16,7 +16,6 @@ from snapkit.analysis.health.drains import was_moved_by_drain
 from snapkit.analysis.health.exit_reasons import unplanned_events
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.job_states import JobHealth
-from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.analysis.health.tasks import task_fault
 from snapkit.snapshot import Snapshot
 
@@ -102,7 +101,7 @@ def _observation(cluster: ClusterHealth, key: JobKey, family: Sequence[Job], ver
     seen.family = family
     seen.health = health[key]
     seen.versions = {version.JobModifyIndex: version.Stable for version in (seen.spec, *versions)}
-    runs = [job for job in family if not is_parent(job)]
+    runs = [job for job in family if not job.is_parent]
     for run in runs:
         for alloc in evidence.allocs_of.get(run.key, ()):
             _add_alloc(evidence, seen, run, alloc, health[run.key])
@@ -121,7 +120,7 @@ def _families(snapshot: Snapshot, keys: Collection[JobKey]) -> dict[JobKey, list
     for (namespace, name), record in snapshot.records("jobs").items():
         heads = [head for head in _with_ancestors(str(name)) if (namespace, head) in families]
         # A view would keep the whole table in memory.
-        job: Job | None = decoded(bytes(record), Job) if heads else None
+        job = decoded(bytes(record), Job) if heads else None
         for head in heads:
             if job is not None and (head == name or job.ParentID):
                 families[namespace, head].append(job)
@@ -212,7 +211,7 @@ def _has_finished(alloc: Alloc) -> bool:
 
 def _blank_attempt(job: Job, alloc: Alloc, health: JobHealth, now: int) -> Attempt:
     """Return what all attempts of an allocation have in common."""
-    version: JobVersion = decoded(alloc.Job, JobVersion) or JobVersion()
+    version = decoded(alloc.Job, JobVersion) or JobVersion()
     position = alloc.NodeID if job.is_system else alloc.Name.rpartition("[")[2]
     does_its_work = _has_finished(alloc) or (_is_running(alloc) and not job.is_batch)
     return Attempt(

@@ -5,15 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 
-import msgspec
-
-from snapkit._internal.model.decoding import decoded
-from snapkit._internal.model.jobs import Job, JobKey
+from snapkit._internal.model.jobs import Job, JobKey, UpdateStrategy
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.analysis.records.packed import Key
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import replaces_allocations
@@ -27,12 +23,6 @@ SKEW = SECOND  # by which the clocks of a client and a server may differ
 OUTLASTS, MARGIN = 1.5, 5 * SECOND
 #: The actions whose versions get the flag Stable from an earlier version.
 _COPY_STABLE = (Verb.SCALED, Verb.STOPPED, Verb.ROLLED_BACK)
-
-
-class UpdateStrategy(msgspec.Struct, gc=False):
-    MinHealthyTime: int = 0
-    MaxParallel: int = 0  # 0: it has no deployments
-    Canary: int = 0
 
 
 class Outage:
@@ -85,7 +75,7 @@ class Outage:
     @property
     def lacks_runs(self) -> bool:
         """Whether it is a periodic or parameterized job whose runs Nomad has deleted."""
-        return is_parent(self.spec) and self.now.subject is None
+        return self.spec.is_parent and self.now.subject is None
 
     def command(self, verb: str, *arguments: str, flags: Sequence[str] = ()) -> tuple[str, ...]:
         """Return a `nomad job` command for the job, or for the run that fails."""
@@ -210,7 +200,7 @@ class Outage:
     @cached_property
     def update(self) -> UpdateStrategy:
         """The update block of its most patient task group."""
-        updates = [decoded(group.Update, UpdateStrategy) or UpdateStrategy() for group in self.spec.TaskGroups or ()]
+        updates = [group.update for group in self.spec.TaskGroups or ()]
         return max(updates, key=lambda update: update.MinHealthyTime, default=UpdateStrategy())
 
     @property

@@ -139,7 +139,7 @@ class ProviderComparison:
     def _claims(self, volume: CsiVolume, source: str) -> Iterator[SuspectChange]:
         writers = filter(None, map(self._outage.evidence.allocs_by_id.get, volume.WriteAllocs or ()))
         step = claims_step(self._outage.spec.Namespace, source)
-        for job in sorted({(alloc.Namespace, alloc.JobID) for alloc in writers} - {self._outage.key}):
+        for job in sorted({alloc.job_key for alloc in writers} - {self._outage.key}):
             for edit in self._outage.series.edits(job):
                 if _mounts(source, edit.after) and not _mounts(source, edit.before):
                     link = f"Job {self._outage.name} needs to write to volume {source}, which allows only one writer."

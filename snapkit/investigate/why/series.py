@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from snapkit._internal.display.text import told_apart
 from snapkit._internal.model.decoding import decoded, read
-from snapkit._internal.model.jobs import Job, JobKey, Periodic
+from snapkit._internal.model.jobs import Job, JobKey
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action, ActionFormatter, ActionTimes, Describer, mask_of, names_of_tokens
 from snapkit.analysis.actions.ledger import ledger
@@ -159,5 +159,4 @@ def is_off(job: Job | None) -> bool:
     """Whether a job is gone, stopped or scaled to zero, or its schedule is disabled."""
     if job is None or job.Stop or not any(group.Count > 0 for group in job.TaskGroups or ()):
         return True
-    schedule: Periodic | None = decoded(job.Periodic, Periodic)
-    return schedule is not None and not schedule.Enabled
+    return job.is_periodic and not job.schedule.Enabled

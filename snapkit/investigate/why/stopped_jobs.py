@@ -6,31 +6,18 @@ from collections.abc import Iterator
 from functools import partial
 from itertools import takewhile
 
-import msgspec
-
 from snapkit._internal.model.decoding import decoded
 from snapkit._internal.model.jobs import Job
+from snapkit._internal.model.namespaces import Namespace, NamespaceCapabilities
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.access.task_reads import tasks_of
 from snapkit.analysis.actions import Action, author_phrase
-from snapkit.analysis.health.periodic_jobs import is_parent
 from snapkit.investigate.why.job_fields import is_in
 from snapkit.investigate.why.names import job_name, version_name
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import is_off
 from snapkit.investigate.why.suspects import Rank, SuspectChange
-
-
-class NamespaceCapabilities(msgspec.Struct, gc=False):
-    EnabledTaskDrivers: list[str] | None = None
-    DisabledTaskDrivers: list[str] | None = None
-    EnabledNetworkModes: list[str] | None = None
-    DisabledNetworkModes: list[str] | None = None
-
-
-class Namespace(msgspec.Struct, gc=False):
-    Capabilities: NamespaceCapabilities | None = None
 
 
 def stops(outage: Outage) -> list[SuspectChange]:
@@ -75,7 +62,7 @@ def _banned(record: bytes | None, job: Job) -> str:
 
     Source: nomad/job_endpoint_validators.go in Nomad.
     """
-    namespace: Namespace = decoded(record or b"", Namespace) or Namespace()
+    namespace = decoded(record or b"", Namespace) or Namespace()
     rules = namespace.Capabilities or NamespaceCapabilities()
     for _, task in tasks_of(job):
         if not _is_allowed(task.Driver, rules.EnabledTaskDrivers, rules.DisabledTaskDrivers):
@@ -107,7 +94,7 @@ def _has_no_allocations(name: str, job: Job) -> bool:
 
 def new_schedules(outage: Outage) -> Iterator[SuspectChange]:
     """Yield the change of a job's schedule or parameters, if it has not been launched since."""
-    if not is_parent(outage.spec) or not outage.baseline:
+    if not outage.spec.is_parent or not outage.baseline:
         return
     launches = [seen.subject.CreateIndex for seen in outage.observations if seen.subject is not None]
     since = max([outage.baseline, *launches])
