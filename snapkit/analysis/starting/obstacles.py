@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from snapkit._internal.model.acl import AttachedTasks, Policy
 from snapkit._internal.model.decoding import NIL, decoded
 from snapkit._internal.model.jobs import Job, JobGroup
 from snapkit._internal.model.nodes import Node
@@ -21,7 +22,6 @@ from snapkit._internal.model.tasks import Task
 from snapkit._internal.schema.codec import Buffer, pack
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.task_reads import (
-    Policy,
     Read,
     as_attached_to,
     certain_reads,
@@ -162,7 +162,8 @@ class StartCheck:
             return None
         by_job: dict[tuple[str, str], list[Buffer | None]] = {}
         for record in policies.values():
-            attached = decoded(record or NIL, Policy).JobACL
+            policy = decoded(record or NIL, Policy) or Policy()
+            attached = policy.JobACL or AttachedTasks()
             by_job.setdefault((attached.Namespace, attached.JobID), []).append(record)
         return by_job
 

@@ -28,7 +28,7 @@ from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError
 from snapkit.investigate.why.advice import next_step
 from snapkit.investigate.why.causes import suspects_of
 from snapkit.investigate.why.caveats import caveats
-from snapkit.investigate.why.changes import described_changes
+from snapkit.investigate.why.changes import action_text, described_changes
 from snapkit.investigate.why.diagnoses import diagnoses_of
 from snapkit.investigate.why.explanation import Explanation, utc_time
 from snapkit.investigate.why.moments import Moment
@@ -127,6 +127,7 @@ def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
     if suspects and suspects[-1].rank == Rank.TRIGGER and shown[-1].rank != Rank.TRIGGER:
         shown[-1] = suspects[-1]
     actions = [series.describer.describe(suspect.action, suspect.fields) for suspect in shown]
+    texts = [action_text(outage, suspect) for suspect in shown]
     moments = {id(seen): _moment(seen) for seen in outage.observations}
     # The earlier version serves until a healthy canary is promoted.
     works = True if outage.now.health.awaits_promotion else outage.now.works
@@ -146,7 +147,7 @@ def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
         works=works,
         moments=list(moments.values()),
         last_worked=moments.get(id(outage.now if works else outage.last_good)),
-        changes=list(described_changes(outage, shown, actions)),
+        changes=list(described_changes(outage, shown, actions, texts)),
         left_out=len(suspects) - len(shown),
         notes=[*remarks, *filter(None, step_lines)],
         _actions=partial(frame_of, actions, series.tokens, series.times),
@@ -162,6 +163,7 @@ def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
         symptoms=symptom_lines(outage),
         first_symptom=first_symptom(outage),
         was_reverted=bool(outage.reverted),
+        _texts=texts,
     )
 
 

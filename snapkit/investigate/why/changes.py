@@ -12,25 +12,34 @@ from snapkit._internal.schema.codec import Mask
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.access.permission_changes import compare_policies
-from snapkit.analysis.actions import Action, action_clause, author_phrase, describe_actions, name_of
+from snapkit.analysis.actions import Action, ActionText, action_clause, author_phrase, describe_actions, name_of
 from snapkit.investigate.why.explanation import Change, utc_time
 from snapkit.investigate.why.names import field_names, job_name, version_name
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.suspects import SuspectChange, sentence
 
 
-def described_changes(outage: Outage, suspects: Sequence[SuspectChange], actions: Sequence[Action]) -> Iterator[Change]:
+def action_text(outage: Outage, suspect: SuspectChange) -> ActionText:
+    """Return the text of a suspect's action, with the fields that matter first."""
+    # A release after a stop also starts the job, which is never what broke it.
+    first = suspect.fields or {change.path for change in suspect.action.changes if change.path != "Stop"}
+    return outage.series.formatter.format(suspect.action, first)
+
+
+def described_changes(
+    outage: Outage, suspects: Sequence[SuspectChange], actions: Sequence[Action], texts: Sequence[ActionText]
+) -> Iterator[Change]:
     """Yield a change for each suspect. `actions` are their actions, with the changed fields in `detail`."""
     series = outage.series
-    texts = describe_actions(actions, series.tokens, series.times)
+    columns = describe_actions(actions, series.tokens, series.times)
     windows = series.times.windows(actions)
     token_names = told_apart(series.tokens)
 
     def masked(text: str) -> str:
         return mask_credentials(text, series.mask, free_text=True)
 
-    for suspect, action, (when, token, summary), (earliest, latest) in zip(
-        suspects, actions, texts, windows, strict=True
+    for suspect, action, text, (when, token, summary), (earliest, latest) in zip(
+        suspects, actions, texts, columns, windows, strict=True
     ):
         headline = _headline(action, token_names)
         dependency = [masked(link) for link in suspect.links]
@@ -43,9 +52,6 @@ def described_changes(outage: Outage, suspects: Sequence[SuspectChange], actions
         change.reason = masked(suspect.reason or _changed_fields(outage, suspect)) or headline
         change.dependency = dependency
         change.author = author_phrase(action, token_names)
-        # A release after a stop also starts the job, which is never what broke it.
-        first = suspect.fields or [field.path for field in action.changes if field.path != "Stop"]
-        text = series.formatter.format(action, first)
         change.details = text.details
         change.difference = masked(suspect.difference) or _main_difference(action, text.changes, series.mask)
         if latest is not None and latest != earliest:

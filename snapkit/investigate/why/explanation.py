@@ -14,6 +14,8 @@ from snapkit._internal.display.incident_picture import Axis, Column, Mark, State
 from snapkit._internal.display.text import capitalized, counted
 from snapkit._internal.display.theme import tone_of
 from snapkit._internal.time_units import SECOND
+from snapkit.analysis.actions import ActionText
+from snapkit.analysis.actions.listing import with_descriptions
 from snapkit.errors import as_sentence
 from snapkit.investigate.why.moments import Moment, Row, history_rows, predicate
 from snapkit.investigate.why.survey import Survey
@@ -77,6 +79,7 @@ class Explanation:
     symptoms: Sequence[str] = ()  # the reason for its state and `evidence`, unless one repeats the other
     first_symptom: str = ""  # the reason in `first_failed`, if the fault was another one then
     was_reverted: bool = False  # whether Nomad has reverted its last release, and the old version does not fail
+    _texts: Sequence[ActionText] = field(default=(), compare=False)  # of the changes
 
     @property
     def cause(self) -> Change | None:
@@ -150,7 +153,8 @@ class Explanation:
         """
         frame = self._actions()
         frame["Dependency"] = [f"{change.role}: {change.link}" for change in self.changes]
-        return frame.astype({"Dependency": frame["Summary"].dtype})
+        frame = frame.astype({"Dependency": frame["Summary"].dtype})
+        return with_descriptions(frame, self._texts)
 
     def to_json(self) -> dict[str, Any]:
         """Return the explanation as JSON values."""

@@ -129,7 +129,7 @@ def test_a_node_without_new_work_is_named_once() -> None:
     closed = NODE | {"SchedulingEligibility": "ineligible"}
     assert judged(nodes=[closed], evals=[refused("missing network")]) == (
         "waiting",
-        "client1 is unavailable for scheduling",
+        "node client1 is unavailable for scheduling",
     )
 
 
@@ -144,7 +144,7 @@ def test_a_device_that_no_node_has_is_named() -> None:
         tables = {"jobs": [job(TaskGroups=[group])], "evals": [refused("missing devices")]}
         assert judged(nodes=[node], **tables) == ("waiting", why)
         away = node | {"ID": "n2", "Name": "client2", "Status": "down"}  # it matters only if it has the device
-        expected = "client2 is unreachable" if device == "nvidia/gpu" else why
+        expected = "node client2 is unreachable" if device == "nvidia/gpu" else why
         assert judged(nodes=[node, away], **tables) == ("waiting", expected)
 
 
@@ -350,7 +350,7 @@ def test_overlapping_runs_are_counted(is_prohibited, state):
 
 def test_a_draining_node_is_named_as_the_cause():
     draining = NODE | {"DrainStrategy": {"Deadline": MINUTE}, "SchedulingEligibility": "ineligible"}
-    assert judged(nodes=[draining]) == ("waiting", "client1 is draining")
+    assert judged(nodes=[draining]) == ("waiting", "node client1 is draining")
 
 
 def test_a_paused_deployment_says_how_far_it_got():

@@ -179,7 +179,7 @@ def test_the_headline_and_the_rows_count_the_same_jobs_as_down() -> None:
     larger = overview(path_of("larger/larger"))
     lines = larger.to_text().splitlines()
     assert lines[0] == "12 of 45 jobs are down, 1 batch job failed, and node app-3 is down."
-    assert larger.parts[0].caption.startswith("12 down, 1 batch job failed, ")
+    assert larger.parts[0].caption.startswith("12 down, 1 failed, ")
     assert [row.shown_word for row in larger.parts[0].rows].count("down") == 12
     assert larger.to_json()["parts"][0]["rows"][0]["fields"]["Health"] == "waiting", "programs still read the state"
 

@@ -90,7 +90,8 @@ def test_one_snapshot_tells_what_it_can(days):
 def test_a_job_that_works_has_no_rows(days):
     explanation = snapkit.why("hooks", *days)
     assert explanation.works
-    assert list(explanation.to_frame().columns) == [*snapkit.actions(days[0]).columns, "Dependency"]
+    *released, description = snapkit.actions(days[0]).columns
+    assert list(explanation.to_frame().columns) == [*released, "Dependency", description]
     assert explanation.to_frame().empty
 
 
