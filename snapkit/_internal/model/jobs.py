@@ -216,6 +216,11 @@ class Job(msgspec.Struct, gc=False):
         return self.is_periodic or self.is_parameterized
 
     @property
+    def can_complete(self) -> bool:
+        """Whether it can end without being stopped."""
+        return self.is_batch and not self.is_parent
+
+    @property
     def is_gcable(self) -> bool:
         """Whether Nomad may collect it, unless another of its versions has a tag (jobIsGCable, and jobGC)."""
         if self.VersionTag is not None:

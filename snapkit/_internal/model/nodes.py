@@ -8,6 +8,7 @@ from typing import Annotated
 import msgspec
 
 from snapkit._internal.model.decoding import NIL, decoded, nanoseconds
+from snapkit._internal.model.statuses import UNRESPONSIVE_NODE
 from snapkit._internal.model.tasks import Network
 from snapkit._internal.model.volumes import HostVolume
 from snapkit._internal.time_units import SECOND
@@ -173,7 +174,7 @@ class Node(msgspec.Struct, gc=False):
     @property
     def is_unresponsive(self) -> bool:
         """Whether it is down or disconnected (Node.UnresponsiveStatus)."""
-        return self.Status in ("down", "disconnected")
+        return self.Status in UNRESPONSIVE_NODE
 
     @property
     def is_terminal(self) -> bool:

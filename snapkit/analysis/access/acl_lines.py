@@ -8,7 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from snapkit._internal.display.text import joined
-from snapkit._internal.schema.codec import EMPTY_MAP, Mask, as_list, maps, pick, text_field
+from snapkit._internal.model.acl import AttachedTasks
+from snapkit._internal.model.decoding import NIL, decoded
+from snapkit._internal.schema.codec import EMPTY_MAP, Mask, as_list, maps, pick, split_map, text_field
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.permission_changes import compare_policies, rules_of
@@ -35,15 +37,14 @@ def acl_lines(
 
 def attached_workload(policy: bytes | None) -> str:
     """Return the workloads that a policy is attached to, such as `job shop/web`; empty if there are none."""
-    job_acl = pick(policy, {"JobACL": None}).get(b"JobACL") if policy else None
-    if not isinstance(job_acl, dict):
-        return ""
-    namespace, job, group, task = (
-        text_field(job_acl.get(name)) for name in (b"Namespace", b"JobID", b"Group", b"Task")
-    )
-    if not job:
-        return f"all jobs in namespace {namespace}" if namespace else ""
-    parts = [f"job {namespace}/{job}", group and f"group {group}", task and f"task {task}"]
+    tasks = decoded(split_map(policy or EMPTY_MAP).get("JobACL", NIL), AttachedTasks) or AttachedTasks()
+    if not tasks.JobID:
+        return f"all jobs in namespace {tasks.Namespace}" if tasks.Namespace else ""
+    parts = [
+        f"job {tasks.Namespace}/{tasks.JobID}",
+        tasks.Group and f"group {tasks.Group}",
+        tasks.Task and f"task {tasks.Task}",
+    ]
     return ", ".join(filter(None, parts))
 
 

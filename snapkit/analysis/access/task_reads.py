@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from snapkit._internal.model.acl import AttachedTasks, Policy
 from snapkit._internal.model.decoding import NIL, decoded
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.model.tasks import Task
@@ -143,20 +144,6 @@ def services_read(job: Job) -> Iterator[tuple[tuple[str, str], str]]:
             yield from (((group.Name, task.Name), name) for name in names)
 
 
-class AttachedTasks(msgspec.Struct, gc=False):
-    """The tasks that a policy is attached to. An empty field matches all."""
-
-    Namespace: str = ""
-    JobID: str = ""
-    Group: str = ""
-    Task: str = ""
-
-
-class Policy(msgspec.Struct, gc=False):
-    Rules: str = ""
-    JobACL: AttachedTasks | None = None
-
-
 def workload_policies(snapshot: Snapshot) -> dict[tuple[str, ...], Buffer | None] | None:
     """Return the policies that are attached to workloads. None if ACLs are disabled."""
     if not snapshot.records("acl_tokens"):
@@ -167,7 +154,7 @@ def workload_policies(snapshot: Snapshot) -> dict[tuple[str, ...], Buffer | None
 
 def rules_for(packed: Buffer | None, job: Job, group: str, task: str) -> str | None:
     """Return the rules of a policy if it is attached to a task, else None."""
-    policy: Policy | None = None if packed is None else decoded(packed, Policy)
+    policy = None if packed is None else decoded(packed, Policy)
     if policy is None or policy.JobACL is None or policy.JobACL.Namespace != job.Namespace:
         return None
     attached = (policy.JobACL.JobID, policy.JobACL.Group, policy.JobACL.Task)
@@ -177,9 +164,9 @@ def rules_for(packed: Buffer | None, job: Job, group: str, task: str) -> str | N
 
 def as_attached_to(packed: Buffer | None, job_id: str) -> bytes:
     """Return a workload policy as if it were attached to another job, with the same group and task."""
-    policy: Policy = decoded(packed or NIL, Policy)
+    policy = decoded(packed or NIL, Policy) or Policy()
     attached = msgspec.structs.replace(policy.JobACL or AttachedTasks(), JobID=job_id)
-    return msgspec.msgpack.encode(Policy(policy.Rules, attached))
+    return msgspec.msgpack.encode(Policy(Rules=policy.Rules, JobACL=attached))
 
 
 def may_read(job: Job, read: Read, policies: Iterable[Buffer | None]) -> bool:

@@ -17,7 +17,7 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from snapkit._internal.model.decoding import decoded
-from snapkit._internal.model.jobs import Periodic
+from snapkit._internal.model.jobs import Job, Periodic
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import EMPTY_MAP, NIL, Buffer, is_map, pack, pick, split_map, text_field, unpack
 from snapkit._internal.time_units import SECOND
@@ -31,7 +31,6 @@ from snapkit.analysis.records.changed_fields import changes_of, content_of
 from snapkit.analysis.records.excerpts import Excerpt, message_of
 from snapkit.analysis.records.packed import (
     Key,
-    can_end,
     differing,
     index_of,
     is_dead,
@@ -439,7 +438,8 @@ class JobActions:
                 note = "The job had ended. Somebody may have purged it before Nomad could collect it."
                 yield replace(collected, detail=ENDED_OR_PURGED, note=note, is_unclear=True, may_be_purged=True)
             else:
-                ending = "only ended" if can_end(deletion.record) else "was only stopped"
+                last = decoded(deletion.record, Job) or Job()
+                ending = "only ended" if last.can_complete else "was only stopped"
                 detail = f"perhaps it {ending}, and Nomad deleted it later"
                 note = f"Perhaps the job {ending}, and Nomad garbage-collected it later."
                 yield replace(purge, detail=detail, note=note, is_unclear=True)

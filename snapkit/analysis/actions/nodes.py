@@ -12,6 +12,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from snapkit._internal.model.statuses import UNRESPONSIVE_NODE
 from snapkit._internal.raftlog.requests import field_of
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import entries, maps, pack, pick, text_field, unpack
@@ -41,7 +42,6 @@ _EVENTS = {
     "reregistered by heartbeat": Verb.REGAINED_CONTACT,
     "node re-registered": Verb.REGAINED_CONTACT,
 }
-_UNREACHABLE = ("down", "disconnected")
 #: A disconnected node gets an event for each heartbeat that it misses. Those within this time are one outage.
 REPEAT_INTERVAL = 5 * MINUTE
 #: The maps that a client sends as nil or as empty.
@@ -137,7 +137,7 @@ def _events(period: Period, key: Key, node: bytes, drains: Mapping[Any, ActorRef
     )
     for action in actions:
         if action.action == Verb.LOST_CONTACT:
-            is_current = action is last and _status(node) in _UNREACHABLE
+            is_current = action is last and _status(node) in UNRESPONSIVE_NODE
             yield _with_status(action, _status(node) if is_current else "down or disconnected")
         else:
             yield action
@@ -167,7 +167,7 @@ def _without_event(
     Nomad keeps ten events. `node drain -disable` leaves none if the drain has already ended.
     """
     was_eligible = old is None or _is_eligible(old)
-    was_reachable = old is None or _status(old) not in _UNREACHABLE
+    was_reachable = old is None or _status(old) not in UNRESPONSIVE_NODE
     eligibility_since = status_since = period.since
     for event in events:
         if event.action in (Verb.LOST_CONTACT, Verb.REGAINED_CONTACT):
@@ -179,13 +179,13 @@ def _without_event(
             eligibility_since = event.latest_index
     if not was_eligible and _is_eligible(new):
         yield Action(Verb.MADE_ELIGIBLE, "nodes", key, (eligibility_since, period.until), after=new)
-    is_reachable = _status(new) not in _UNREACHABLE
+    is_reachable = _status(new) not in UNRESPONSIVE_NODE
     if is_reachable != was_reachable:
         yield replace(_change_of_status(key, _status(new), (status_since, period.until)), after=new)
 
 
 def _change_of_status(key: Key, status: str, between: tuple[int, int]) -> Action:
-    if status in _UNREACHABLE:
+    if status in UNRESPONSIVE_NODE:
         return _with_status(Action(Verb.LOST_CONTACT, "nodes", key, between), status)
     return Action(Verb.REGAINED_CONTACT, "nodes", key, between)
 
@@ -294,7 +294,7 @@ def _changes_of_status(key: Key, statuses: Sequence[tuple[_Version, str]], index
     """Yield when the servers lost and regained contact with a node."""
     previous = "ready"
     for version, status in statuses:
-        if status != previous and (status in _UNREACHABLE or previous in _UNREACHABLE):
+        if status != previous and (status in UNRESPONSIVE_NODE or previous in UNRESPONSIVE_NODE):
             action = _change_of_status(key, status, indexes_around(indexes, version.at))
             yield replace(action, index=version.at, time=version.time, after=version.record)
         previous = status

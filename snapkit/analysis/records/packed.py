@@ -11,6 +11,8 @@ from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job
 from snapkit._internal.schema.codec import (
     EMPTY_MAP,
     MSGSPEC_ERRORS,
@@ -85,10 +87,10 @@ def scaling_events(record: Buffer) -> Iterator[tuple[str, Mapping[bytes, Any]]]:
     yield from ((text_field(group), event) for group in groups for event in maps(groups, group))
 
 
-def is_dead(job: bytes) -> bool:
-    """Whether a job was stopped or has completed, so that garbage collection deletes it after a few hours."""
-    fields = pick(job, {"Stop": None, "Status": None})
-    return bool(fields.get(b"Stop")) or (fields.get(b"Status") == b"dead" and can_end(job))
+def is_dead(packed: bytes) -> bool:
+    """Whether a job was stopped or has completed. Unless it has a tag, Nomad then collects it after a few hours."""
+    job = decoded(packed, Job) or Job()
+    return job.Stop or (job.Status == "dead" and job.can_complete)
 
 
 class VersionTag(NamedTuple):
@@ -107,13 +109,6 @@ def version_tag(version: Buffer | None) -> VersionTag | None:
 def tagged_jobs(versions: Records) -> set[Key]:
     """Return the jobs with a tagged version, given all versions. They are exempt from garbage collection."""
     return {key[:2] for key, version in versions.items() if version_tag(version)}
-
-
-def can_end(job: bytes) -> bool:
-    """Whether a job can complete by itself. Other jobs are garbage collected only after a user stops them."""
-    fields = pick(job, dict.fromkeys(("Type", "Periodic", "ParameterizedJob", "Dispatched")))
-    launches = fields.get(b"Periodic") or (fields.get(b"ParameterizedJob") and not fields.get(b"Dispatched"))
-    return fields.get(b"Type") in (b"batch", b"sysbatch") and not launches
 
 
 @lru_cache(maxsize=100)  # triage requests the same object several times

@@ -16,7 +16,9 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
-from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job, JobKey
+from snapkit._internal.model.statuses import ACTIVE_DEPLOYMENT, CLIENT_TERMINAL, SERVER_TERMINAL, TERMINAL_EVAL
 from snapkit._internal.schema.codec import Buffer, as_list, number_field, text, text_field
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit._internal.time_units import HOUR, SECOND
@@ -34,10 +36,7 @@ JOB_TABLES = (
 )  # fmt: skip
 #: The fields that the rules read, besides the key.
 FIELDS = {
-    "jobs": (
-        "Status", "Stop", "Type", "VersionTag", "Periodic", "ParameterizedJob", "Dispatched", "SubmitTime",
-        "CreateIndex", "JobModifyIndex",
-    ),
+    "jobs": ("Status", "Stop", "SubmitTime", "CreateIndex", "JobModifyIndex"),
     "job_versions": ("VersionTag",),
     "allocs": (
         "EvalID", "NodeID", "DeploymentID", "ClientStatus", "DesiredStatus", "TaskGroup", "NextAllocation",
@@ -48,7 +47,6 @@ FIELDS = {
     "nodes": ("Status", "StatusUpdatedAt", "ModifyIndex"),
     "services": ("AllocID",),
 }  # fmt: skip
-ACTIVE_DEPLOYMENT = (b"running", b"paused", b"blocked", b"unblocking", b"initializing", b"pending")
 
 Row: TypeAlias = dict[str, Any]  # the unpacked `FIELDS` of a record
 
@@ -145,7 +143,7 @@ class _Collector:
 
     def _eval_due(self, evaluation: Row, threshold: int, *, with_job: bool) -> tuple[int, dict[str, int]]:
         """Return when an evaluation is due, and each of its allocations by ID (Nomad's gcEval)."""
-        if evaluation["Status"] not in (b"complete", b"failed", b"canceled"):
+        if text_field(evaluation["Status"]) not in TERMINAL_EVAL:
             return NEVER, {}
         old_enough = self._modified(evaluation) + threshold
         job = self._jobs.get(_job_of(evaluation, "JobID"))
@@ -186,12 +184,12 @@ class _Collector:
     def _jobs_due(self, evals_due: Sequence[int]) -> dict[JobKey, int]:
         """Return when each terminal job is due. A job waits for all its evaluations (Nomad's jobGC)."""
         threshold = self._thresholds.job_gc_threshold
-        versions = (*self._rows["jobs"], *self._rows["job_versions"])
+        versions = self._rows["job_versions"]
         tagged = {_job_of(version, "ID") for version in versions if version["VersionTag"] is not None}
         due = {
             key: self._since(job["SubmitTime"], job["CreateIndex"]) + threshold
             for key, job in self._jobs.items()
-            if _has_ended(job) and key not in tagged
+            if key not in tagged and (decoded(job["record"], Job) or Job()).is_gcable
         }
         for evaluation, own in zip(self._rows["evals"], evals_due, strict=True):
             if (key := _job_of(evaluation, "JobID")) in due:
@@ -204,7 +202,7 @@ class _Collector:
         blocked, threshold = self._blocked_until("DeploymentID", allocs_due), self._thresholds.deployment_gc_threshold
         return [
             max(self._modified(deployment) + threshold, blocked[text_field(deployment["ID"])])
-            if deployment["Status"] not in ACTIVE_DEPLOYMENT
+            if text_field(deployment["Status"]) not in ACTIVE_DEPLOYMENT
             else NEVER
             for deployment in self._rows["deployments"]
         ]
@@ -240,15 +238,8 @@ def _job_of(row: Row, field: str) -> JobKey:
     return text_field(row["Namespace"]), text_field(row[field])
 
 
-def _has_ended(job: Row) -> bool:
-    """Whether a job can be collected (Nomad's jobIsGCable). A periodic or parameterized job must be stopped."""
-    if _map(job["Periodic"]).get(b"Enabled") or (job["ParameterizedJob"] is not None and not job["Dispatched"]):
-        return bool(job["Stop"])
-    return job["Status"] == b"dead" and bool(job["Stop"] or job["Type"] in (b"batch", b"sysbatch"))
-
-
 def _is_terminal(alloc: Row) -> bool:
-    return alloc["DesiredStatus"] in (b"stop", b"evict") or alloc["ClientStatus"] in (b"complete", b"failed", b"lost")
+    return text_field(alloc["DesiredStatus"]) in SERVER_TERMINAL or text_field(alloc["ClientStatus"]) in CLIENT_TERMINAL
 
 
 def _time_table(snapshot: Snapshot) -> Callable[[int], int] | None:
