@@ -73,7 +73,8 @@ class ActionFormatter:
         """Return the text of an action. The changes with a path in `first` come before the others."""
         sentence = f"{capitalized(action_clause(action, self._tokens))}."
         text = ActionText(sentence, notes=tuple(self._notes(action)))
-        if action.action not in _WITH_CHANGES or action.after is None or _has_later_content(action):
+        has_changes = action.action in _WITH_CHANGES or action.lost_versions  # which a later stop would hide
+        if not has_changes or action.after is None or _has_later_content(action):
             return text
         if action.table == "variables":
             return self._with_items(text, action)
