@@ -209,7 +209,7 @@ def test_a_folder_that_can_not_be_created_is_explained_in_one_line(tmp_path: Pat
 def test_the_demo_shows_the_recorded_week() -> None:
     text = output_of("demo")
     assert "$ snapkit verify monday.snap\nmonday.snap: OK\n" in text
-    assert "created token svc-backup" in text
+    assert 'Token "svc-backup" was created.' in text
     assert re.search(r"jobs +default/metrics-agent +\S+POOL +masked:", text)
     assert "\nnomad job run -json recovered/payments_payments.job.json\n" in text
 

@@ -133,7 +133,7 @@ class ActionScreen:
         """Return the number of all objects that differ."""
         counts = list(self._changes._counts().items())
         if not counts:
-            return "No object differs, apart from any routine updates such as heartbeats."
+            return "There are no differences, apart from any routine updates such as heartbeats."
         (change, count), *others = counts
         first = f"{counted(count, 'object')} {'was' if count == 1 else 'were'} {change}"
         parts = [first, *(f"{count:,} {change}" for change, count in others)]

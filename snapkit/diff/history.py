@@ -216,7 +216,10 @@ def _actions_on(name: str, snapshots: Sequence[Snapshot], log: Log | None) -> li
         refuse_flat_table(table)
         names = _names_with_actions(snapshots, log, ALL)
         matches = [each for each in names if each.endswith(f"/{name}")]  # `jobs/shop/web` for `shop/web`
-        advice = f"Did you mean {', '.join(matches[:5])}?" if matches else suggest(table, list(BY_TABLE))
+        if matches:
+            message = f"The name {name!r:.60} does not begin with the table of the object."
+            raise NotInSnapshotError(message, "", f"Did you mean {', '.join(matches[:5])}?")
+        advice = suggest(table, list(BY_TABLE))
         raise NotInSnapshotError(f"There is no table {table!r:.60}.", "", advice)
     typed = split_key(table, key) if key else ()
     if table == "jobs" and typed:  # A child job is in the history of its parent.

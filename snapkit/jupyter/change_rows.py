@@ -162,16 +162,22 @@ class LeadRows(ChangeRows):
         """Show the findings about some snapshots, the earliest first."""
         self._leads = triage.finding_list
         self._files = [(each.meta.index or 0, each.meta.source) for each in snapshots]
-        rows = [(lead.severity, lead.title, lead.message) for lead in self._leads]
+        rows = [(lead.severity, lead.named_title or lead.title, lead.message) for lead in self._leads]
         self.frame = pd.DataFrame(rows, columns=["Severity", "What", "How"], dtype=STR)
         paths = [lead.place.partition("/") for lead in self._leads]  # such as `jobs/shop/web`
         self.objects = [(name, split_key(name, key)) for name, _, key in paths]
 
     def detail(self, position: int) -> str:
         lead = self._leads[position]
-        facts = {"Also": lead.also, "Why it matters": lead.why, "Possible benign cause": lead.innocent}
+        facts = {
+            "Other rules that match": " ".join(f"{title}." for title in lead.other_titles),
+            "Why it matters": lead.why,
+            "Possible benign cause": lead.innocent,
+        }
+        lines = "<br>".join(escaped(shorten(line, MAX_VALUE)) for line in (lead.what or lead.message).splitlines())
         more = "".join(f"<p>{name}: {sentences(text, MAX_VALUE)}</p>" for name, text in facts.items() if text)
-        return f"<p><b>{sentences(lead.title)}</b></p><p>{sentences(lead.message, MAX_VALUE)}</p>{more}"
+        title = sentences(lead.named_title or lead.title)
+        return f'<p><b>{title}</b></p><p style="white-space:pre-wrap">{lines}</p>{more}'
 
     def files(self, position: int) -> tuple[str, str]:
         """Return the snapshots around a finding: of those at 10, 20, 30 and 40, the middle two for indexes 22 to 27."""
@@ -182,7 +188,7 @@ class LeadRows(ChangeRows):
 
     def mark(self, position: int) -> tuple[str, dict[str, str]]:
         lead = self._leads[position]
-        return lead.title, {"Severity": lead.severity, "How": lead.message}
+        return lead.named_title or lead.title, {"Severity": lead.severity, "How": lead.message}
 
 
 # -- an object as HTML

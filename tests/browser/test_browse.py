@@ -109,7 +109,7 @@ def show_it_all(page, cells) -> None:
 
 def look_through_changes(page, cell) -> None:
     cell.scroll_into_view_if_needed()
-    expect(cell.get_by_role("row").nth(1)).to_contain_text("created token svc-backup")
+    expect(cell.get_by_role("row").nth(1)).to_contain_text('Token "svc-backup" was created.')
     cell.get_by_role("row").filter(has_text="metrics-agent").click()
     cell.get_by_text("6 objects changed as a result").last.click()
     expect(cell.get_by_role("combobox", name="Table")).to_be_hidden()
@@ -206,7 +206,7 @@ def bring_a_job_back(page, cell) -> None:
     """Compare a backup with the running cluster, and bring a deleted job back."""
     cell.evaluate("cell => cell.scrollIntoView({block: 'start'})")
     cell.get_by_role("combobox", name="Compare with").select_option(label="the running cluster")
-    cell.get_by_role("row").filter(has_text="purged job payments/payments").click()
+    cell.get_by_role("row").filter(has_text="Job payments/payments was purged.").click()
     cell.get_by_role("button", name="Recover…").click()
     expect(cell.get_by_text("Would create 1 job. Nothing was written.")).to_be_visible()
     picture(page, "bring-back")
@@ -228,7 +228,7 @@ def open_a_finding(page, cell) -> None:
 
 #: The selected item of each browser, and the note about it.
 NOTES = {
-    "changed policy anonymous": "Since Wednesday, everybody can change the cluster.",
+    "Policy anonymous was changed": "Since Wednesday, everybody can change the cluster.",
     "ACL policy": "Somebody reverted it the next morning.",
     "table evals, 172e55ba": "The job is gone. These traces are left.",
 }
@@ -252,7 +252,7 @@ def show_the_case(lab: Lab, page) -> None:
     """Open the page in another tab, as somebody who received it by mail would do."""
     exported = page.context.new_page()
     exported.goto((lab.folder / "case.html").as_uri())
-    expect(exported.get_by_role("heading", name="1. changed policy anonymous")).to_be_visible()
+    expect(exported.get_by_role("heading", name="1. Policy anonymous was changed")).to_be_visible()
     assert faint(exported.locator("body")) == []
     picture(exported, "case")
     exported.close()

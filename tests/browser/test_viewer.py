@@ -141,15 +141,15 @@ def test_one_file_leads_to_everything_by_mouse(lab: Lab, browser, week: Path) ->
         viewer.get_by_role("combobox", name="Show").select_option(index=0)
         expect(viewer.get_by_role("columnheader", name="Token")).to_be_attached()
         assert viewer.get_by_role("gridcell").filter(has_text="2026-").evaluate_all(ARE_WHOLE)
-        row(viewer, "registered job shop/web: version 1").click()
+        row(viewer, "Version 1 of job shop/web was registered.").click()
         new_value = viewer.locator(".snapkit-field").filter(has_text="Env.IMAGE").locator("code").last
         expect(new_value).to_be_in_viewport(ratio=1)  # although its path is almost as wide as the pane
         viewer.get_by_role("searchbox").fill("purged payments/payments")
         expect(viewer.get_by_role("gridcell").filter(has_text="2026-")).to_have_count(1)  # Filtering deselects the row.
-        row(viewer, "purged job payments/payments").click()
+        row(viewer, "Job payments/payments was purged.").click()
         expect(viewer.locator(".snapkit-detail")).to_be_visible()
         assert viewer.get_by_role("gridcell").filter(has_text="2026-").evaluate_all(ARE_WHOLE)
-        what = viewer.get_by_role("gridcell").filter(has_text="purged job payments/payments")
+        what = viewer.get_by_role("gridcell").filter(has_text="Job payments/payments was purged.")
         assert what.evaluate("cell => cell.scrollWidth <= cell.clientWidth"), "beside the details, it is not cut"
         expect(what).to_be_in_viewport(ratio=1)
         viewer.get_by_role("button", name="Recover").click()
@@ -207,13 +207,13 @@ def test_two_files_are_compared_from_the_list_of_files(lab: Lab, browser, week: 
         files.filter(has_text="friday.snap").click(button="right")
         page.get_by_role("menuitem", name="Compare snapshots").click()
         expect(viewer.get_by_text("week/tuesday.snap, 2026-11-10")).to_be_visible()
-        row(viewer, "purged job payments/payments").click()
+        row(viewer, "Job payments/payments was purged.").click()
         for theme in THEMES:
             use_theme(page, theme)
             assert faint(viewer) == []
             picture(page, f"compare-{theme.split()[1].lower()}")
         page.reload()
-        expect(row(viewer, "purged job payments/payments")).to_be_visible()
+        expect(row(viewer, "Job payments/payments was purged.")).to_be_visible()
         files.filter(has_text="friday.snap").click(button="right")
         page.get_by_role("menuitem", name="Compare with…").click()
         choice = page.locator(".jp-Dialog")

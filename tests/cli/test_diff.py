@@ -26,32 +26,34 @@ def differs(*arguments: object, **kwargs: Any) -> str:
 
 def test_diff_lists_people_s_actions_first() -> None:
     lines = differs(TUESDAY, WEDNESDAY).splitlines()
-    assert lines[0] == f"{TUESDAY} to {WEDNESDAY}: 3 actions by users"
+    assert lines[0].startswith(f"Users made 3 changes between {TUESDAY} and {WEDNESDAY}.")
     texts = " ".join(" ".join(lines).split())
     token, policy, job = (
-        texts.index(text)
-        for text in (
-            "created token svc-backup: may do everything (management)",
-            "changed policy anonymous: everybody, even without a token, may submit jobs",
-            "svc-backup registered job default/metrics-agent: version 0",
-        )
+        texts.index(text) for text in ('Token "svc-backup"', "Policy anonymous", "Job default/metrics-agent")
     )
     assert token < policy < job
-    assert "(--all lists them)" in lines[-1]
+    assert "--all" in lines[-1]
 
 
 def test_diff_accepts_more_than_two_snapshots() -> None:
     days = [path_of(f"v2.0.5/{day}") for day in ("tuesday", "wednesday", "thursday")]
     lines = output_of("diff", *days).splitlines()
-    assert lines[0].endswith(": the same jobs, nodes, permissions and variables, after 7 actions by users")
-    assert "purged job default/metrics-agent" in " ".join(lines)
-    assert f"snapkit triage {days[0]}" in lines[-2]
+    assert "7 changes" in lines[0]
+    assert "the same jobs, nodes, permissions and variables" in lines[1]
+    assert "Job default/metrics-agent was purged." in " ".join(lines)
+    assert f"snapkit triage {days[0]}" in lines[-1]
+
+
+def test_diff_names_the_changes_that_left_no_difference() -> None:
+    text = differs(*(path_of(f"v2.0.5/{day}") for day in ("tuesday", "wednesday", "thursday", "friday")))
+    assert "both snapshots have the same settings for policy anonymous." in text
+    assert 'has token "svc-backup" or job default/metrics-agent.' in text
 
 
 def test_equal_snapshots_have_exit_status_0() -> None:
     lines = output_of("diff", TUESDAY, TUESDAY).splitlines()
-    assert lines[0].endswith(": no user actions found"), "a rotation of root keys leaves no sign of a person"
-    assert lines[-1] == "no differences"
+    assert lines[0].startswith("No changes by users"), "a rotation of root keys leaves no sign of a person"
+    assert "no differences" in lines[-1]
     assert json.loads(output_of("diff", "--json", TUESDAY, TUESDAY))["same"] is True
 
 

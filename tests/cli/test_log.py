@@ -25,7 +25,7 @@ def test_the_text_shows_times_authors_and_changes() -> None:
     first, *table, count, last = [line for line in output_of("log", SERVER, columns=300).splitlines() if line.strip()]
     assert first == "This log contains entries 1 to 207, from 2026-12-17 06:53:37 to 2026-12-17 06:56:01 UTC."
     shown = [" ".join(line.split()) for line in table]
-    assert "2026-12-17 06:54:15 157 svc-backup changed policy anonymous: Rules changed" in shown
+    assert "2026-12-17 06:54:15 157 svc-backup changed policy anonymous" in shown
     assert "2026-12-17 06:53:57 110 Bootstrap Token scaled shop/web, group cache to 5 (warm caches)" in shown
     assert count == "52 writes"
     assert "not of access" in last
@@ -45,7 +45,7 @@ def test_options_select_writes() -> None:
 
 def test_a_snapshot_provides_names_of_deleted_tokens() -> None:
     monday = snapshot_path("v1.8.4", "monday")
-    assert "deleted token ops dashboard" in output_of("log", data_directory("v1.8.4"), monday, columns=300)
+    assert 'deleted token "ops dashboard"' in output_of("log", data_directory("v1.8.4"), monday, columns=300)
 
 
 def test_a_single_entry_is_complete_and_masked() -> None:
@@ -96,7 +96,7 @@ def test_follow_shows_new_writes(tmp_path: Path) -> None:
             shown += line
             if "not of access" in line:
                 newer.replace(log)
-            if "purged payments/payments" in line:
+            if "purged job payments/payments" in line:
                 break
         process.send_signal(signal.SIGINT)
         process.wait(10)

@@ -133,8 +133,7 @@ def test_changed_recovers_all_changes_of_a_table(friday: ServedCluster) -> None:
     assert output_of("recover", THURSDAY, "--changed", "acl_policies") == (
         "Nothing to recover: acl_policies did not change since the snapshot.\n"
     )
-    [left] = [line for line in run("diff", THURSDAY, "--live").out.splitlines() if line.startswith("Different now: ")]
-    assert re.fullmatch(r"Different now: nodes/\S+ \(client0\)", left), "only the drain is left"
+    assert "the two snapshots differ only in node client0." in run("diff", THURSDAY, "--live").out, "the drain is left"
     assert "No objects to recover" in failed(run("recover", THURSDAY))
 
 

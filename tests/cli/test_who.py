@@ -54,7 +54,7 @@ def test_who_lists_everybody() -> None:
     assert found[0] == ["Kind", "ID", "Name", "Through", "May", "Valid"], "no column without anything in it"
     assert " ".join(found[1]) == (
         "anonymous Anonymous Token anonymous "
-        "submit jobs, run commands in allocations in all namespaces; drain nodes yes"
+        "see and submit jobs, and run commands in allocations, in all namespaces; see and drain nodes yes"
     )
     assert found[-1] == ["11", "rows"]
 
@@ -62,9 +62,8 @@ def test_who_lists_everybody() -> None:
 def test_rights_are_summarised() -> None:
     found = lines(output_of("who", MONDAY, "--token", "shop deployer"))
     assert [" ".join(row) for row in found[1:]] == [
-        "namespace shop shop write shop-deploy token submit jobs, run commands in allocations",
-        "variable shop * shop list, read, write shop-deploy token "
-        "see the names of variables, read variables, change variables",
+        "namespace shop shop write shop-deploy token see and submit jobs, and run commands in allocations",
+        "variable shop * shop list, read, write shop-deploy token list, read and write variables",
         "2 rows",
     ]
 
@@ -97,7 +96,7 @@ def test_did_lists_which_token_was_used() -> None:
     assert text[1] == [
         *("2026-11-23T22:08:55Z", "registered", "job_versions/default/metrics-agent/0", "svc-backup", "yes"),
     ]
-    assert " ".join(text[-1]).startswith("Snapshots record the token for these two actions only.")
+    assert " ".join(text[-2]).startswith("A snapshot records the token only for")
 
 
 def test_did_names_a_deleted_token_by_its_id(tmp_path: Path) -> None:
@@ -132,10 +131,15 @@ def test_variables_can_be_named_as_other_commands_print_them() -> None:
 def test_changed_rights_exit_with_1() -> None:
     ran = run("who", WEDNESDAY, "--against", TUESDAY, "--anonymous")
     assert (ran.status, ran.err) == (1, "")
-    words = lines(ran.out)
-    assert ["added", "anonymous", "Anonymous", "Token", "node:", "write", "anonymous"] in words
-    assert words[-1] == ["3", "rows"]
-    assert output_of("who", path_of("v2.0.5/thursday"), "--against", TUESDAY) == "0 rows\n"
+    assert "  Now allowed: see and drain nodes" in ran.out.splitlines()
+    assert "No longer" not in ran.out
+    assert output_of("who", path_of("v2.0.5/thursday"), "--against", TUESDAY).startswith("No permissions differ")
+
+
+def test_a_narrowed_path_is_only_a_loss() -> None:
+    ran = run("who", path_of("nightly/outage/friday"), "--against", path_of("nightly/outage/monday"))
+    assert "the variables shared/*, except shared/reporting/*" in ran.out
+    assert "Now allowed" not in ran.out
 
 
 @pytest.mark.parametrize(

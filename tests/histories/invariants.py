@@ -61,7 +61,7 @@ def rows_of(frame):
             earliest=-inf if pd.isna(earliest) else earliest.timestamp(),
             latest=inf if pd.isna(latest) else latest.timestamp(),
             accessor="" if pd.isna(accessor) else accessor,
-            text=row.get("Message") or row["Summary"],
+            text=row["Summary"] if row.get("Message") in (None, row.get("Description")) else row["Message"],
             author="" if pd.isna(row["Author"]) else row["Author"],
         )
 

@@ -75,7 +75,7 @@ def test_people_s_actions_come_first_and_rights_on_top() -> None:
     shown = browser.grid.frame
     assert shown["About"].tolist()[:5] == ["permissions"] * 5
     assert "permissions" not in shown["About"].tolist()[5:]
-    place = shown["What"].tolist().index("registered job default/metrics-agent: version 0")
+    place = shown["What"].tolist().index("Job default/metrics-agent was registered.")
     assert shown["Token"][place] == "svc-backup"
     browser.grid.select(place)
     browser._open(place)
@@ -100,7 +100,7 @@ def test_people_s_actions_come_first_and_rights_on_top() -> None:
 def test_a_list_of_results_says_how_many_are_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(change_rows, "MAX_ROWS", 2)
     browser = snapkit.browse(*(path_of(f"v2.0.5/{day}") for day in ("monday", "wednesday")))
-    place = browser.grid.frame["What"].tolist().index("registered job default/metrics-agent: version 0")
+    place = browser.grid.frame["What"].tolist().index("Job default/metrics-agent was registered.")
     browser._open(place)
     results = browser.detail.value.partition("6 objects changed as a result")[2]
     assert "and 4 more" in results.partition("</details>")[0]
@@ -248,7 +248,7 @@ def click(browser: ChangesBrowser, name: str) -> str:
 def test_a_change_leads_to_its_time_and_to_everybody_who_could_have_made_it() -> None:
     browser = snapkit.browse(path_of("v2.0.5/tuesday"), path_of("v2.0.5/wednesday"))
     assert isinstance(browser, ChangesBrowser)
-    choose(browser, What="registered job default/metrics-agent: version 0")
+    choose(browser, What="Job default/metrics-agent was registered.")
     assert "somebody could have changed  jobs/default/metrics-agent" in click(browser, "Who could have changed it")
     click(browser, "Show in the timeline")
     assert "alert" not in "".join(texts(browser.object))
@@ -274,7 +274,7 @@ def test_the_files_of_a_deleted_job_come_from_the_last_snapshot_that_has_it(
     (tmp_path / "cut.snap").write_bytes(friday.read_bytes()[:2_000])
     browser = snapkit.browse(monday, friday)
     assert isinstance(browser, ChangesBrowser)
-    choose(browser, What="purged job payments/payments")
+    choose(browser, What="Job payments/payments was purged.")
     told = click(browser, "Recover")
     folder = tmp_path / "work" / "recovered"
     assert f"from  {tmp_path}/thursday.snap  to the directory" in told
@@ -295,7 +295,7 @@ def test_a_finding_leads_to_the_days_of_its_own_action(tmp_path: Path, monkeypat
     monkeypatch.chdir(tmp_path / "work")
     browser = snapkit.browse(*copied(tmp_path, "monday", "tuesday", "wednesday", "thursday", "friday"))
     assert isinstance(browser, ChangesBrowser)
-    choose(browser, What="purged job payments/payments")
+    choose(browser, What="Job payments/payments was purged.")
     who = click(browser, "Who could have changed it")
     assert "jobs/payments/payments  between  2026-11-23 22:09:10 UTC  and  2026-11-23 22:09:20 UTC" in who
     browser.view.value = "first"

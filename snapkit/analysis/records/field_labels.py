@@ -17,6 +17,7 @@ from snapkit.analysis.records.changed_fields import around_first_difference
 from snapkit.analysis.records.changed_fields import noun as noun_of
 from snapkit.analysis.records.field_diff import FieldChange, differences
 
+MAX_VALUE_LENGTH = 120  # characters. `history` and `diff --all` show more
 #: The lists and maps whose items have names -> the noun for an item.
 _ITEMS = {
     "TaskGroups": "group", "Tasks": "task", "Services": "service", "Checks": "check", "Templates": "template",
@@ -173,7 +174,7 @@ def _values(change: FieldChange, mask: Mask) -> tuple[str, str] | None:
     repository = f"{was.rpartition(':')[0]}:"
     if change.path.endswith(".Config.image") and now.startswith(repository):  # only the tag differs
         was, now = was.removeprefix(repository), now.removeprefix(repository)
-    was, now = around_first_difference(was, now)
+    was, now = around_first_difference(was, now, MAX_VALUE_LENGTH)
     return was, now
 
 

@@ -203,7 +203,7 @@ def test_words_for_rights_do_not_contradict_each_other(open_: Open) -> None:
     token = samples.struct("ACLToken", AccessorID="t", Name="t", Type="client", Policies=["no-db", "see-db"], Roles=[])
     with open_(samples.archive({"acl_policies": [denied, allowed], "acl_tokens": [token]})) as snap:
         may = subjects(snap).set_index("ID").May["t"]
-    assert may == "see the names of variables, read variables at db/* in namespace infra"
+    assert may == "list and read the variables db/* in namespace infra"
 
 
 def test_tasks_have_the_policies_that_name_their_job(open_: Open) -> None:
@@ -622,7 +622,7 @@ def test_who_could_have_registered_wednesday_s_job(day: Day) -> None:
         "break glass": "a management token",
         "pager": 'policy shop-deploy through role on-call: namespace "*": submit-job',
         "svc-backup": "a management token",
-        "auth method ci": 'anyone who logs in with it and matches value.repo == "shop/web": '
+        "auth method ci": 'anyone who logs in with this auth method and matches the selector value.repo == "shop/web": '
         'policy shop-deploy: namespace "*": submit-job',
     }
     assert set(frame.Could) == {"yes"}
@@ -662,12 +662,18 @@ def test_who_could_lists_login_methods_too(open_: Open) -> None:
         assert list(zip(logins.Could, logins.Why, strict=True)) == [
             (
                 "yes",
-                "anyone who logs in with it and matches ops in list.groups: "
+                "anyone who logs in with this auth method and matches the selector ops in list.groups: "
                 'policy deploy through role on-call: namespace "shop": submit-job',
             ),
-            ("yes", 'anyone who logs in with it: policy deploy: namespace "shop": submit-job'),
-            ("unknown", "anyone who logs in with it: the name of the role depends on the login (team-${value.team})"),
-            ("yes", "anyone who logs in with it and matches root in list.groups: a management token"),
+            ("yes", 'anyone who logs in with this auth method: policy deploy: namespace "shop": submit-job'),
+            (
+                "unknown",
+                "anyone who logs in with this auth method: the name of the role depends on the login (team-${value.team})",
+            ),
+            (
+                "yes",
+                "anyone who logs in with this auth method and matches the selector root in list.groups: a management token",
+            ),
         ]
         assert set(logins.Valid) == {"yes"}
         early = who_could(snap, "submit-job", "shop", now=logins.CreateTime.iloc[0] - timedelta(seconds=1))
@@ -743,8 +749,8 @@ def test_login_methods_of_both_snapshots_count(open_: Open) -> None:
     after = at(open_, 20, 60, acl_binding_rules=rules[:1])
     frame = who_could(after, "submit-job", "ops", since=before)
     assert [why.split(":")[0] for why in frame[frame.Type == "login"].Why] == [
-        "anyone who logs in with it",
-        "anyone who logs in with it and matches gone in list.groups",
+        "anyone who logs in with this auth method",
+        "anyone who logs in with this auth method and matches the selector gone in list.groups",
     ]
 
 
