@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
 from xml.etree import ElementTree as ET
@@ -86,13 +86,9 @@ class Finding:
     place: str
     message: str
     advice: str
-    # Private values. JSON, tables and stored files have only `FIELDS`.
+    # Private values for the screens. JSON, tables and stored files have only `FIELDS`.
     job: tuple[str, str] | None = field(default=None, kw_only=True, compare=False, repr=False)  # namespace and ID
     command: str = field(default="", kw_only=True, compare=False, repr=False)  # the command line in the advice
-    #: At `MORE_FINDINGS`: how many findings the check has, such as `5,000` or `over 1,000,019`.
-    total: str = field(default="", kw_only=True, compare=False, repr=False)
-    #: Whether it only reports that a backup script has compressed or archived the snapshot.
-    is_packing: bool = field(default=False, kw_only=True, compare=False, repr=False)
 
     @property
     def located(self) -> str:
@@ -106,6 +102,29 @@ class Finding:
         """Return `<severity>: <check>: <place>: <message> <advice>` as one line."""
         parts = ": ".join(part for part in (self.severity, self.check, self.located) if part)
         return plain_line(f"{as_sentence(parts, capital=False)} {as_sentence(self.advice)}".strip())
+
+
+# Programs write `asdict(finding)` into fixed columns. So these subclasses carry a fact without adding a field.
+
+
+class PackingFinding(Finding):
+    """A finding that only reports that a backup script has compressed or archived the snapshot."""
+
+
+class TotalFinding(Finding):
+    """The finding that ends a truncated list, and says how many findings its check has."""
+
+    total = ""  # such as `5,000` or `over 1,000,019`. Empty in a copy
+
+    @classmethod
+    def of(cls, example: Finding, total: str, listed: int, hint: str = "") -> TotalFinding:
+        """Return the total of the findings that have the check, the severity and the advice of `example`."""
+        message = f"found {total} times; the first {listed:,} are listed"
+        if hint:
+            message += f". {hint}"
+        finding = cls(**asdict(replace(example, place=MORE_FINDINGS, message=message)))
+        object.__setattr__(finding, "total", total)
+        return finding
 
 
 def findings_frame(findings: Iterable[Finding]) -> pd.DataFrame:
@@ -136,7 +155,7 @@ def _first_of_each_kind(findings: Iterable[Finding]) -> Iterator[str]:
 def _how_many(others: Sequence[Finding]) -> str:
     """Count the findings of a kind that follow its first one."""
     last = others[-1]
-    if last.total:
+    if isinstance(last, TotalFinding) and last.total:
         return f"found {last.total} times"
     if last.place == MORE_FINDINGS:  # a stored finding has no total
         return f"at least {len(others):,} more"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable
+from dataclasses import asdict
 from datetime import UTC, datetime, timedelta, timezone
 from html.parser import HTMLParser
 from typing import Any
@@ -26,6 +27,7 @@ from snapkit.findings import (
     Finding,
     Report,
     Severity,
+    TotalFinding,
     UnreadableSource,
     at_or_above,
     document,
@@ -166,7 +168,8 @@ def test_the_short_text_has_one_line_per_kind_and_no_notes() -> None:
     ]
     stored = Finding("refs.eval-job", "warning", MORE_FINDINGS, "any words", "nothing")
     assert "its job is gone (at least 11 more)" in Report("a.snap", (*many, stored)).to_text(details=False)
-    more = Finding("refs.eval-job", "warning", MORE_FINDINGS, "any words", "nothing", total="5,000")
+    more = TotalFinding.of(many[-1], "5,000", listed=11)
+    assert list(asdict(more)) == ["check", "severity", "place", "message", "advice", "job", "command"]
     last = Report("a.snap", (*many, more)).to_text(details=False, hint="--all").splitlines()
     assert last[0] == "a.snap: OK; 12 warnings"
     assert last[1:] == ["warning: refs.eval-job: table evals, e0: its job is gone (found 5,000 times). Nothing."]

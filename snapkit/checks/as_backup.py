@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from snapkit.findings import Report
+from snapkit.findings import PackingFinding, Report
 
 _ADVICE = "snapkit reads and restores it as it is. For the nomad command, unpack it first."
 
 
 def as_backup(report: Report) -> Report:
     """Return a report in which packing is a note, and not an error."""
-    others = [finding for finding in report.finding_list if not finding.is_packing]
-    notes = [replace(finding, severity="note", advice=_ADVICE) for finding in report.finding_list if finding.is_packing]
+    packing = [finding for finding in report.finding_list if isinstance(finding, PackingFinding)]
+    others = [finding for finding in report.finding_list if not isinstance(finding, PackingFinding)]
+    notes = [replace(finding, severity="note", advice=_ADVICE) for finding in packing]
     return replace(report, finding_list=(*others, *notes))

@@ -12,7 +12,7 @@ from snapkit._internal.manual import with_manual_paths
 from snapkit._internal.procedures import PROCEDURES
 from snapkit._internal.remedies import with_remedies
 from snapkit.findings import LEVELS as LEVELS
-from snapkit.findings import MORE_FINDINGS, Finding, Severity
+from snapkit.findings import Finding, Severity, TotalFinding
 from snapkit.findings import PlaceAndMessage as PlaceAndMessage
 
 if TYPE_CHECKING:
@@ -52,8 +52,7 @@ class Check:
     def total_finding(self, count: int, *, listed: int, is_exact: bool = True) -> Finding:
         """Return the finding that ends a truncated list, and has the total. An inexact count is a lower bound."""
         total = f"{count:,}" if is_exact else f"over {count - 1:,}"
-        finding = self.finding(MORE_FINDINGS, f"found {total} times; the first {listed:,} are listed")
-        return replace(finding, total=total)
+        return TotalFinding.of(self.finding("", ""), total, listed)
 
 
 def read_checks(package: str) -> dict[str, Check]:

@@ -6,7 +6,7 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
-from dataclasses import replace
+from dataclasses import asdict
 from itertools import groupby, islice, pairwise
 from typing import NamedTuple, TypeAlias
 
@@ -21,7 +21,7 @@ from snapkit.checks.check_input import FramedState
 from snapkit.checks.decoding import Decoding
 from snapkit.checks.registry import CHECKS
 from snapkit.errors import ArchiveError, LimitError, RecordError
-from snapkit.findings import Finding
+from snapkit.findings import Finding, PackingFinding
 from snapkit.snapshot import SAMPLES, Snapshot
 from snapkit.snapshot.opening import StateWriter
 from snapkit.snapshot.secrets import masker
@@ -81,7 +81,7 @@ def read_source(
             check = CHECKS[warning.check]
             severity = "error" if warning.refused else check.severity
             finding = check.finding(warning.place, warning.message, warning.advice, severity)
-            findings.append(replace(finding, is_packing=warning.is_packing))
+            findings.append(PackingFinding(**asdict(finding)) if warning.is_packing else finding)
         state = None
         if framing and any(member.name == archive.STATE for member in container.members):
             try:

@@ -23,7 +23,7 @@ from snapkit.analysis.health.periodic_jobs import next_run
 from snapkit.archive import RereadableSource, Source
 from snapkit.client.client import Client
 from snapkit.client.upload_result import last_writes
-from snapkit.findings import MORE_FINDINGS, SEVERITIES, Finding, Report, Severity, by_kind
+from snapkit.findings import SEVERITIES, Finding, Report, Severity, TotalFinding, by_kind
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.options import Options, PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, VOLUME_MESSAGES, ChangeKind, Effect, effects
@@ -120,8 +120,7 @@ def limit_findings(findings: Iterable[Finding], hint: str = "") -> Iterator[Find
     for group in by_kind(findings):
         yield from group[:MAX_FINDINGS]
         if len(group) > MAX_FINDINGS:
-            message = f"found {len(group):,} times; the first {MAX_FINDINGS} are listed. {hint}"
-            yield replace(group[-1], place=MORE_FINDINGS, message=message.rstrip(), total=f"{len(group):,}")
+            yield TotalFinding.of(group[-1], f"{len(group):,}", MAX_FINDINGS, hint)
 
 
 def _servers(inputs: PreflightInputs) -> Iterator[Finding]:
