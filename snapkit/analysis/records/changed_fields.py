@@ -12,6 +12,7 @@ from functools import lru_cache
 from typing import Any
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.prefixes import common_prefix
 from snapkit._internal.schema.codec import (
     Mask,
     decompress_payload,
@@ -202,7 +203,7 @@ def describe_change(change: FieldChange, mask: Mask) -> str:
 
 def around_first_difference(was: str, now: str, length: int = MAX_LENGTH) -> Iterator[str]:
     """Truncate two strings to a range that includes their first difference."""
-    common = len(commonprefix([was, now]))
+    common = len(common_prefix([was, now]))
     start = common - length // 4 if common > length * 3 // 4 and max(len(was), len(now)) > length else 0
     for text in (was, now):
         yield shorten_to_range(text, start, start + length)
