@@ -55,7 +55,8 @@ def triage(
         with suppress(SnapshotError):  # a damaged record
             if not json_:
                 health = ClusterHealth(newest)
-                jobs = [f"In the last snapshot: {cluster_headline(health.jobs.values(), health.nodes.values())}."]
+                headline = cluster_headline(health.jobs.values(), health.nodes.values())
+                jobs = [f"{headline} (as of {newest.meta.source})."]
                 down = [key for key, job in ranked(health.jobs) if job.state in NOT_FINE and not job.parent]
                 jobs += [f"For the cause of an outage: {why_command(key, files)}" for key in down[:1]]
     if json_:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from snapkit._internal.display.incident_picture import Cell, Mark
 from snapkit._internal.display.text import counted
+from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.time_units import SECOND
 from snapkit.investigate.report.facts import MAX_EXPLAINED, Incident, JobFacts
 from snapkit.investigate.report.headline import how_ended, moment
@@ -84,6 +85,10 @@ def _row(incident: Incident, job: JobFacts) -> JobRow:
         action = job.ending.action
         marks.append(Mark(incident.axis.position(action.latest_index), action.action.value, is_open=bool(marks)))
     lane = incident.axis.job_lane(job.states, marks)
+    if job.ending is not None and job.ending.action.action == Verb.PURGED:
+        cell = lane[marks[-1].position]
+        if cell.tone == "absent":
+            cell.word = "purged"
     cause_finding = incident.flagged_causes.get(job.key)
     others = [number for number in incident.flagged.get(job.place, ()) if number != cause_finding]
     return JobRow(job, lane, _is_outage(job), _text(incident, job), changes, cause_finding, others)

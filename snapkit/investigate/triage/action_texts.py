@@ -32,7 +32,6 @@ MAX_LINES = 8  # of the changes of one action
 MAX_DIFFERENCES = 3  # lines below the title of a finding in the picture
 MAX_NAMES = 10  # of other objects with the same change
 MAX_STEPS = 12  # of a trail
-MAX_SHARED_LINE = 100  # characters of several changed fields in one line
 #: Indicators that are displayed only if a matching rule names them.
 _MINOR = frozenset({
     "image", "company-in-domain", "still-ineligible", "setting-reverted", "only-in-allocations", "differs-from-peers",
@@ -234,9 +233,6 @@ class ActionTexts:
         changes = list(text.changes)
         if not action.changes_permissions:
             changes = _limited(changes, MAX_LINES, "more change")
-            shared_line = "; ".join(changes)
-            if action.action != Verb.DISPATCHED and 0 < len(shared_line) <= MAX_SHARED_LINE:
-                changes = [shared_line]
         evidence = list(dict.fromkeys(each.described(action.table, self._cluster.mask) for each in indicators))
         kinds = {each.id for each in indicators}
         return [*changes, *_limited(evidence, max(MAX_LINES, len(kinds)), "more indicator"), *text.notes]

@@ -71,7 +71,8 @@ class DecidingValues:
 
     def _programs(self, job: bytes) -> list[str]:
         settings = task_settings(job, self._mask)
-        return list(dict.fromkeys(f"{field_label(path)}: {shorten(value, MAX_LENGTH)}" for path, value in settings))
+        programs = dict.fromkeys(f'{field_label(path)} "{shorten(value, MAX_LENGTH)}"' for path, value in settings)
+        return [f"A task has the {program}." for program in programs]
 
     def _initial_values(self, table: str, record: bytes) -> Iterator[str]:
         """Yield the fields of a new object as `Description: for tests`."""

@@ -9,7 +9,6 @@ from snapkit._compat import with_old_arguments
 from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.display.text import capitalized
 from snapkit._internal.parameters import normalize_arguments
 from snapkit.archive.locations import shown
 from snapkit.findings import Report
@@ -75,7 +74,7 @@ class Triage(Report):
     @property
     def heading(self) -> tuple[str, ...]:
         """The sentences above the findings. Unlike `answer`, they repeat no title."""
-        sentences = [plain_line(f"{capitalized(self.summary)} {self.scope or f'in {self.source}'}.")]
+        sentences = [plain_line(f"Triage reports {self.summary} {self.scope or f'in {self.source}'}.")]
         if self._first_to_review is None:
             sentences.append(self.answer)
         elif self._first_to_review > 1:

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.display.text import counted
+from snapkit._internal.display.text import capitalized, counted
 from snapkit.analysis.actions import Action
 from snapkit.investigate.triage.findings import TriageContent, TriageFinding
 from snapkit.investigate.triage.lines import Entry, Line, Trail, count_kinds, indented
@@ -118,35 +118,39 @@ class _Text:
     def _other_actions(self) -> Iterator[str]:
         lines = [line for line in self._triage.lines if line.number is None]
         lines = [line for line in lines if not self._printed.issuperset(line.actions)]
+        shown, left_out = _fitting(lines, len(lines) if self._details else MAX_OTHER_OBJECTS)
+        permissions = [line for line in shown if line.actions[0].changes_permissions]
+        others = [line for line in shown if not line.actions[0].changes_permissions]
+        for subject, part in (("permission changes", permissions), ("actions", others)):
+            if part:
+                yield ""
+                yield f"{f'Other {subject}' if self._printed else capitalized(subject)} that are not routine:"
+                yield from indented(self._in_time_order(part))
+        if left_out:
+            yield ""
+            yield f"Not listed: the actions on {counted(len(left_out), 'more object')}{self._hint}."
+            yield from indented(_examples(left_out))
+
+    def _routine(self) -> Iterator[str]:
+        lines = self._triage.routine_lines
+        lines = tuple(line for line in lines if not self._printed.issuperset(line.actions))
         if not lines:
             return
         yield ""
-        yield "Other actions that are not routine:" if self._triage.finding_list else "Actions that are not routine:"
-        shown, left_out = _fitting(lines, len(lines) if self._details else MAX_OTHER_OBJECTS)
-        for line in shown:
-            yield from indented(self._object(line))
-        if left_out:
-            objects = counted(len(left_out), "more object")
-            yield f"Not listed: the actions on {objects}{self._hint}."
-            yield f"  {_counts(count_kinds(left_out))}"
+        if self._details:
+            yield "Routine actions:"
+            yield from indented(self._in_time_order(lines))
+        else:
+            yield f"Routine actions are only counted{self._hint}:"
+            yield from indented(_examples(lines))
 
-    def _routine(self) -> Iterator[str]:
-        routine = self._triage.routine
-        if not routine:
-            return
-        yield ""
-        if not self._details:
-            yield f"Routine actions, not listed{self._hint}: {_counts(routine)}"
-            return
-        yield f"Routine actions: {_counts(routine)}"
-        for line in self._triage.routine_lines:
-            yield from indented(self._object(line))
-
-    def _object(self, line: Line) -> Iterator[str]:
-        entries = line.entries if self._details else line.main_entries
-        yield from self._entries([entry for entry in entries if not self._printed.issuperset(entry.actions)])
-        if left_out := sum(action not in self._printed for action in line.actions):
-            yield f"Not listed: {counted(left_out, 'more action')} on {line.place}{self._hint}."
+    def _in_time_order(self, lines: Sequence[Line]) -> Iterator[str]:
+        entries = [entry for line in lines for entry in (line.entries if self._details else line.main_entries)]
+        entries = [entry for entry in entries if not self._printed.issuperset(entry.actions)]
+        yield from self._entries(sorted(entries, key=lambda entry: entry.actions[0].latest_index))
+        for line in lines:
+            if left_out := sum(action not in self._printed for action in line.actions):
+                yield f"Not listed: {counted(left_out, 'more action')} on {line.place}{self._hint}."
 
 
 def _fitting(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]:
@@ -168,5 +172,8 @@ def _fitting(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]
     return shown, left_out
 
 
-def _counts(counts: Sequence[tuple[str, int]]) -> str:
-    return "; ".join(f"{name} ({count:,})" for name, count in counts)
+def _examples(lines: Sequence[Line]) -> Iterator[str]:
+    """Yield the number of actions of each kind, with one of them as an example."""
+    clauses = {step.kind: entry.clause for line in lines for step, entry in zip(line.steps, line.entries, strict=True)}
+    for kind, count in count_kinds(lines):
+        yield f"{count:,} actions such as: {clauses[kind]}." if count > 1 else f"1 action: {clauses[kind]}."

@@ -79,8 +79,8 @@ def test_the_revert_of_a_person_stays_their_work():
 
 def test_triage_does_not_report_a_rollback():
     for finding in triage(BEFORE, AFTER).finding_list:
-        assert "version 2" not in finding.message
-        assert "rolled back" not in finding.message
+        assert 2 not in [action.version for action in finding.actions]
+        assert "rolled back" not in [action.action for action in finding.actions]
 
 
 @pytest.mark.parametrize(

@@ -60,7 +60,7 @@ def finding(severity, title="Policy p grants exec", place="acl_policies/p"):
 def incident_with(*jobs, findings=(), **fields):
     start = datetime(2026, 12, 26, 7, 0, tzinfo=UTC)
     metas = [SimpleNamespace(source="a", taken=start + timedelta(hours=n), index=n + 1) for n in range(2)]
-    snapshots = [SimpleNamespace(meta=meta, salvage=None, objects=lambda *_: []) for meta in metas]
+    snapshots = [SimpleNamespace(meta=meta, salvage=None, records=lambda _: {}) for meta in metas]
     return Incident(snapshots, triage=Triage("a", tuple(findings)), jobs=list(jobs), **fields)
 
 

@@ -52,7 +52,7 @@ def test_what_recurs_in_three_intervals_is_only_counted():
     found = triage(*releases(0, 1, 2, 3))
     assert (found.lines, found.routine) == ((), (("registered job", 3),))
     assert found.answer == "Only routine actions were found."
-    assert "Routine actions, not listed (--all): registered job (3)" in found.to_text(details=False, hint="--all")
+    assert "(--all):\n  3 actions such as: Version 3 of job" in found.to_text(details=False, hint="--all")
     assert "image: 1.2 → 1.3" in found.to_text()
 
 
@@ -144,7 +144,7 @@ def test_a_minor_routine_action_does_not_misdate_a_finding():
             put("acl_binding_rules", ID="b1", AuthMethod="sso", BindType="role", BindName="ops", Selector="a == b"),
             "Logins with sso get role ops if a == b.",
         ),
-        ([], job("new"), "image: nginx:1.27"),
+        ([], job("new"), 'A task has the image "nginx:1.27".'),
     ],
 )
 def test_a_line_has_the_value_that_decides_it(first, write, line):
@@ -238,7 +238,7 @@ def test_what_does_not_fit_is_counted_and_a_rare_kind_stays(monkeypatch):
     assert "NOTE: Variable default/app/db was changed" in text
     assert "Not listed: 2 more findings.\n  A management token was created (2)" in text
     assert "Variable default/new was created" in text
-    assert "Not listed: the actions on 2 more objects.\n  registered job (2)" in text
+    assert "Not listed: the actions on 2 more objects.\n  2 actions such as: Job" in text
     assert "Not listed" not in found.to_text()
 
 
@@ -255,7 +255,7 @@ def test_the_command_counts_the_jobs_that_are_down_as_the_overview_does():
     friday = path_of("outage/friday")
     headline = run("overview", friday).out.splitlines()[0]
     assert "3 of 6 jobs are down" in headline
-    assert headline in run("triage", friday).out
+    assert headline.removesuffix(".") in run("triage", friday).out
 
 
 def test_a_long_line_counts_its_other_actions_and_keeps_the_odd_one():

@@ -45,6 +45,13 @@ def test_each_action_is_printed_once(details):
     assert [sentence for sentence in sentences if text.count(sentence) != 1] == []
 
 
+def test_other_actions_are_in_time_order_after_those_on_permissions():
+    steps = [job("a"), job("b"), token("late", "deploy"), job("a", Priority=40)]
+    text = snapkit.triage(*snapshots([], steps), rules=[]).to_text(details=False)
+    expected = ['Token "late"', "Job default/a", "Job default/b", "Version 1 of job default/a"]
+    assert sorted(expected, key=text.index) == expected
+
+
 def test_a_deleted_variable_names_the_job_that_reads_it():
     reader = template('{{ with nomadVar "app/db" }}{{ end }}')
     [finding] = snapkit.triage(*snapshots([reader, variable()], gone(variable()))).finding_list
