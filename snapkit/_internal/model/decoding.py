@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any, Protocol, TypeVar
 
 import msgspec
 
-from snapkit._internal.schema.codec import MSGSPEC_ERRORS, Buffer, Mask, moment_field, text_field, unpack
+from snapkit._internal.model.irregular import normalized
+from snapkit._internal.schema.codec import MSGSPEC_ERRORS, Buffer, Mask, moment_field, pack, text_field, unpack
 from snapkit._internal.schema.task_events import with_masked_events
 from snapkit.errors import RecordError
 
@@ -29,18 +31,27 @@ class Records(Protocol):
 
 def read(snapshot: Records, table: str, kind: type[T]) -> list[T]:
     """Return the records of a table. A corrupt one is a `RecordError`."""
-    records = with_masked_events(table, (value for _, value in snapshot.raw(table)), snapshot.mask)
-    try:
-        return list(map(prepare(kind).decode, records))
-    except MSGSPEC_ERRORS as error:
-        raise RecordError(f"A record can't be decoded ({error}).", f"{table} records") from error
+    with suppress(*MSGSPEC_ERRORS):  # Most tables have no irregular record.
+        return list(map(prepare(kind).decode, _packed(snapshot, table)))
+    return [decode_record(record, table, kind) for record in _packed(snapshot, table)]
 
 
 def read_intact(snapshot: Records, table: str, kind: type[T]) -> list[T]:
     """Return the records of a table that can be decoded. A corrupt one may be the reason for a restore."""
-    records = with_masked_events(table, (value for _, value in snapshot.raw(table)), snapshot.mask)
-    structs = (decoded(record, kind) for record in records)
+    structs = (decoded(record, kind) for record in _packed(snapshot, table))
     return [struct for struct in structs if struct is not None]
+
+
+def _packed(snapshot: Records, table: str) -> Iterable[Buffer]:
+    return with_masked_events(table, (value for _, value in snapshot.raw(table)), snapshot.mask)
+
+
+def decode_record(record: Buffer, table: str, kind: type[T]) -> T:
+    """Return one record of a table. A corrupt one is a `RecordError`."""
+    try:
+        return _decode(record, kind)
+    except MSGSPEC_ERRORS as error:
+        raise RecordError(f"A record can't be decoded ({error}).", f"{table} records") from error
 
 
 def decoded(value: Buffer, kind: type[T]) -> T | None:
@@ -48,9 +59,19 @@ def decoded(value: Buffer, kind: type[T]) -> T | None:
     if value == NIL:
         return None
     try:
-        return prepare(kind).decode(value)
+        return _decode(value, kind)
     except MSGSPEC_ERRORS:
         return None
+
+
+def _decode(value: Buffer, kind: type[T]) -> T:
+    decoder = prepare(kind)
+    try:
+        return decoder.decode(value)
+    except MSGSPEC_ERRORS:
+        with suppress(RecordError, ValueError):  # If this fails too, the first error says more.
+            return decoder.decode(pack(normalized(unpack(value), kind)))
+        raise
 
 
 def prepare(kind: type[T]) -> msgspec.msgpack.Decoder[T]:

@@ -11,7 +11,9 @@ from snapkit._internal.model.decoding import decoded
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.model.json_values import WrongTypeError, from_api
 from snapkit._internal.model.nodes import NodeWithSecret
+from snapkit._internal.schema.codec import pack
 from snapkit._internal.time_units import SECOND
+from tests.support import samples
 
 
 def test_nulls_and_unknown_fields_hide_nothing_beside_them():
@@ -58,6 +60,19 @@ def test_the_rules_of_a_job(fields, rules):
     job = from_api({"Type": "batch"} | fields, Job)
     names = ("periodic", "periodic_active", "parameterized", "parent", "gcable")
     assert [name for name in names if getattr(job, f"is_{name}")] == rules.split()
+
+
+def test_invalid_text_and_nil_hide_no_record():
+    fields = {"Name": b"ci\xff", "Type": "management", "Roles": [None, {"ID": "r"}], "ExpirationTime": samples.GO_TIME}
+    token = decoded(pack(fields), Token)
+    assert (token.Name, token.is_management, [link.ID for link in token.Roles]) == ("ci\ufffd", True, ["r"])
+    assert token.expires_at > 0
+
+
+def test_a_binary_template_hides_no_task():
+    task = {"KillTimeout": 5, "Templates": [{"EmbeddedTmpl": b"\xff"}], "Services": [None]}
+    job = decoded(pack({"TaskGroups": [{"Name": "g", "Tasks": [task]}]}), Job)
+    assert [task.KillTimeout for task in job.group("g").tasks] == [5]
 
 
 @pytest.mark.parametrize("kind", [Token, NodeWithSecret])
