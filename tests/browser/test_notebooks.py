@@ -23,7 +23,7 @@ EXPECTED = {
     "05-forensics": ["svc-backup", "Anonymous requests were granted write access", "break glass", "DB_PASSWORD"],
     "06-fleet": ["2026-11-28.snap", "No recent good backup", "shop"],
     "07-who-did-it": ["carol (contractor)", "svc-metrics"],
-    "08-why-is-it-down": ["default/checkout", "trigger"],
+    "08-why-is-it-down": ["default/checkout", "Trigger"],
 }
 #: The heading at which each screenshot for the README begins.
 SHOWN = {

@@ -21,6 +21,7 @@ POINT = 72 / PIXELS_PER_INCH  # the size of a pixel in points, matplotlib's unit
 WIDTH = 960
 LEFT, RIGHT = 16, WIDTH - 16  # the edges of the content
 GAP = 16  # between columns
+MAX_HEADING_LINES = 4  # of a title or a subtitle. Names can be of any length
 ROW, LINE = 24, 16  # the height of a row, and of each further line of its text
 CHIP = 18  # the height of a bar or a coloured label
 TITLE = Font(theme.SIZES["answer"], is_bold=True)
@@ -63,11 +64,11 @@ class Canvas:
 
     def heading(self, title: str, subtitle: str) -> None:
         """Write the title and the subtitle. The title is the figure's `suptitle`, so that a user can replace it."""
-        lines = TITLE.wrap(title, RIGHT - LEFT, 2)
+        lines = TITLE.wrap(title, RIGHT - LEFT, MAX_HEADING_LINES)
         style = _text_style(TITLE, "ink") | {"ha": "left", "va": "top", "transform": self._pixels}
         self.figure.suptitle("\n".join(lines), x=LEFT, y=16, **style)
         self.top = 20 + 22 * len(lines)
-        for line in LABEL.wrap(subtitle, RIGHT - LEFT, 2):
+        for line in LABEL.wrap(subtitle, RIGHT - LEFT, MAX_HEADING_LINES):
             self.text(LEFT, self.top + 6, line, "soft", LABEL)
             self.top += 18
         self.top += 10

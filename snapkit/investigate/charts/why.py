@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from math import ceil
-from typing import TYPE_CHECKING
 
 from snapkit._internal.display.dates import format_clock, format_date
 from snapkit._internal.display.frames import TIME, typed_frame
@@ -13,10 +12,8 @@ from snapkit.errors import SnapshotError
 from snapkit.investigate.charts.canvas import GAP, LABEL, LEFT, LINE, PAINT, POINT, RIGHT, ROW, SMALL, Canvas, Key
 from snapkit.investigate.charts.chart import Chart, canvas_chart
 from snapkit.investigate.charts.labels import capitalized, snapshot_name
-
-if TYPE_CHECKING:
-    from snapkit.investigate.why.explanation import Change, Explanation
-    from snapkit.investigate.why.moments import Moment
+from snapkit.investigate.why.explanation import Change, Explanation, further_links
+from snapkit.investigate.why.moments import Moment
 
 TEXT_WIDTH = 340  # pixels for the description of a change
 LANE = LEFT + TEXT_WIDTH + GAP  # where the columns of the snapshots start
@@ -46,7 +43,7 @@ def why_chart(explanation: Explanation) -> Chart:
         middles = []
         bottom = top
         for change in changes:
-            height = _describe(canvas, bottom, change)
+            height = _describe(canvas, bottom, change, explanation)
             middles.append(bottom + height / 2)
             bottom += height
         axes = canvas.plot(LANE, LANE + step * len(moments), y, bottom)
@@ -93,12 +90,16 @@ def _draw_health(canvas: Canvas, y: float, moments: Sequence[Moment], step: floa
     return [Key(" or ".join(dict.fromkeys(words)), tone) for tone, words in unnamed.items()]
 
 
-def _describe(canvas: Canvas, top: float, change: Change) -> float:
+def _describe(canvas: Canvas, top: float, change: Change, explanation: Explanation) -> float:
     """Write what changed, and return the height of its row."""
     headline = f"{capitalized(change.role)}: {change.headline}"
+    is_in_title = change is explanation.cause and change.difference == change.reason
+    detail = change.difference
+    if is_in_title or not detail:
+        detail = " ".join(further_links(explanation, change))
     parts = (
         (headline, "ink", LABEL.bold if change.role in CAUSES else LABEL),
-        (change.difference or " ".join(change.dependency), "soft", SMALL),
+        (detail, "soft", SMALL),
     )
     canvas.rule((LEFT, top), (RIGHT, top))
     height = 6

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit._internal.display import html
 from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.incident_picture import Axis, Column, Mark, State, short_job_name
 from snapkit._internal.display.text import capitalized, counted
 from snapkit._internal.display.theme import tone_of
@@ -154,7 +155,7 @@ class Explanation:
         frame = self._actions()
         frame["Dependency"] = [f"{change.role}: {change.link}" for change in self.changes]
         frame = frame.astype({"Dependency": frame["Summary"].dtype})
-        return with_descriptions(frame, self._texts)
+        return with_layout(with_descriptions(frame, self._texts), ("Description", "Dependency"))
 
     def to_json(self) -> dict[str, Any]:
         """Return the explanation as JSON values."""
@@ -187,17 +188,12 @@ class Explanation:
     def _history_rows(self) -> list[Row]:
         return list(history_rows(self.moments, self.last_worked, self.first_failed, self.first_symptom))
 
-    def _links(self, change: Change) -> list[str]:
-        """Return how the job depends on a change, without what the headline says."""
-        in_headline = sentence(change.reason) if change is self.cause else ""
-        return [link for link in change.dependency if link != in_headline]
-
     def _change_row(self, change: Change) -> Row:
         details = [f"- {detail}" for detail in change.details]
         origin = f"{_when(change)}, {change.author}"
         if change is self.cause and self._is_own_stop(change):
-            return capitalized(change.verb), [origin, *details, *self._links(change)]
-        return capitalized(change.role), [sentence(change.headline), *details, *self._links(change), origin]
+            return capitalized(change.verb), [origin, *details, *further_links(self, change)]
+        return capitalized(change.role), [sentence(change.headline), *details, *further_links(self, change), origin]
 
     def _left_out_lines(self) -> list[str]:
         return [f"Not shown: {counted(self.left_out, 'less likely change')}."] if self.left_out else []
@@ -241,7 +237,7 @@ class Explanation:
             verdict=self._verdict(),
             axis=axis,
             lane=axis.job_lane(states, marks_of(self)),
-            changes=[(change, self._links(change)) for change in changes],
+            changes=[(change, further_links(self, change)) for change in changes],
             symptoms=self._symptom_rows(),
             others=len(self.changes) - len(changes) + self.left_out,
             folded=self._folded_html(changes),
@@ -285,6 +281,12 @@ def _labelled(blocks: Sequence[Sequence[Row]]) -> Iterator[str]:
         for label, (first, *others) in block:
             yield f"{label}:".ljust(width) + first
             yield from (" " * width + line for line in others)
+
+
+def further_links(explanation: Explanation, change: Change) -> list[str]:
+    """Return how the job depends on a change, without what the headline says."""
+    in_headline = sentence(change.reason) if change is explanation.cause else ""
+    return [link for link in change.dependency if link != in_headline]
 
 
 def leading_changes(explanation: Explanation) -> list[Change]:

@@ -11,8 +11,8 @@ exercise.check("a", snapkit.health(friday).query("Down"))
 exercise.check("b", friday.task_states.query("Failed").LastExitCode)
 
 # These answers are copied from the output.
-assert "stopped job default/catalog" in str(snapkit.why("storefront", backups))
-exercise.check("c", "job default/catalog")
+assert "job catalog was stopped" in str(snapkit.why("storefront", backups))
+exercise.check("c", "job catalog")
 
 checkout = str(snapkit.why("checkout", backups))
 for letter, answer in {"d": "policy checkout-db", "e": "node worker-1", "f": "monday.snap"}.items():
