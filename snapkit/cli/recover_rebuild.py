@@ -339,13 +339,11 @@ def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
         symbol, description = ACTIONS[step["Action"]]
         if step["Action"] == "skip" and not step["Fields"]:
             description = NOT_COMPARED
-        line = f"{symbol} {step['Table']} {'/'.join(step['Target'])}: {step['Result'] or description}"
-        if own_note := planned._own_note():
-            line += f" ({own_note})"
-        echo(line)
-        if not step["Result"] and (step["Action"] in ("update", "keep") or step["Table"] == "variables"):
-            for change in recovery._changes(planned):
-                echo(f"    {change}")
+        echo(f"{symbol} {step['Table']} {'/'.join(step['Target'])}: {step['Result'] or description}")
+        shows_changes = not step["Result"] and (step["Action"] in ("update", "keep") or step["Table"] == "variables")
+        changes = recovery._changes(planned) if shows_changes else []
+        for line in (*changes, *planned._own_notes()):
+            echo(f"    {line}")
     same = int((steps["Action"] == "same").sum())
     if same and len(steps) > MAX_LISTED:
         echo(f"{counted(same, 'more object')} unchanged")
@@ -382,18 +380,35 @@ def _write_files(
 
 def _show_files(written: Sequence[ObjectFile], json_: bool) -> None:
     """Print the commands. A pipe gets a script with comments, which a person could not paste into zsh."""
-    if sys.stdout.isatty() and not json_:
-        if remarks := [remark for file in written for remark in file.remarks]:
-            echo(*remarks, "")
-        echo(*(file.command for file in written if file.has_command))
+    from snapkit.restore.objects.object_files import split_common_note
+
+    if json_:
+        print_json([_file_json(file) for file in written])
         return
-    rows = []
-    lines = []
-    for file in written:
-        row = {"Path": str(file.path), "Table": file.table, "Key": list(file.key), "Command": file.command}
-        rows.append(row | {"Notes": list(file.notes)})
-        lines += file.lines
-    print_result(json_, rows, *lines)
+    if not written:
+        return
+    files, common_notes = split_common_note(written)
+    result = [f"Wrote {counted(len(files), 'file')}. The cluster was not changed.", *common_notes]
+    heading = "Run these commands next:"
+    if sys.stdout.isatty():
+        remarks = [remark for file in files for remark in file.remarks]
+        commands = [file.command for file in files if file.has_command]
+        echo(*result, *remarks, "", heading, *commands)
+        return
+    for comment in (*result, heading):
+        echo(f"# {comment}")
+    for file in files:
+        echo(*file.lines)
+
+
+def _file_json(file: ObjectFile) -> dict[str, Any]:
+    return {
+        "Path": str(file.path),
+        "Table": file.table,
+        "Key": list(file.key),
+        "Command": file.command,
+        "Notes": list(file.notes),
+    }
 
 
 @app.subcommand(

@@ -23,7 +23,7 @@ STAGES: dict[Stage, tuple[str, str]] = {
     "saved": ("Saved the state", "NO, so this can't be undone"),
     "uploaded": ("Uploaded", ""),
     "checked": ("Checked the state", ""),
-    "stopped": ("Newer tasks exited", "not checked: no restart to offer"),
+    "stopped": ("Newer tasks exited", "not checked, because no job is restarted at this point"),
 }
 
 
@@ -76,7 +76,7 @@ class TerminalDialog(Dialog):
             names = short_names(offer.with_static_ports, len(offer.with_static_ports))
             echo(f"Because of static ports, {names} may stay down until you restart agents.", err=True)
             if offer.is_data_first:
-                echo("That step comes only after those for the sticky jobs.", err=True)
+                echo("Restart no agent before you have done the steps for the sticky jobs.", err=True)
         count = len(offer.down) + len(offer.stopped)
         question = f"Restart these {count:,}? That deletes their old logs."
         if count == 1:
@@ -91,7 +91,7 @@ class TerminalDialog(Dialog):
         if len(offer.stopped) == 1 and not is_accepted:
             namespace, name = offer.stopped[0]
             stop = nomad_command("job stop", name, namespace=namespace, detach=True)
-            echo("The restored state has it as running, so --restart-lost would start it. To stop it again:", err=True)
+            echo("The restored job is not stopped, so --restart-lost would start it. To stop it again:", err=True)
             echo(f"    {stop}", err=True)
         return is_accepted
 

@@ -29,7 +29,7 @@ CLIENT_DOES_NOT_CONNECT = manual_page("restore-new-servers.md#a-client-does-not-
 SWAP_TOKENS = "export NOMAD_TOKEN=$SNAPKIT_TOKEN_AFTER SNAPKIT_TOKEN_AFTER=$NOMAD_TOKEN"
 FOLLOW_STEPS = "Follow the numbered steps"
 STICKY_LIMIT = (
-    "Nomad keeps sticky disks only on a best-effort basis, so data that matters needs its application's own dump first"
+    "Nomad keeps sticky disks only on a best-effort basis, so first dump important data with the application's tools"
 )
 SET_DIRECTORIES = "Set DATA_DIR to the agent's data_dir, and SAVE_DIR to an absolute path outside it."
 #: What the first restart of an agent does after a restore, and what a probe does too.

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import os
 import re
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import cache, partial
 from typing import Unpack
 
-from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.display.text import joined, key_text, listed
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy
@@ -30,12 +31,18 @@ from snapkit.client.cluster_errors import (
     ServerError,
 )
 from snapkit.diff.compare import compare
-from snapkit.errors import RecordError, SnapshotError
+from snapkit.errors import RecordError, SnapshotError, as_sentence
 from snapkit.restore.objects.api_objects import ApiObject, api_objects, parse_source
 from snapkit.restore.objects.comparison import differences, hidden_secrets
-from snapkit.restore.objects.job_notes import note_lost_tags, note_variables, note_versions, note_volumes
+from snapkit.restore.objects.job_notes import (
+    note_lost_tags,
+    note_missing_sources,
+    note_variables,
+    note_versions,
+    note_volumes,
+)
 from snapkit.restore.objects.live_objects import find_live, is_live, plan_job, write
-from snapkit.restore.objects.recovery_result import RecoverError, Recovery, SharedNote, Step, joined
+from snapkit.restore.objects.recovery_result import Note, RecoverError, Recovery, Step
 from snapkit.restore.objects.revived_access import note_lock_out
 from snapkit.restore.objects.selection import Omitted, TableAndKey, matching, omitted_by, reasons_to_omit
 from snapkit.restore.objects.sources import note_copy
@@ -128,6 +135,7 @@ def prepare_recovery(
     steps = _compare_all(client, converted, snapshot, overwrite, options)
     _block_incomplete(client, steps)
     note_lost_tags(snapshot, steps)
+    note_missing_sources(steps)
     note_variables(client, steps)
     note_volumes(client, steps)
     note_sticky_disks(client, steps)
@@ -200,7 +208,7 @@ def _compare_all(
 def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool, options: ObjectOptions) -> Step:
     """Return the step that recovers an object, or a blocked step with the reason."""
     if obj.table == "acl_tokens" and obj.body and find_live(client, obj):  # even if it has expired
-        obj = replace(obj, notes=("the token still exists and has the same secret",), problem="")
+        obj = replace(obj, notes=("The token still exists, and has the same secret.",), problem="")
     if obj.table == "variables" and obj.problem and obj.body and (lock := find_live(client, obj)) is not None:
         obj = replace(obj, problem=obj.problem if lock.get("Items") else "")  # both are only a lock
     if obj.problem:
@@ -209,26 +217,31 @@ def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool
         obj = parse_source(client, obj, options.get("stopped"))
     live = find_live(client, obj)
     fields = list(differences(obj, live, snapshot.mask))
-    note = joined(*obj.notes)
+    step = Step(obj, "create", live, fields=fields)
+    step._add_notes(*obj.notes)
     if live is None:
         if obj.table == "acl_roles" and (tokens := _tokens_with(snapshot, obj.key[0])):
-            note = joined(
-                note,
-                f"gets a new ID; afterwards, recover its tokens with {remedy('overwrite')}: {listed(tokens, most=5)}",
+            step._add_notes(
+                "The role gets a new ID, so the tokens that had it do not get its permissions back.",
+                f"Afterwards, recover these tokens with {remedy('overwrite')}: {listed(tokens, most=5)}.",
             )
-        return Step(obj, "create", fields=fields, note=note)
-    index = int(live.get(LAST_WRITE.get(obj.table, "ModifyIndex")) or 0)
-    if hidden := hidden_secrets(obj, live):
-        note = joined(note, f"the server hides {listed(list(hidden), most=3)}, so it can't be compared")
-        if not fields:
-            return Step(obj, "update" if overwrite and any(hidden.values()) else "skip", live, index, note=note)
-    if not fields:
-        return Step(obj, "same", live, index, note=note)
-    if index > (snapshot.meta.index or 0):
-        note = joined(note, f"changed after the snapshot, at index {index}")
-    if overwrite:
-        return Step(obj, "update", live, index, fields, note)
-    return Step(obj, "skip" if obj.by_pattern else "keep", live, index, fields, note)
+        return step
+
+    step.live_index = int(live.get(LAST_WRITE.get(obj.table, "ModifyIndex")) or 0)
+    hidden = hidden_secrets(obj, live)
+    if hidden:
+        step._add_notes(f"The server hides {listed(list(hidden), most=3)}, which therefore can't be compared.")
+    if fields:
+        without_overwrite = "skip" if obj.by_pattern else "keep"
+        step.action = "update" if overwrite else without_overwrite
+        if step.live_index > (snapshot.meta.index or 0):
+            change = f"a change made after the snapshot (Raft index {step.live_index})"
+            step._add_notes(f"Recovering it overwrites {change}.")
+    elif hidden:
+        step.action = "update" if overwrite and any(hidden.values()) else "skip"
+    else:
+        step.action = "same"
+    return step
 
 
 def _check_target(step: Step, target: Target) -> Step:
@@ -236,8 +249,9 @@ def _check_target(step: Step, target: Target) -> Step:
     if step.action not in ("create", "update", "keep"):
         return step
     if reason := target.blocking_reason(step.obj):
-        return replace(step, action="blocked", note=reason)
-    return replace(step, note=joined(step.note, *target.notes(step.obj)))
+        return Step(step.obj, "blocked", step.live, step.live_index, step.fields, note=reason)
+    step._add_notes(*target.notes(step.obj))
+    return step
 
 
 def _omitted_step(omitted: Omitted) -> Step:
@@ -263,29 +277,34 @@ def _block_incomplete(client: Client, steps: Sequence[Step]) -> None:
         missing = next((need for need in step.obj.needs if need not in recovered and not is_needed_live(*need)), None)
         if missing is not None:
             step.action = "blocked"
-            step.note = joined(f"needs {' '.join(missing)}, which is not in the cluster: recover it too", step.note)
+            step._add_notes(f"It needs {key_text(missing)}, which is not in the cluster. Recover both.", first=True)
             recovered.discard(step.obj.live_key)  # others may need this one
 
 
 def _plan_jobs(client: Client, steps: Sequence[Step]) -> None:
     """Run a job plan for each job, and block those that the server rejects."""
     created = {step.obj.live_key for step in steps if step.action == "create"}
+    planned = []
     with phase("Planning the jobs") as progress:
         for done, step in enumerate(steps):
             progress(done, len(steps))
             if step.obj.table != "jobs" or step.action not in ("create", "update"):
                 continue
+            waits_for = [need for need in step.obj.needs if need in created]
             try:
-                _plan_job(client, step, [need for need in step.obj.needs if need in created])
+                warnings = _plan_job(client, step, waits_for)
             except ServerError as error:
                 if len(steps) == 1 or not _is_object_error(error):
                     raise
                 step.action = "blocked"
-                step.note = joined(step.note, str(error))
+                step._add_notes(Note(str(error)), first=True)
+            else:
+                planned.append((step, warnings))
+    _note_server_warnings(planned)
 
 
-def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) -> None:
-    """Run a job plan, and add its warnings to the step.
+def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) -> list[str]:
+    """Run a job plan, note the groups that can't be placed, and return the server's warnings.
 
     The server also rejects a job whose dependency this recovery would create first. That is not an error.
     """
@@ -294,20 +313,27 @@ def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) 
     except ServerError as error:
         if not waits_for or isinstance(error, PermissionDeniedError):
             raise
-        names = " and ".join(" ".join(need) for need in waits_for)
         needs = " and ".join(map(key_text, waits_for))
-        sentence = f"The server can't check {{jobs}} before the recovery of {needs}."
-        shared = SharedNote(f"the server can plan it only after the recovery of {names}", sentence)
-        step.note = joined(step.note, shared.text)
-        step._shared += (shared,)
-        return
-    notes = []
-    if failed := sorted(plan.get("FailedTGAllocs") or ()):
-        notes.append(f"no client can currently run {', '.join(failed)}")
+        until = f"until the cluster has {needs} again"
+        step._add_notes(Note(f"The server can't check the job {until}.", f"The server can't check {{jobs}} {until}."))
+        return []
+    if groups := [f'"{name}"' for name in sorted(plan.get("FailedTGAllocs") or ())]:
+        noun = "task group" if len(groups) == 1 else "task groups"
+        step._add_notes(f"Nomad currently can't place {noun} {joined(groups, 'and')}.")
     # Nomad sends a heading such as `1 warning:`, then a line with a star for each warning.
-    warnings = re.split(r"(?:^|\s)\* ", re.sub(r"^\s*\d+ warnings?:", "", str(plan.get("Warnings") or "")))
-    notes += [f"the server warns: {' '.join(warning.split())}" for warning in warnings if warning.strip()]
-    step.note = joined(step.note, *notes)
+    without_heading = re.sub(r"^\s*\d+ warnings?:", "", str(plan.get("Warnings") or ""))
+    warnings = re.split(r"(?:^|\s)\* ", without_heading)
+    return [" ".join(warning.split()) for warning in warnings if warning.strip()]
+
+
+def _note_server_warnings(planned: Sequence[tuple[Step, list[str]]]) -> None:
+    """Add the warnings of each job's plan to its step. Displays show one that all jobs got only once."""
+    counts = Counter(warning for _, warnings in planned for warning in set(warnings))
+    for step, warnings in planned:
+        for warning in warnings:
+            is_common = counts[warning] == len(planned) > 1
+            footnote = f'For each job to write, the server warns: "{warning}"' if is_common else ""
+            step._add_notes(Note(f'The server warns: "{warning}"', footnote))
 
 
 # -- writing
@@ -326,7 +352,7 @@ def _write_all(client: Client, steps: Sequence[Step], snapshot: Snapshot, recove
                 _write(client, step, snapshot, recovery)
             else:
                 step.result = "failed"
-                step.note = joined(f"needs {' '.join(missing)}, which was not written", step.note)
+                step._add_notes(f"It needs {key_text(missing)}, which was not written.", first=True)
             if step.result == "failed":
                 rejected.add(step.obj.live_key)
 
@@ -337,21 +363,20 @@ def _write(client: Client, step: Step, snapshot: Snapshot, recovery: Recovery) -
         response = write(client, step.obj, step.live, step.live_index)
     except SnapshotError as error:
         if _is_object_error(error):
-            message = f"The cluster did not accept it ({error.message})"
             step.result = "failed"
-            step.note = joined(message, error.advice, step.note)
+            step._add_notes("The cluster did not accept it.", error.message, error.advice, first=True)
         elif _is_response_lost(error) and _is_written(client, step.obj, snapshot):
-            note = "the server's response was lost, but the object exists"
             step.result = "written"
-            step.note = joined(step.note, note)
+            step._add_notes("The server's response was lost, but the object exists.")
         else:
             step.result = "failed"
-            message = f"The cluster did not accept it ({error.message})"
+            message = "The cluster did not accept it."
             if _is_response_lost(error):
-                message = f"The cluster did not respond ({error.message}), so it may have been written"
+                message = "The cluster did not respond, so the object may have been written."
                 step.result = "unclear"
-            step.note = joined(step.note, str(error))
-            raise recovery.error(message, step, joined(error.advice, recovery.progress)) from error
+            step._add_notes(Note(str(error)))
+            advice = f"{as_sentence(error.advice)} {recovery.progress}".strip()
+            raise recovery.error(f"{message} {as_sentence(error.message)}", step, advice) from error
         return
     step.result = "written"
     step.index = response.index
@@ -386,18 +411,18 @@ def _read_back(client: Client, step: Step) -> None:
         live = find_live(client, obj)
         changes = list(differences(obj, live, None))
     except SnapshotError as error:
-        step.note = joined(step.note, f"it can't be read after the write ({error.message})")
+        step._add_notes("The object was written, but could not be read back for a check.", error.message)
         return
     # A server adds defaults and constraints that the original server's release or configuration did not.
     added = [path for path, _, saved in changes if obj.table == "jobs" and saved in (None, "")]
     lost = [path for path, _, _ in changes if path not in added]
     if live is None:
         step.result = "failed"
-        step.note = joined("The cluster accepted it, but does not have it", step.note)
+        step._add_notes("The cluster accepted it, but does not have it.", first=True)
     elif lost:
         message = f"It was written, but the live object differs in {listed(lost, most=5)}"
         step.differs = True
-        step.note = joined(message, step.note)
+        step._add_notes(message, first=True)
     elif added:
         paths = dict.fromkeys(re.sub(r"\[\d+\]$", "", path) for path in added)
-        step.note = joined(step.note, f"the server added values to {listed(list(paths), most=3)}")
+        step._add_notes(f"The server added values to {listed(list(paths), most=3)}.")

@@ -59,7 +59,7 @@ def test_a_dry_run_exits_with_1_if_a_live_object_differs(friday: ServedCluster) 
     ran = run("recover", "--dry-run", THURSDAY, "jobs", "shop", "web")
     assert (ran.status, ran.err) == (1, "")
     assert "! jobs shop/web: differs. Add --overwrite to replace it" in ran.out
-    assert "front Count 2 → 4" in ran.out
+    assert "count of group front: 2 → 4" in ran.out
     text = failed(run("recover", "--confirm", friday.address, THURSDAY, "jobs", "shop", "web"))
     assert "The live object differs in" in text
     assert "replace it with --overwrite" in text
@@ -124,7 +124,7 @@ def test_changed_recovers_all_changes_of_a_table(friday: ServedCluster) -> None:
     changed = (THURSDAY, "--changed", "jobs", "--changed", "variables")
     assert "- 1 warning" not in output_of("recover", *changed, "--dry-run")
     text = output_of("recover", *changed, "--confirm", friday.address).splitlines()
-    assert [line.partition(" (")[0] for line in text] == [
+    assert [line for line in text if not line.startswith(" ")] == [
         "+ variables payments/psp/credentials: written",
         "+ jobs payments/payments: written",
         "~ jobs shop/web: written",
@@ -178,11 +178,14 @@ def test_to_writes_files_for_the_nomad_command(tmp_path: Path) -> None:
     folder = tmp_path / "files"
     text = output_of("recover", "--to", folder, THURSDAY, *LOST)
     assert text.splitlines() == [
+        "# Wrote 3 files. The cluster was not changed.",
+        "# Run these commands next:",
         f"nomad var put -in json @{folder}/payments_psp%2Fcredentials.var.json",
         f"nomad job run -json {folder}/payments_payments.job.json",
         "# To compare the submitted job file with the registered job: "
         f"nomad job plan -namespace=payments {folder}/payments_payments.submitted.hcl",
-        "# Note on jobs payments/payments: the job file is outdated. Changed since version 0: api Count 2 → 3",
+        "# Note on jobs payments/payments: The .submitted.hcl file is outdated: it is from version 0. "
+        "The .job.json file includes the later changes (count of group api: 2 → 3).",
     ]
     assert {stat.S_IMODE(path.stat().st_mode) for path in folder.iterdir()} == {0o600}
     assert "already exists" in failed(run("recover", "--to", folder, THURSDAY, *LOST))
@@ -192,7 +195,7 @@ def test_to_writes_files_for_the_nomad_command(tmp_path: Path) -> None:
 
 def test_a_terminal_gets_the_notes_apart_from_the_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("snapkit.cli.recover_rebuild.sys", Mock(**{"stdout.isatty.return_value": True}))
-    notes, commands = output_of("recover", "--to", tmp_path, THURSDAY, *LOST).split("\n\n")
+    notes, commands = output_of("recover", "--to", tmp_path, THURSDAY, *LOST).split("Run these commands next:\n")
     assert "nomad job plan" in notes
     assert "outdated" in notes
     assert paste(f'nomad() {{ echo "$1 $2"; }}\n{commands}', check=True).stdout == "var put\njob run\n"
@@ -221,3 +224,22 @@ def test_a_folder_gives_the_last_snapshot_that_has_the_objects(tmp_path: Path) -
 def test_mistakes_are_explained_in_one_line(friday: ServedCluster, arguments: tuple[str, ...], words: str) -> None:
     options = [] if "--to" in arguments else ["--confirm", friday.address]
     assert words in failed(run("recover", *options, THURSDAY, *arguments))
+
+
+def test_a_missing_source_is_named_once_for_all_jobs(tmp_path: Path) -> None:
+    arguments = ("recover", path_of("nightly/outage/monday"), "jobs/*/*", "--to", tmp_path, "--overwrite")
+    (note,) = (line for line in output_of(*arguments).splitlines() if "lacks the source" in line)
+    assert note.startswith("# ")
+    assert "default/blog, default/catalog" in note
+    assert all(file["Notes"] for file in json.loads(output_of(*arguments, "--json")))
+
+
+@pytest.mark.parametrize(("saved", "live", "verb"), [("monday", "friday", "Grants"), ("friday", "monday", "Revokes")])
+def test_a_policy_shows_what_its_recovery_grants_or_revokes(
+    saved: str, live: str, verb: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with snapkit.serve(path_of(f"nightly/outage/{live}")) as cluster:
+        monkeypatch.setenv("NOMAD_ADDR", cluster.address)
+        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
+        ran = run("recover", path_of(f"nightly/outage/{saved}"), "acl_policies/checkout-db", "--dry-run")
+    assert [line.split()[0] for line in ran.out.splitlines() if "shared/*" in line] == [verb]

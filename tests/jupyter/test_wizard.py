@@ -86,7 +86,7 @@ def test_each_step_enables_the_next_one(cluster: ServedCluster, tmp_path: Path) 
     assert controls(steps) == ["go_on_button", "confirm", "back_button"]
     assert steps._rollback_view.value == ""
     steps.confirm.value = steps.plan.confirmation
-    assert re.search("payments/payments.*>DELETED<.*>for good<", steps._rollback_view.value)
+    assert re.search("payments/payments.*>PURGED<.*>stops for good<", steps._rollback_view.value)
 
 
 @pytest.mark.parametrize(

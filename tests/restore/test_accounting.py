@@ -45,7 +45,7 @@ def test_the_last_line_counts_every_object(friday, monkeypatch, tmp_path):
         assert sorted(tuple(step["Key"]) for step in steps) == sorted(snapshot.records("jobs"))
     omitted = sum(step["Action"] == "omit" for step in steps)
     ran = run("recover", FRIDAY, "jobs/*/*", "--confirm", friday.address)
-    counts = f"{len(steps)} objects: {len(steps) - omitted} already equal, {omitted} skipped"
+    counts = f"{len(steps)} objects: {len(steps) - omitted} unchanged, {omitted} skipped"
     assert (ran.status, ran.out.splitlines()[-1]) == (0, counts)
 
 

@@ -249,7 +249,7 @@ def test_a_restore_needs_acceptance_and_a_rollback_only_warns(friday, tmp_path):
     confirmation, screen, file = prompt_of(caught.value)
     assert confirmation == CONFIRM
     assert screen.table.rows[0][:2] == ("!", "shop/web")
-    assert "Only those sticky disks come back that were saved for the restore." in screen.lines()
+    assert "A sticky disk that the restore deleted comes back only if you had saved it." in screen.lines()
     assert f"backup={tmp_path}/j-before.snap " in file.read_text()
     outcome = snapkit.rollback_restore(client, tmp_path / "j", confirm=CONFIRM, timeout=0)
     assert (outcome.status, outcome.state_ok) == ("rolled back", True)

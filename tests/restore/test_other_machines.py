@@ -39,8 +39,8 @@ def test_the_plan_and_the_outcome_have_the_reasons_for_a_replacement_machine():
     assert {name for name, kind in kinds(plan).items() if kind == "no client"} == {"photos", "printer", "postgres"}
     for display in displays(plan):
         assert "If nuc does not return" in display
-        assert "will be placed on minipc: resolver" in display
-        assert "photos (needs the datacenter home)" in display
+        assert "resolver: will be placed on minipc" in display
+        assert "photos: FITS ON NO NODE (needs the datacenter home)" in display
     with snapkit.open(AFTER) as live, snapkit.open(OLD) as backup, snapkit.open(NEW) as before:
         reasons = {each.place: each.message for each in stranded_jobs(live, backup, before, ())}
     assert len(reasons) == 3

@@ -40,10 +40,11 @@ def test_each_job_has_one_row_and_data_comes_before_the_restart(recovery):
     lines, commands = shown(recovery, recovery.steps)
     assert list(filter(None, lines)) == [
         "Restored, NOT FINISHED: 1 of 4 jobs running.",
-        "db, queue down waiting for data. A restart now means an old or empty disk",
+        "JOB NOW NEXT",
+        "db, queue down waiting for data. If you restart it now, it gets an old or empty disk",
         "ingress down waiting for an agent restart on n0, after step 2",
         "Next:",
-        "1. Unpack 2 saved disks on n0: step 1 of the commands.",
+        '1. Unpack 2 saved disks on n0. Paste the commands that are marked "Step 1".',
         "2. Restart the lost jobs.",
         REPAIR,
         "The commands are in FILE",
@@ -115,14 +116,14 @@ def test_each_check_reaches_the_last_screen(recovery):
     recovery.upload()
     recovery.check()
     without, _ = shown(recovery, [])
-    assert any(line.startswith("Later: restart proxies") for line in without), "this stands for check.index"
+    assert any(line.startswith("Restart programs that watch") for line in without), "this stands for check.index"
     for name, check in CHECKS.items():
         # `check.restart-clients` is a numbered step, so no last screen has it. Only the first one has counts.
         # The servers that were not compared are left to the journal.
         elsewhere = ("check.restart-clients", "check.index", "check.counts", "check.server-not-compared")
         if name.startswith("check.") and name not in elsewhere:
             lines, _ = shown(recovery, [], [check.finding("here", "MESSAGE.")])
-            assert any("MESSAGE" in line or line.startswith("Later:") for line in set(lines) - set(without)), name
+            assert any("MESSAGE" in line or "still reserves" in line for line in set(lines) - set(without)), name
 
 
 @pytest.mark.essential

@@ -18,7 +18,7 @@ from snapkit.findings import Finding, Report
 from snapkit.restore import messages
 from snapkit.restore.dialog import Dialog
 from snapkit.restore.planning import preflight
-from snapkit.restore.planning.impact import MANAGED, Effect, effects
+from snapkit.restore.planning.impact import MANAGED, VOLUME_MESSAGES, Effect, effects
 from snapkit.restore.planning.node_effects import job_effects
 from snapkit.restore.planning.node_findings import JOB_CHECKS, node_findings
 from snapkit.restore.planning.plan import Plan
@@ -89,16 +89,17 @@ def busy():
 
 def test_each_job_has_one_row_and_lost_data_comes_first(busy):
     assert plan_screen(busy).table.rows == [
-        ("!", "db", "1 x v1", "1 x v0", "until data is back", "DELETED: sticky disk on two"),
-        ("!", "search", "1 x v1", "1 x v0", "until data is back", "DELETED: sticky disk on two"),
-        ("!", "promo", "1 x v0", "DELETED", "for good", "logs, definition"),
-        ("!", "ingress", "1 x v1", "1 x v0", "ALL NODES, until agent one restarts", "logs"),
-        ("~", "api", "1 x v1", "1 x v0", "until restarted", "logs"),
+        ("!", "db", "1 x v1", "1 x v0", "down until its data is back", "DELETED: sticky disk on two"),
+        ("!", "search", "1 x v1", "1 x v0", "down until its data is back", "DELETED: sticky disk on two"),
+        ("!", "promo", "1 x v0", "PURGED", "stops for good", "logs; job definition"),
+        ("!", "ingress", "1 x v1", "1 x v0", "down on ALL NODES until you restart the agent on one (a)", "logs"),
+        ("~", "api", "1 x v1", "1 x v0", "down until restarted (b)", "logs"),
     ]
-    *_, decision, confirmation = busy.to_text().splitlines()
-    assert decision == "Plan: 5 jobs stop (1 for good), 2 sticky disks are DELETED unless saved. It DELETES 1 job."
+    *_, decision, _, disclaimer, confirmation = busy.to_text().splitlines()
+    assert decision == "Plan: 4 running jobs are interrupted. 1 job is PURGED. 2 sticky disks are DELETED unless saved."
+    assert "changed nothing" in disclaimer
     assert confirmation.startswith("To confirm, type cccccccc")
-    assert all("ALL NODES, until agent one restarts" in display for display in displays(busy))
+    assert all("down on ALL NODES until you restart the agent on one (a)" in display for display in displays(busy))
 
 
 def test_deleted_and_overwritten_objects_are_marked_and_stand_above_the_jobs(busy):
@@ -124,7 +125,7 @@ def test_a_plan_states_the_limit_once_before_its_first_step_and_stops_no_job():
 def test_an_allocation_that_has_ended_in_the_restored_state_does_not_keep_running():
     old, new = job("web"), job("web", Version=1)
     plan = plan_of(state([alloc("old", old)]), state([alloc("old", old, runs=False), alloc("new", new)]))
-    assert rows(plan)["web"][2:5] == ("1 x v0", "1 x v1", "until restarted")
+    assert rows(plan)["web"][2:5] == ("1 x v0", "1 x v1", "down until restarted (a)")
     assert plan.jobs[0].kept == 0
 
 
@@ -136,7 +137,7 @@ def test_the_jobs_are_stored_outside_the_id_and_an_older_plan_shows_its_findings
     assert older.id == busy.id
     text = older.to_text()
     assert all(finding.place in text for finding in node_findings(busy.jobs))
-    assert "! jobs: 1 DELETED (default/promo)" in text
+    assert "! jobs: 1 PURGED (default/promo)" in text
     assert "DELETES" in plan_screen(older).decision
 
 
@@ -145,7 +146,7 @@ def test_a_database_that_goes_down_has_a_row_although_its_job_is_unchanged():
     table = rows(plan)
     assert table["orders-db"][2:4] == ("1 on node-2", "1 on node-1")
     assert table["orders-db"][5] == "CSI volume orders: stale claim"
-    assert table["uploads"][5] == "host volume uploads (a), definition"
+    assert table["uploads"][5] == "host volume uploads (a); job definition"
     assert {name for name, row in table.items() if "STARTS AGAIN" in row[4]} == {"legacy-db", "scratch", "mail"}
     assert all(messages.STAYS_DOWN in display for display in displays(plan))
 
@@ -168,7 +169,7 @@ def test_a_lost_node_and_a_failed_deployment_are_in_the_row():
     }
     tables = {"nodes": [replaced], "deployments": [failed | WRITTEN], "job_versions": [job("web")]}
     plan = plan_of(state([alloc("new", job("web"))]), state([alloc("old", job("web"), node="replaced")], **tables))
-    assert rows(plan)["web"][4] == "until moved off replaced, failed deployment"
+    assert rows(plan)["web"][4] == "down on missing node replaced (a); its failed deployment is restored"
     assert "    nomad job history -namespace=default -p web" in plan.to_text().splitlines()
 
 
@@ -176,7 +177,7 @@ def test_of_the_children_of_a_job_only_one_that_would_run_again_has_a_row():
     again, newer = (job(name, kind="batch", ParentID="cron", Status="dead") for name in ("cron/1", "cron/2"))
     live = state([alloc("a", again, runs=False), alloc("n", newer, runs=False)])
     plan = plan_of(live, state([], jobs=[again | {"Status": "pending"}]))
-    assert {name: row[4] for name, row in rows(plan).items()} == {"cron/1": "STARTS AGAIN"}
+    assert {name: row[4] for name, row in rows(plan).items()} == {"cron/1": "MAY START AGAIN (a)"}
 
 
 def test_jobs_with_the_same_consequences_share_a_row_and_no_kind_of_loss_is_folded_away(busy):
@@ -186,7 +187,7 @@ def test_jobs_with_the_same_consequences_share_a_row_and_no_kind_of_loss_is_fold
     assert len(rows(plan_with(many))) <= len(busy.jobs)
     plan = plan_with([*many, *recorded("csi").jobs, *recorded("disconnected").jobs])
     assert rows(plan)["db-00 and 79 more"][4] == "DELETED: 80 sticky disks"
-    for loss in ("MAY RUN TWICE", "stale CSI claim", "host volume", "Nomad forgets this volume", "definition"):
+    for loss in ("MAY RUN TWICE", "stale CSI claim", "host volume", VOLUME_MESSAGES["goes away"], "definition"):
         assert loss in plan.to_text()
     assert len(re.findall(r"^. \w+-\d\d ", plan.to_text(details=True), re.M)) == len(many)
 
@@ -204,8 +205,8 @@ def test_every_warning_of_every_check_reaches_the_screen(busy, severity):
     findings = [Finding(check, severity, "a place", f"Found {check} here.", f"Fix {check} now.") for check in checks]
     for display in displays(plan_with(busy.jobs, busy.effects, findings)):
         for check in checks:
-            expected = f"Found {check} here. Fix {check} now."
-            assert (REWORDED.get(check, expected) if severity == "warning" else expected) in display
+            for expected in f"Found {check} here.", f"Fix {check} now.":
+                assert (REWORDED.get(check, expected) if severity == "warning" else expected) in display
 
 
 @pytest.mark.parametrize("happens", ["comes back", "goes away", "changes"])
@@ -215,7 +216,7 @@ def test_every_object_with_a_finding_reaches_the_screen(happens):
     assert len(plan.report.finding_list) >= len(MANAGED) - 2
     for display in displays(plan):
         assert all(finding.place.split()[-1] in display for finding in plan.report.finding_list)
-    assert re.search(r"^! acl_tokens: .* delete tokens that must not be used", plan.to_text(), re.M)
+    assert re.search(r"^! acl_tokens: .*\n  .* delete tokens that must not be used", plan.to_text(), re.M)
 
 
 def test_no_job_is_told_to_restart_while_one_waits_for_its_data(busy):
@@ -243,7 +244,7 @@ def test_recover_is_printed_only_if_it_reverts_all_that_the_restore_would():
 
 def test_with_a_disk_at_risk_recover_is_printed_with_its_warning_and_what_it_leaves():
     plan = released(DB)
-    leaves, command, warning = plan_screen(plan_with(plan.jobs, [*plan.effects, NEW_VARIABLE])).alternative
+    _, command, leaves, warning = plan_screen(plan_with(plan.jobs, [*plan.effects, NEW_VARIABLE])).alternative
     assert "variables/default/new" in leaves.text
     assert (command.text, warning.kind) == ("snapkit recover /b/night.snap jobs/default/db --overwrite", "warning")
 
@@ -302,7 +303,7 @@ def test_a_prompt_accepts_only_a_loss_that_it_has_named(is_saved, tmp_path, caps
 
 def test_new_servers_get_the_recipe_filled_in():
     screen = plan_screen(plan_of(samples.archive({}), BACKUP, are_new_servers=True))
-    assert screen.table.rows == [("!", "db", "?", "1 x v0", "until data is back", "sticky disk")]
+    assert screen.table.rows == [("!", "db", "?", "1 x v0", "down until its data is back", "sticky disk")]
     assert any(line.startswith("backup=/b/night.snap nodes=(one two) ") for line in screen.commands)
     assert "    bash 'my plan.disks.txt' save" in screen.lines(file=Path("my plan.disks.txt"))
 

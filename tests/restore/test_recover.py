@@ -135,9 +135,10 @@ def test_a_dry_run_shows_the_changes_and_writes_nothing(friday: ServedCluster) -
         secrets = items(thursday).values()
     assert shown.dry_run
     assert shown.steps["Result"].tolist() == ["", ""]
-    warning = "the server warns: this is a backup, where nothing is scheduled"
-    version = "as in the snapshot: version 1, without later changes"
-    assert shown.steps["Note"].tolist() == ["", f"{version}; no client can currently run api, ledger; {warning}"]
+    of_variable, of_job = shown.steps["Note"]
+    assert of_variable == ""
+    for fact in "version 1", "without later changes", 'place task groups "api" and "ledger"', "runs no tasks":
+        assert fact in of_job
     assert shown.summary == "Would create 1 variable and 1 job. Nothing was written."
     assert set(shown.fields["Path"][shown.fields["Table"] == "variables"]) == {'Items["key"]', 'Items["pem"]'}
     told = "".join(map(str, (shown, shown.steps.to_json(), shown.fields.to_json(), shown._repr_html_())))
@@ -161,7 +162,7 @@ def test_a_different_live_object_is_replaced_only_with_overwrite(friday: ServedC
     web = ("jobs", "shop", "web")
     shown = recover(client_of(friday), THURSDAY, [web, *LOST], dry_run=True)
     assert dict(zip(shown.steps["Target"], shown.steps["Action"], strict=True))["shop", "web"] == "keep"
-    assert "changed after the snapshot, at index 166" in " ".join(shown.steps["Note"])
+    assert "after the snapshot (Raft index 166)" in " ".join(shown.steps["Note"])
     with pytest.raises(RecoverError, match="differs in 3 fields") as caught:
         recover(client_of(friday), THURSDAY, [web, *LOST])
     assert caught.value.recovery is not None
@@ -197,15 +198,15 @@ def test_a_failure_names_the_finished_steps(friday: ServedCluster, monkeypatch: 
 
     def fails(client_: Client, obj: Any, *live: Any) -> Any:
         if obj.table == "jobs":
-            raise SnapshotError("is gone", "the network")
+            raise SnapshotError("The server is gone", "the network")
         return real(client_, obj, *live)
 
     monkeypatch.setattr(module, "write", fails)
-    with pytest.raises(RecoverError, match="is gone") as caught:
+    with pytest.raises(RecoverError, match="The server is gone") as caught:
         recover(client, THURSDAY, [*LOST, ("jobs", "shop", "web")], overwrite=True)
     assert caught.value.recovery is not None
     assert caught.value.recovery.steps["Result"].tolist() == ["written", "failed", "not tried"]
-    assert "written: variables payments/psp/credentials; not tried: jobs shop/web" in str(caught.value)
+    assert "Written: variables payments/psp/credentials. Not tried: jobs shop/web" in str(caught.value)
 
 
 @pytest.mark.parametrize("by_proxy", [True, False])
@@ -229,9 +230,9 @@ def test_after_a_lost_answer_the_object_is_read_again(
     if arrives:
         done = recover(client_of(friday), THURSDAY, LOST)
         assert done.steps["Result"].tolist() == ["written", "written"]
-        assert done.steps["Note"].iloc[0] == "the server's response was lost, but the object exists"
+        assert done.steps["Note"].iloc[0] == "The server's response was lost, but the object exists."
         return
-    with pytest.raises(RecoverError, match="it may have been written") as caught:
+    with pytest.raises(RecoverError, match="may have been written") as caught:
         recover(client_of(friday), THURSDAY, LOST)
     assert caught.value.recovery is not None
     assert caught.value.recovery.steps["Result"].tolist() == ["unclear", "not tried"]
@@ -257,7 +258,7 @@ def test_a_written_object_that_can_not_be_read_back_counts_as_written(
     monkeypatch.setattr(module, "find_live", live)
     done = recover(client_of(friday), THURSDAY, LOST)
     assert done.steps["Result"].tolist() == ["written", "written"]
-    assert "it can't be read after the write (rpc error)" in done.steps["Note"].iloc[0]
+    assert "could not be read back for a check. Rpc error" in done.steps["Note"].iloc[0]
 
 
 def with_bad_objects() -> bytes:
@@ -279,7 +280,7 @@ def test_what_can_not_be_recovered_does_not_stop_the_rest(tmp_path: Path) -> Non
         assert caught.value.recovery.steps["Result"].tolist() == ["", "", "written"]
         assert f"acl_tokens {intern}: The token expired at 2026-11-23T22:08:36" in str(caught.value)
         assert "Also skipped: variables payments/psp/credentials" in str(caught.value)
-        assert "written: jobs payments/payments" in str(caught.value)
+        assert "Written: jobs payments/payments" in str(caught.value)
         (bootstrap_token,) = before.acl_tokens.index[before.acl_tokens["Name"] == "Bootstrap Token"]
         with pytest.raises(RecoverError, match="`nomad acl token info ID` shows the secret of a new token"):
             recover(client_of(cluster), before, [("acl_tokens", intern), ("acl_tokens", bootstrap_token)])
@@ -306,7 +307,7 @@ def test_an_object_that_the_cluster_refuses_does_not_stop_the_rest(
     monkeypatch.setattr(Client, "put", put)
     wanted = [("namespaces", "payments"), ("namespaces", "shop"), LOST[0], ("jobs", "shop", "web")]
     with snapkit.serve(without(["namespaces", "jobs"], tmp_path)) as cluster:
-        with pytest.raises(RecoverError, match=r"did not accept it \(returned 500\)") as caught:
+        with pytest.raises(RecoverError, match=r"did not accept it\. Returned 500") as caught:
             recover(client_of(cluster), THURSDAY, wanted)
         assert caught.value.recovery is not None
         results = dict(zip(caught.value.recovery.steps["Target"], caught.value.recovery.steps["Result"], strict=True))
@@ -330,7 +331,9 @@ def test_a_data_directory_is_searched_for_older_states(friday: ServedCluster, tm
             (place / name).write_bytes(content)
     done = recover(client_of(friday), tmp_path, [*LOST, ("namespaces", "payments")])
     assert done.steps["Result"].tolist() == ["", "written", "written"]
-    older_state = "from an older state, of 2026-11-23 22:09 UTC"
+    older_state = (
+        "This object comes from an older state in the data directory. That state is from 2026-11-23 22:09 UTC."
+    )
     assert done.steps["Note"].tolist() == ["", older_state, older_state]
     assert done.source == str(newest)
     with pytest.raises(NotInSnapshotError, match="no trace of this job"):
@@ -350,7 +353,7 @@ def test_a_new_token_without_an_answer_is_not_reported_as_written(
     with snapkit.open(path_of("v2.0.5/monday")) as monday:
         (gone,) = monday.acl_tokens.index[monday.acl_tokens["Name"] == "ops dashboard"]
     monkeypatch.setattr(Client, "put", silent)
-    with pytest.raises(RecoverError, match="it may have been written"):
+    with pytest.raises(RecoverError, match="may have been written"):
         recover(client_of(friday), path_of("v2.0.5/monday"), [("acl_tokens", gone)])
 
 
@@ -495,7 +498,7 @@ def test_objects_of_older_releases_are_recovered(archive: str, count: int, tmp_p
 def test_a_missing_dependency_is_an_error_unless_it_is_recovered_too(tmp_path: Path) -> None:
     with snapkit.serve(without(["namespaces", "acl_policies", "jobs"], tmp_path)) as cluster:
         client = client_of(cluster)
-        with pytest.raises(RecoverError, match="needs namespaces shop, which is not in the cluster: recover it too"):
+        with pytest.raises(RecoverError, match="needs namespaces/shop, which is not in the cluster"):
             recover(client, FRIDAY, [("jobs", "shop", "web")])
         both = [("jobs", "shop", "web"), ("namespaces", "shop")]
         assert recover(client, FRIDAY, both).steps["Table"].tolist() == ["namespaces", "jobs"]
@@ -515,7 +518,7 @@ def test_a_dry_run_works_if_a_job_s_namespace_is_recovered_too(tmp_path: Path, m
         both = [("jobs", "shop", "web"), ("namespaces", "shop")]
         shown = recover(client_of(cluster), FRIDAY, both, dry_run=True)
         assert shown.steps["Action"].tolist() == ["create", "create"]
-        assert "the server can plan it only after the recovery of namespaces shop" in shown.steps["Note"].iloc[1]
+        assert "can't check the job until the cluster has namespaces/shop" in shown.steps["Note"].iloc[1]
         recover(client_of(cluster), FRIDAY, both[1:])
         with pytest.raises(ServerError, match="returned 500"):
             recover(client_of(cluster), FRIDAY, both[:1], dry_run=True)
@@ -525,7 +528,7 @@ def test_a_job_can_be_recovered_with_another_name_and_namespace(friday: ServedCl
     client = client_of(friday)
     done = recover(client, THURSDAY, LOST[:1], name="payments-2", namespace="shop", stopped=True)
     assert done.steps["Target"].tolist() == [("shop", "payments-2")]
-    assert "its job file is omitted, because it contains the old name" in done.steps["Note"].iloc[0]
+    assert "source is left out, because it was written for the old name" in done.steps["Note"].iloc[0]
     job = client.get("/v1/job/payments-2", namespace="shop").value
     assert (job["ID"], job["Name"], job["Namespace"], job["Stop"]) == ("payments-2", "payments-2", "shop", True)
     assert job["TaskGroups"][0]["Services"][0]["Namespace"] == "shop"

@@ -126,7 +126,7 @@ def test_an_old_release_is_not_asked_for_objects_that_it_lacks() -> None:
         steps = recover(client, THURSDAY, ["acl_auth_methods/*", "jobs/payments/payments"], dry_run=True).steps
     assert steps["Action"].tolist() == ["blocked", "create"]
     assert "Nomad 1.4.9 has no acl_auth_methods" in steps["Note"][0]
-    assert "does not store its job file" in steps["Note"][1]
+    assert "does not store the job's source" in steps["Note"][1]
 
 
 @pytest.mark.parametrize(

@@ -24,9 +24,9 @@ def bakery():
 
 
 def test_a_stopped_job_gets_a_note_that_names_the_option(tmp_path):
-    command, note, _ = output_of("recover", BAKERY, "jobs/default/scaled", "--to", tmp_path).splitlines()
+    *_, command, note, _ = output_of("recover", BAKERY, "jobs/default/scaled", "--to", tmp_path).splitlines()
     assert command == f"nomad job run -json {tmp_path}/default_scaled.job.json"
-    assert re.fullmatch("# .* stopped.* --running", note)
+    assert re.fullmatch("# .* stopped.* --running[.]", note)
 
 
 def test_running_enables_the_scaling_policy_that_the_stop_disabled(bakery, tmp_path):
@@ -58,13 +58,13 @@ def test_scaling_returns_to_its_state_before_the_stop(earlier, enabled, is_known
         (obj,) = api_objects(snapshot, ["jobs/n/j"], stopped=False)
     (group,) = obj.body["TaskGroups"]
     assert group["Scaling"]["Enabled"] is group["Tasks"][0]["ScalingPolicies"][0]["Enabled"] is enabled
-    assert any("autoscaling stays off for group g" in note for note in obj.notes) is not is_known
+    assert any("Autoscaling stays off for group g" in note for note in obj.notes) is not is_known
 
 
 def test_lost_tags_are_named_in_a_note_that_stays_a_comment(tmp_path):
     tagged = version(0) | {"VersionTag": {"Name": "good\nreboot"}}
     (file,) = write_files(samples.archive({"jobs": [version(1)], "job_versions": [tagged]}), ["jobs/n/j"], tmp_path)
-    assert re.fullmatch("# .* tags are lost: good.reboot", file.lines[-1])
+    assert re.fullmatch("# .* tags are lost: good.reboot[.]", file.lines[-1])
 
 
 @pytest.mark.parametrize(

@@ -241,7 +241,7 @@ def test_writes_and_plans_go_to_the_region_that_was_asked(tmp_path: Path) -> Non
 
         for client in (us.client, through_main):
             (note,) = recover(client, backup, "jobs/default/web").steps["Note"]
-            assert "it was in region global, and goes to region us" in note
+            assert "was in region global, and goes to region us" in note
             assert (us("GET", "job/web")["Region"], main("GET", "job/web")) == ("us", None)
             us("DELETE", "job/web?purge=true")
             with pytest.raises(RecoverError, match=r"Nomad 1\.7\.7 does not support UI"):
@@ -257,7 +257,7 @@ def test_writes_and_plans_go_to_the_region_that_was_asked(tmp_path: Path) -> Non
         assert us("GET", "job/new") is None
 
         (note,) = recover(through_us, backup, "namespaces/shop").steps["Note"]
-        assert note == "regions that replicate from global get it, too"
+        assert note == "The regions that replicate from global get this object too."
         until(lambda: us("GET", "namespace/shop"))
         assert raft_index(through_main) > 0
 

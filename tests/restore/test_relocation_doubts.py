@@ -38,7 +38,7 @@ def forecast(jobs, connected):
     effect = JobEffect(
         "default", "app", "service", "unknown", "running", relocations=by_job.get(("default", "app"), ())
     )
-    return " ".join(line.text for line in relocation_lines([effect], ["g"]) if "app" in line.text)
+    return " ".join(line.text for line in relocation_lines([effect], ["g"]) if line.text.startswith("app"))
 
 
 PAIR = job(groups="gh") | {"Constraints": [{"Operand": "distinct_hosts"}]}
@@ -46,7 +46,7 @@ NEW = [node("new")]
 
 
 @pytest.mark.parametrize(
-    ("jobs", "connected", "heading"),
+    ("jobs", "connected", "prediction"),
     [
         ([job(**ONCE), job("edge", **TIMEOUT)], NEW, "MAY START despite replace = false on new"),
         ([job(**ONCE), job("edge", groups="h", **TIMEOUT)], NEW, "NOT REPLACED until you purge its node"),
@@ -55,17 +55,18 @@ NEW = [node("new")]
         ([job(), job("edge", **TIMEOUT)], NEW, "will be placed on new"),
         ([PAIR], NEW, "may be placed on new"),
         ([PAIR], [node("a"), node("b")], "will be placed on a or b"),
-        ([PAIR], [node("h")], "NO CLIENT FITS"),
+        ([PAIR], [node("h")], "FITS ON NO NODE"),
         ([PAIR], [node("h"), *NEW], "will be placed on new"),
         ([job()], [node("new", Events=ENABLED)], "may be placed on new"),
         ([job()], [node("new", "1.11.3", Events=ENABLED)], "will be placed on new"),
         ([job()], [node("h", Events=ENABLED)], "will be placed on h"),
-        ([job(kind="sysbatch")], [node("new", "1.8.3")], "batch work MAY RUN AGAIN on new"),
+        ([job(kind="sysbatch")], [node("new", "1.8.3")], "MAY RUN its batch work AGAIN on new"),
         ([job(kind="sysbatch")], [node("new", "1.8.4")], ""),
-        ([job(kind="batch"), job("edge", **TIMEOUT)], [node("new", "1.11.1")], "batch work MAY RUN AGAIN on new"),
+        ([job(kind="batch"), job("edge", **TIMEOUT)], [node("new", "1.11.1")], "MAY RUN its batch work AGAIN on new"),
         ([job(kind="batch"), job("edge", **TIMEOUT)], [node("new", "1.11.2")], ""),
         ([job(kind="batch")], [node("new", "1.7.7")], ""),
     ],
 )
-def test_only_what_is_certain_is_promised(jobs, connected, heading):
-    assert forecast(jobs, connected).partition(":")[0] == heading
+def test_only_what_is_certain_is_promised(jobs, connected, prediction):
+    _, _, with_reason = forecast(jobs, connected).partition(": ")
+    assert with_reason.partition(" (")[0] == prediction

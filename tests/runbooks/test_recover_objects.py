@@ -110,5 +110,7 @@ def test_the_plan_shows_a_note_of_several_jobs_once(client):
     verdict = run.plan(["jobs/shop/web", "jobs/payments/payments"])
     for shown in (repr(verdict), run.recovery._repr_html_()):
         assert shown.count("without later changes") == 1
-        assert "version 1; no client can currently run api, ledger" in shown
+        assert shown.count("the server warns") == 1
+        assert "version 1 of the job" in shown
+        assert shown.count("place task groups") == 2
     assert run.recovery.steps["Note"].str.contains("without later changes").all()

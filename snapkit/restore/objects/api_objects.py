@@ -11,7 +11,7 @@ import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import Any, TypeAlias, Unpack
+from typing import Any, NamedTuple, TypeAlias, Unpack
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import listed
@@ -52,9 +52,6 @@ _DEFAULTS = {
 #: A constraint that the server adds to a group with identities on each registration, so it would be duplicated.
 _IMPLIED_CONSTRAINT = {"LTarget": "${attr.nomad.version}", "RTarget": ">= 1.7.0-a", "Operand": "semver"}
 
-NO_JOB_FILE = "the snapshot does not have its job file"
-_ONLY_JOB_FILE = "source of version "  # the origin of a job of which only the job file is left
-_STOPPED = "it is stopped, so nothing will run"
 REDACTED = "redacted"  # the server shows this instead of an auth method's secrets
 
 
@@ -78,16 +75,14 @@ class ApiObject:
     by_pattern: bool = False  # selected by a pattern, and not by name
     version: int = 0  # the version that a job has in the snapshot
     submitted_as: SubmittedVersion | None = field(default=None, repr=False)  # an earlier one with the same job file
+    #: Whether only the job file is left of a job. `parse_source()` then gets the `body` from a server
+    needs_parsing: bool = False
+    lacks_source: bool = False  # whether it is a job whose job file the snapshot does not have
 
     @property
     def live_key(self) -> tuple[str, ...]:
         """The table and the key in the cluster. Dependent objects list it in `needs`."""
         return (self.table, *self.target)
-
-    @property
-    def needs_parsing(self) -> bool:
-        """Whether only the job file is left of a job. `parse_source()` then gets the `body` from a server."""
-        return self.origin.startswith(_ONLY_JOB_FILE)
 
 
 @check_arguments(ObjectOptions)
@@ -111,9 +106,9 @@ def api_objects(
         if not missing:
             break
         with open_snapshot(path) as older_state:
-            note = "from an older state"
+            note = "This object comes from an older state in the data directory."
             if older_state.meta.taken:
-                note += f", of {format_time(older_state.meta.taken, seconds=False)} UTC"
+                note += f" That state is from {format_time(older_state.meta.taken, seconds=False)} UTC."
             older_objects, remaining_errors = _convert(older_state, missing, options)
         converted += [replace(obj, notes=(note, *obj.notes)) for obj in older_objects]
         errors = {key: error for key, error in errors.items() if key not in missing} | remaining_errors
@@ -201,23 +196,23 @@ def _other_object(snapshot: Snapshot, table: str, key: tuple[str, ...], options:
         body.pop("NodeIdentityTTL", None)  # a pool from before an upgrade has 0, which the server rejects
     elif table == "acl_binding_rules":
         needs = [("acl_auth_methods", str(body["AuthMethod"]))]
-        notes = ["gets a new ID unless it still exists"]
+        notes = ["The binding rule gets a new ID, unless it still exists."]
     elif table == "acl_tokens":
         body["Roles"] = [{"Name": _role_name(snapshot, link)} for link in _not_none(body.get("Roles"))]
         needs = [("acl_policies", str(policy)) for policy in _not_none(body["Policies"])]
         needs += [("acl_roles", str(link["Name"])) for link in body["Roles"]]
-        notes = ["the new token gets a new accessor and secret"]
+        notes = ["The token gets a new accessor and secret."]
         expires = body.get("ExpirationTime")
         if expires and datetime.fromisoformat(expires) <= datetime.now(UTC):
-            problem = f"the token expired at {expires}"
+            problem = f"The token expired at {expires}."
         if options.get("same_secrets"):
             if body["Type"] != "client":
                 advice = "To create a new one, omit --same-secrets (in Python: same_secrets=True)"
                 raise SnapshotError(f"The management token {key[0]} can't keep its secret", "", advice)
             body |= {"AccessorID": record["AccessorID"], "SecretID": record["SecretID"]}
-            notes = ["keeps its accessor and secret"]
+            notes = ["The token keeps its accessor and secret."]
     elif table == "acl_auth_methods" and REDACTED in json.dumps(body["Config"] or {}):
-        notes = ["its secret is not in the snapshot"]
+        notes = ["The auth method's secret is not in the snapshot."]
     target = key
     if table not in ("acl_binding_rules", "acl_tokens"):
         target = (str(body["Name"]),)
@@ -284,14 +279,14 @@ def _variable(snapshot: Snapshot, key: tuple[str, ...], keyring: Keyring, option
     body = {"Namespace": target[0], "Path": target[1], "Items": items}
     obj = ApiObject("variables", key, target, body, needs=(("namespaces", target[0]),))
     if not items:
-        return replace(obj, problem="it is only a lock, and Nomad rejects a variable without items")
+        return replace(obj, problem="The variable is only a lock, and Nomad rejects a variable without items.")
     if (record.get("Lock") or {}).get("ID"):
-        return replace(obj, notes=("it was locked, and is recovered without its lock",))
+        return replace(obj, notes=("The variable was locked, and is recovered without its lock.",))
     return obj
 
 
 def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> ApiObject:
-    job, origin = _find_job(snapshot, key)
+    job, origin, is_only_source = _find_job(snapshot, key)
     record = _validated("jobs", job)
     if record.get("ParentID") or record.get("Dispatched"):
         parent = record.get("ParentID") or key[1].partition("/")[0]
@@ -301,34 +296,36 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> Ap
     notes = []
     submission = submission_of(snapshot, key, record)
     version = int(record.get("Version") or 0)
-    if origin.startswith(_ONLY_JOB_FILE):
-        notes = ["only its job file is left, so it gets the counts in that file"]
+    if is_only_source:
+        notes = ["The snapshot has only the job's submitted source, so the job gets the counts in that source."]
         if submission is not None:
             notes += job_variables(submission, {}).notes
         namespace = ("namespaces", target[0])
         state = {"Stop": True} if options.get("stopped") else {}
-        return ApiObject("jobs", key, target, state, origin, (namespace,), tuple(notes), submission, version=version)
+        obj = ApiObject("jobs", key, target, state, origin, (namespace,), tuple(notes), submission, version=version)
+        return replace(obj, needs_parsing=True)
     body = _renamed(job_body(record), key, target, options.get("stopped"))
-    if body.get("Stop"):
-        notes.append(_STOPPED if options.get("stopped") else f"{_STOPPED} unless you {remedy('recover_running')}")
+    if options.get("stopped"):
+        notes.append("The job is registered as stopped, so nothing will run.")
+    elif body.get("Stop"):
+        notes.append(f"The job is stopped in the snapshot, so nothing will run unless you {remedy('recover_running')}.")
     elif record.get("Stop"):
         body, unknown = started(body, before_stop(snapshot, key, record))
-        notes.append("it was stopped, and will run again")
+        notes.append("The job is stopped in the snapshot, and will run again.")
         if unknown:
-            reason = "the snapshot does not show whether it was on before the stop"
-            notes.append(f"autoscaling stays off for group {listed(unknown, most=5)}: {reason}")
+            reason = "The snapshot does not show whether it was on before the job was stopped."
+            notes.append(f"Autoscaling stays off for group {listed(unknown, most=5)}. {reason}")
     elif has_finished(record):
-        notes.append("it was finished, and will run again")
-    if submission is None:
-        notes.append(NO_JOB_FILE)
-    elif target != key:
+        notes.append("This batch job had finished, and will run again.")
+    lacks_source = submission is None
+    if submission is not None and target != key:
         submission = None
-        notes.append("its job file is omitted, because it contains the old name")
+        notes.append("The job's submitted source is left out, because it was written for the old name or namespace.")
     needs = [("namespaces", target[0])]
     if (pool := record.get("NodePool")) and pool not in ("all", "default"):  # those exist, or the release has no pools
         needs.append(("node_pools", str(pool)))
     obj = ApiObject("jobs", key, target, body, origin, tuple(needs), tuple(notes), submission, version=version)
-    return replace(obj, submitted_as=first_with_same_file(snapshot, key, record))
+    return replace(obj, submitted_as=first_with_same_file(snapshot, key, record), lacks_source=lacks_source)
 
 
 def _renamed(body: Object, key: tuple[str, ...], target: tuple[str, ...], stopped: bool | None) -> Object:
@@ -355,15 +352,21 @@ def parse_source(client: Client, obj: ApiObject, stopped: bool | None) -> ApiObj
     return replace(obj, body=_renamed(job_body(body), obj.key, obj.target, stopped))
 
 
-def _find_job(snapshot: Snapshot, key: tuple[str, ...]) -> tuple[Object, str]:
+class _FoundJob(NamedTuple):
+    job: Object
+    origin: str
+    is_only_source: bool = False
+
+
+def _find_job(snapshot: Snapshot, key: tuple[str, ...]) -> _FoundJob:
     """Return a job and its origin: its record, its last version, the copy in an allocation, or its job file."""
     if key in snapshot.records("jobs"):
-        return snapshot.get("jobs", *key, reveal=True), "record"
+        return _FoundJob(snapshot.get("jobs", *key, reveal=True), "record")
     # The keys of versions and job files are those of the job, with the version: `("shop", "web", 3)`.
     versions = [version for version in snapshot.records("job_versions") if tuple(version[:2]) == key]
     if versions:
         newest = max(versions, key=lambda version: int(version[2]))
-        return snapshot.get("job_versions", *newest, reveal=True), f"version {newest[2]}"
+        return _FoundJob(snapshot.get("job_versions", *newest, reveal=True), f"version {newest[2]}")
     copies = [
         (int(alloc["Job"]["Version"]), str(alloc["ID"]))
         for alloc in snapshot.objects("allocs", {"ID": None, "Namespace": None, "JobID": None, "Job": ["Version"]})
@@ -371,10 +374,10 @@ def _find_job(snapshot: Snapshot, key: tuple[str, ...]) -> tuple[Object, str]:
     ]
     if copies:
         version, alloc = max(copies)
-        return snapshot.get("allocs", alloc, reveal=True)["Job"], f"version {version}, of allocation {alloc}"
+        return _FoundJob(snapshot.get("allocs", alloc, reveal=True)["Job"], f"version {version}, of allocation {alloc}")
     sources = [int(source[2]) for source in snapshot.records("job_submissions") if tuple(source[:2]) == key]
     if sources:
-        return {"Version": max(sources)}, f"{_ONLY_JOB_FILE}{max(sources)}"
+        return _FoundJob({"Version": max(sources)}, f"source of version {max(sources)}", is_only_source=True)
     message = "The snapshot has no trace of this job: no version, no allocation and no job file"
     name = "/".join(key)
     similar = did_you_mean(name, ["/".join(map(str, job)) for job in snapshot.records("jobs")])

@@ -9,9 +9,10 @@ from typing import Any
 from snapkit._internal.schema.codec import Mask, pack, to_json
 from snapkit._internal.schema.job_defaults import with_defaults
 from snapkit._internal.schema.types import ANY, BY_TABLE, Type, fields
-from snapkit.analysis.records.changed_fields import describe_change
+from snapkit.analysis.access.permission_changes import compare_policies
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.field_diff import differences as field_differences
+from snapkit.analysis.records.field_labels import change_lines
 from snapkit.diff.result import short_value
 from snapkit.errors import RecordError
 from snapkit.restore.objects.api_objects import REDACTED, ApiObject, Object, as_record, job_body
@@ -32,13 +33,31 @@ def differences(obj: ApiObject, live: Object | None, mask: Mask) -> Iterator[tup
 
 
 def described_differences(obj: ApiObject, live: Object | None, mask: Mask) -> list[str]:
-    """Return what a recovery would change in a live object, as `diff` shows it: `front Count 2 → 3`."""
+    """Return what a recovery would change in a live object, such as `count of group front: 2 → 3`."""
     if obj.table == "variables":
         items = differences(obj, live, mask)
-        return [f"{path} {short_value(was or 'none')} → {short_value(now or 'none')}" for path, was, now in items]
+        return [f"{path}: {short_value(was or 'none')} → {short_value(now or 'none')}" for path, was, now in items]
     if live is None:
         return []
-    return [describe_change(change, mask) for change in _field_changes(obj, live)]
+    changes = list(_field_changes(obj, live))
+    permissions = _permission_lines(obj, live, mask) if obj.table == "acl_policies" else []
+    if permissions:
+        changes = [change for change in changes if change.path != "Rules"]
+    return [*permissions, *change_lines(changes, mask)]
+
+
+def _permission_lines(policy: ApiObject, live: Object, mask: Mask) -> list[str]:
+    """Return how the recovery of a policy changes what it allows. Empty if its rules can't be parsed."""
+    before, after = (pack({b"Rules": str(body.get("Rules") or "").encode()}) for body in (live, policy.body))
+    change = compare_policies(before, after)
+    if change is None:
+        return []
+    lines = [grant.line("Grants", mask) for grant in change.gained]
+    lines += [grant.line("Revokes", mask) for grant in change.lost]
+    for denial in change.denials:
+        verb = "Adds" if denial.is_added else "Removes"
+        lines.append(f"{verb} the explicit denial of {denial.objects(mask)}")
+    return lines
 
 
 def _field_changes(obj: ApiObject, live: Object) -> Iterator[FieldChange]:

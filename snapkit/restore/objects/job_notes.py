@@ -26,9 +26,14 @@ from snapkit.restore.objects.live_objects import (
     lacks_variable,
     offered_host_volumes,
 )
-from snapkit.restore.objects.recovery_result import SharedNote, Step, joined
+from snapkit.restore.objects.recovery_result import Note, Step
 from snapkit.snapshot import Snapshot
 
+NO_SOURCE = "The snapshot lacks the source that was submitted for this job."
+_NO_LATER_CHANGES = Note(
+    "The job comes back without later changes.",
+    footnote="Each job that is created comes back as it was in the snapshot, without later changes.",
+)
 MAX_LISTED = 5
 MAX_PER_ALLOC = 100  # volumes of one `per_alloc` request that are looked up
 _VOLUME_KINDS = {"csi": "CSI volume", "host": "host volume"}
@@ -37,11 +42,15 @@ _VOLUME_KINDS = {"csi": "CSI volume", "host": "host volume"}
 def note_versions(steps: Sequence[Step]) -> None:
     """Name the version of each job that is created. The cluster has no trace of the releases after it."""
     for step in _created_jobs(steps):
-        version = f"version {step.obj.version}"
-        sentence = "Jobs come back as in the snapshot, without later changes."
-        shared = SharedNote(f"as in the snapshot: {version}, without later changes", sentence, version)
-        step.note = joined(shared.text, step.note)
-        step._shared += (shared,)
+        step._add_notes(f"The snapshot has version {step.obj.version} of the job.", _NO_LATER_CHANGES, first=True)
+
+
+def note_missing_sources(steps: Sequence[Step]) -> None:
+    """Name the jobs that are written without the HCL or JSON that somebody had submitted."""
+    footnote = "The snapshot lacks the source that was submitted for {jobs}. The recovery does not need it."
+    for step in steps:
+        if step.obj.lacks_source and step.action in ("create", "update", "keep"):
+            step._add_notes(Note(NO_SOURCE, footnote))
 
 
 def note_lost_tags(snapshot: Snapshot, steps: Sequence[Step]) -> None:
@@ -49,7 +58,7 @@ def note_lost_tags(snapshot: Snapshot, steps: Sequence[Step]) -> None:
     created = _created_jobs(steps)
     notes = lost_tag_notes(snapshot, [step.obj for step in created])
     for step in created:
-        step.note = joined(step.note, notes.get(step.obj.live_key, ""))
+        step._add_notes(notes.get(step.obj.live_key, ""))
 
 
 def lost_tag_notes(snapshot: Snapshot, objects: Sequence[ApiObject]) -> dict[tuple[str, ...], str]:
@@ -61,8 +70,8 @@ def lost_tag_notes(snapshot: Snapshot, objects: Sequence[ApiObject]) -> dict[tup
     for version in snapshot.objects("job_versions", {"Namespace": None, "ID": None, "VersionTag": ["Name"]}):
         if version.get("VersionTag"):
             tags[str(version.get("Namespace")), str(version.get("ID"))].append(str(version["VersionTag"].get("Name")))
-    note = "its earlier versions are not recovered, and these tags are lost"
-    return {job.live_key: f"{note}: {listed(tags[job.key], MAX_LISTED)}" for job in jobs if tags[job.key]}
+    note = "The job's earlier versions are not recovered, and these tags are lost"
+    return {job.live_key: f"{note}: {listed(tags[job.key], MAX_LISTED)}." for job in jobs if tags[job.key]}
 
 
 def job_file_notes(obj: ApiObject, mask: Mask) -> list[str]:
@@ -71,14 +80,21 @@ def job_file_notes(obj: ApiObject, mask: Mask) -> list[str]:
     notes = []
     files = [mask_credentials(name, mask) for name in files_read(str(obj.submission["Source"]))]
     if files:
-        notes.append(f"the job file reads {listed(files, MAX_LISTED)}, which the snapshot lacks")
+        notes.append(f"The submitted source reads {listed(files, MAX_LISTED)}, which the snapshot lacks.")
     earlier = obj.submitted_as
-    if earlier is not None and (changes := _changes_since(obj, earlier.job, mask)):
-        is_certain = earlier.is_original and not files  # a change can come from these files
-        verdict = "is outdated" if is_certain else "may be outdated"
-        version = earlier.job.get("Version")
-        notes.append(f"the job file {verdict}. Changed since version {version}: {listed(changes, MAX_LISTED)}")
-    return notes
+    if earlier is None:
+        return notes
+    changes = _changes_since(obj, earlier.job, mask)
+    if not changes:
+        return notes
+    is_certain = earlier.is_original and not files  # a change can come from these files
+    verdict = "is outdated" if is_certain else "may be outdated"
+    or_earlier = "" if earlier.is_original else " or earlier"
+    note = (
+        f"The .submitted.hcl file {verdict}: it is from version {earlier.job.get('Version')}{or_earlier}. "
+        f"The .job.json file includes the later changes ({listed(changes, MAX_LISTED)})."
+    )
+    return [*notes, note]
 
 
 def _changes_since(obj: ApiObject, earlier: Object, mask: Mask) -> list[str]:
@@ -108,12 +124,12 @@ def note_variables(client: Client, steps: Sequence[Step]) -> None:
         required = _required_variables(step.obj)
         missing = [key for key in required if key not in recovered and is_missing(*key)]
         if missing:
-            step.note = joined(step.note, f"its tasks will wait for {_names(missing)}, which the cluster lacks")
+            step._add_notes(f"The job's tasks will wait for {_names(missing)}, which the cluster lacks.")
         old_name = step.obj.key[1]
         of_old_name = [key for key in required if f"{key[1]}/".startswith(f"nomad/jobs/{old_name}/")]
         if of_old_name and step.obj.target[1] != old_name:
-            note = f"with ACLs, a job with another name needs a policy to read {_names(of_old_name)}"
-            step.note = joined(step.note, note)
+            note = f"With ACLs, the renamed job needs a policy to read {_names(of_old_name)}."
+            step._add_notes(note)
 
 
 def _required_variables(obj: ApiObject) -> list[tuple[str, str]]:
@@ -148,8 +164,8 @@ def note_volumes(client: Client, steps: Sequence[Step]) -> None:
             if is_missing(step.obj.target[0], kind, name):
                 missing.append(f"the {_VOLUME_KINDS[kind]} {name}")
         if missing:
-            problem = f"Nomad can't place it without {listed(missing, MAX_LISTED)}, which the cluster lacks"
-            step.note = joined(step.note, f"{problem}: see `nomad volume register`")
+            problem = f"Nomad can't place the job without {listed(missing, MAX_LISTED)}, which the cluster lacks."
+            step._add_notes(problem, "See `nomad volume register`.")
 
 
 def _required_volumes(obj: ApiObject) -> list[tuple[str, str]]:

@@ -37,7 +37,11 @@ class JobVariables(NamedTuple):
         if not self.undecided:
             return []
         names = listed(self.undecided, most=5)
-        return [f"check the value of {names}: it overrides a variable file here, which is wrong if NOMAD_VAR_ set it"]
+        note = (
+            f"Check the value of {names}. Nomad has one value from a variable file, and one from -var or NOMAD_VAR_. "
+            "snapkit uses the second, which is right only if it came from -var."
+        )
+        return [note]
 
     def merged(self) -> str:
         """Return one variable file with the values that win."""

@@ -13,6 +13,7 @@ from typing import Any, Unpack
 from urllib.parse import quote, unquote
 
 from snapkit._internal.display.html import plain_line
+from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.files import atomic, refuse_existing
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.remedies import remedy
@@ -23,13 +24,14 @@ from snapkit.client.transfer import translate_write_errors
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.restore.messages import nomad_command
 from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_to_send
-from snapkit.restore.objects.job_notes import job_file_notes, lost_tag_notes
+from snapkit.restore.objects.job_notes import NO_SOURCE, job_file_notes, lost_tag_notes
 from snapkit.restore.objects.job_variables import JobVariables, job_variables
 from snapkit.restore.objects.selection import TableAndKey
 from snapkit.restore.objects.sticky_jobs import STICKY_FILE_NOTE, is_sticky_job
 from snapkit.restore.options import ObjectOptions
 from snapkit.snapshot import Snapshot, enter_snapshot
 
+_ONLY_JSON = f"The .job.json file has the whole job, as it was registered. {NO_SOURCE}"
 _SUBMITTED_WITH = {"env": "NOMAD_VAR_", "var-file": "-var-file", "var": "-var or NOMAD_VAR_"}
 
 
@@ -59,7 +61,7 @@ class ObjectFile:
         """The comment and the notes as text. Show them apart from the commands: zsh runs a pasted comment."""
         comments = [] if self.has_command else [self.command.removeprefix("# ")]
         name = f"{self.table} {'/'.join(self.key)}"
-        return [*comments, *(plain_line(f"{name}: {note}") for note in self.notes)]
+        return [*(plain_line(f"{name}: {note}") for note in self.notes), *comments]
 
     @property
     def lines(self) -> list[str]:
@@ -109,6 +111,8 @@ def write_files(
         for obj in recoverable:
             if obj.live_key in tag_notes:
                 obj = replace(obj, notes=(*obj.notes, tag_notes[obj.live_key]))
+            if obj.lacks_source:
+                obj = replace(obj, notes=(*obj.notes, _ONLY_JSON))
             if is_sticky_job(obj):
                 obj = replace(obj, notes=(STICKY_FILE_NOTE, *obj.notes))
             files += _files_of(obj, folder, snapshot.mask)
@@ -122,10 +126,23 @@ def write_files(
     written = [file for file, _ in files]
     skipped = [f"{obj.table} {'/'.join(obj.key)}: {as_sentence(obj.problem)}" for obj in converted if obj.problem]
     if skipped:
-        error = LeftOutError(" ".join(skipped), "", f"Files of the other objects: {len(written):,}")
+        error = LeftOutError(" ".join(skipped), "", f"Wrote {counted(len(written), 'file')} for the other objects")
         error.files = written
         raise error
     return written
+
+
+def split_common_note(files: Sequence[ObjectFile]) -> tuple[list[ObjectFile], list[str]]:
+    """Take the note on a missing source out of the files if several have it. Return them, and one line for all."""
+    jobs = [key_text(file.key) for file in files if _ONLY_JSON in file.notes]
+    if len(jobs) < 2:
+        return list(files), []
+    shortened = []
+    for file in files:
+        notes = tuple(note for note in file.notes if note != _ONLY_JSON)
+        shortened.append(replace(file, notes=notes))
+    missing = f"The snapshot lacks the source that was submitted for {listed(jobs, most=5)}."
+    return shortened, [plain_line(f"{missing} Each .job.json file has the whole job, as it was registered.")]
 
 
 def _stem(obj: ApiObject) -> str:
@@ -165,9 +182,9 @@ def _submitted_files(obj: ApiObject, stem: Path, mask: Mask) -> Iterator[tuple[O
     notes = [*job_file_notes(obj, mask), *variables.notes]
     if obj.needs_parsing:  # there is no job.json to prefer
         if obj.target != obj.key:
-            notes.append("the job file is unchanged, so set the new name or namespace in it")
+            notes.append("The file has the source as it was submitted, so set the new name or namespace in it.")
         if obj.body.get("Stop"):
-            notes.append("a job file can't register a job as stopped")
+            notes.append("Running this file starts the job, because HCL can't register a job as stopped.")
         command = f"nomad job {'plan' if notes else 'run'} {arguments}"
         notes = list(dict.fromkeys([*obj.notes, *notes]))
     yield ObjectFile(path, obj.table, obj.key, command, tuple(notes)), str(obj.submission["Source"]).encode()

@@ -19,7 +19,7 @@ from snapkit._internal.schema.codec import Mask
 from snapkit.analysis.records.changed_fields import noun
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.restore.messages import STICKY_LIMIT
-from snapkit.restore.objects.api_objects import NO_JOB_FILE, ApiObject, Object
+from snapkit.restore.objects.api_objects import ApiObject, Object
 from snapkit.restore.objects.comparison import described_differences
 
 MAX_ROWS = 30  # objects, and fields of each, shown in a notebook
@@ -34,7 +34,7 @@ _DRY_RUN = {
     "blocked": "Can't recover {}.",
 }
 #: The action of a step without a result -> how it is counted.
-_COUNTED_AS = {"create": "to write", "update": "to write", "same": "already equal"}
+_COUNTED_AS = {"create": "to write", "update": "to write", "same": "unchanged"}
 
 
 class RecoverError(SnapshotError):
@@ -43,15 +43,13 @@ class RecoverError(SnapshotError):
     recovery: Recovery | None = None  #: The steps, with the results of those that ran
 
 
-class SharedNote(NamedTuple):
-    """A part of a step's note that many jobs can have. Displays show it once, below the objects."""
+class Note(NamedTuple):
+    """A remark on one object, in whole sentences."""
 
-    text: str  # as it is in the note
-    sentence: str = ""  # below the objects. `{jobs}` stands for their names. Empty if `Recovery.warning` has it
-    rest: str = ""  # what stays beside the job
-
-
-_NO_JOB_FILE = SharedNote(NO_JOB_FILE, "The snapshot has no job file for {jobs}.")
+    text: str
+    #: If many jobs have the same note, displays show this instead, once. `{jobs}` stands for their names
+    footnote: str = ""
+    is_in_warning: bool = False  # whether displays leave it to `Recovery.warning`
 
 
 @with_old_attributes
@@ -73,20 +71,25 @@ class Step:
     index: int | None = None  #: The Raft index of the write
     answer: Object | None = field(default=None, repr=False)  #: The server's response
     differs: bool = False  #: Whether it was written, but the live object has lost a value
-    _shared: tuple[SharedNote, ...] = ()
+    _notes: tuple[Note, ...] = field(default=(), compare=False)  # the parts of `note`
     _risks_sticky_data: bool = False
     _lock_out: str = ""  # the evidence of a lock-out, if the object has access or secrets from before that
 
-    def _shared_notes(self) -> list[SharedNote]:
-        return [shared for shared in (*self._shared, _NO_JOB_FILE) if shared.text in self.note]
+    def __post_init__(self) -> None:
+        if self.note and not self._notes:
+            self._notes = (Note(self.note),)
+
+    def _add_notes(self, *notes: Note | str, first: bool = False) -> None:
+        added = tuple(Note(as_sentence(note)) if isinstance(note, str) else note for note in notes if note)
+        self._notes = (*added, *self._notes) if first else (*self._notes, *added)
+        self.note = " ".join(note.text for note in self._notes)
+
+    def _own_notes(self) -> list[str]:
+        """Return the notes that displays show beside the object."""
+        return [note.text for note in self._notes if not note.footnote and not note.is_in_warning]
 
     def _own_note(self) -> str:
-        """Return the note without its shared parts."""
-        note = self.note
-        for shared in self._shared_notes():
-            before, _, after = note.partition(shared.text)
-            note = joined(before.removesuffix("; "), shared.rest, after.removeprefix("; "))
-        return note
+        return " ".join(self._own_notes())
 
     def __repr__(self) -> str:
         result = f": {self.result}" if self.result else ""
@@ -211,13 +214,11 @@ class Recovery:
             self.require_complete()
         for step in self._steps:
             if step.action == "keep":
-                message = f"The live object differs in {counted(len(step.fields), 'field')}"
-                if step.note:
-                    message += f" ({step.note})"
+                sentences = [f"The live object differs in {counted(len(step.fields), 'field')}.", step.note]
                 if step.live is not None and step.live.get("Stop") is True:
-                    message += ", and is stopped"
-                advice = remedy("replace_object")
-                raise self.error(f"{message}. Nothing was written", step, advice)
+                    sentences.append("The live job is stopped.")
+                message = " ".join(filter(None, sentences))
+                raise self.error(f"{message} Nothing was written", step, remedy("replace_object"))
 
     def require_complete(self) -> None:
         """Raise RecoverError if objects were blocked, failed, or lost a value. It lists them, and the written ones."""
@@ -249,14 +250,14 @@ class Recovery:
             "written": [step for step in self._steps if step.result == "written"],
             "not tried": [step for step in self._steps if step.result == "not tried"],
         }
-        notes = [f"{result}: {_names(group)}" for result, group in steps.items() if group]
+        sentences = [f"{result.capitalize()}: {_names(group)}." for result, group in steps.items() if group]
         if not steps["written"]:
-            notes.insert(0, "nothing else was written")
+            sentences.insert(0, "Nothing else was written.")
         if any(step.obj.table == "acl_tokens" for step in steps["written"]):
-            notes.append("`nomad acl token info ID` shows the secret of a new token")
+            sentences.append("`nomad acl token info ID` shows the secret of a new token.")
         if len(self._steps) > 1 and not self.dry_run:
-            notes.append(self._counts)
-        return joined(*notes)
+            sentences.append(f"{self._counts}.")
+        return " ".join(sentences)
 
     def _changes(self, step: Step) -> list[str]:
         """Return the differences of a step as lines of text."""
@@ -265,11 +266,11 @@ class Recovery:
         return described_differences(step.obj, step.live, self._mask)
 
     def _footnotes(self) -> list[str]:
-        """Return one sentence for each shared note."""
+        """Return the notes that many jobs can have, each once."""
         jobs: dict[str, list[str]] = {}
         for step in self._steps:
-            for shared in step._shared_notes():
-                jobs.setdefault(shared.sentence, []).append("/".join(step.obj.target))
+            for note in step._notes:
+                jobs.setdefault(note.footnote, []).append("/".join(step.obj.target))
         return [sentence.replace("{jobs}", listed(names, most=5)) for sentence, names in jobs.items() if sentence]
 
     def _repr_html_(self) -> str:
@@ -282,7 +283,3 @@ def _name(step: Step) -> str:
 
 def _names(steps: Sequence[Step]) -> str:
     return listed([_name(step) for step in steps], most=5)
-
-
-def joined(*notes: str) -> str:
-    return "; ".join(note for note in notes if note)

@@ -124,10 +124,13 @@ def _outside_of_namespaces(snapshot: Snapshot) -> dict[tuple[str, ...], str]:
     for table in TABLES:
         if table not in ("namespaces", "variables", "jobs"):
             keys = [(table, *key) for key in _keys(snapshot, table, ["*"]) if (table, *key) not in _BUILT_IN]
-            reasons |= dict.fromkeys(keys, f"not in a namespace: add '{table}/*'")
+            reasons |= dict.fromkeys(keys, f"the pattern selects only objects in namespaces, so add '{table}/*'")
     for table in snapshot.tables.index:
         if table == "scheduler_config":
-            reasons[table,] = "`snapkit show FILE scheduler_config` shows it, for `nomad operator scheduler set-config`"
+            reasons[table,] = (
+                "read it with `snapkit show FILE scheduler_config`, and set it with "
+                "`nomad operator scheduler set-config`"
+            )
         elif table not in BY_TABLE:
             reasons[table,] = "records of Nomad Enterprise or of a newer release can't be recovered"
     return reasons

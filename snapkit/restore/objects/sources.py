@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, contextmanager
 from snapkit._internal.display.html import plain_line
 from snapkit.archive.copy_marks import describe_copy, kind_of_copy
 from snapkit.errors import NotInSnapshotError
-from snapkit.restore.objects.recovery_result import Step, joined
+from snapkit.restore.objects.recovery_result import Step
 from snapkit.restore.objects.selection import is_pattern, matching
 from snapkit.snapshot import Snapshot
 
@@ -62,6 +62,6 @@ def note_copy(snapshot: Snapshot, steps: Sequence[Step], *, dry_run: bool) -> No
     if not warning or not writes:
         return
     for step in writes:
-        step.note = joined(f"it comes from a {kind_of_copy(snapshot.archive.meta)}", step.note)
+        step._add_notes(f"This object comes from a {kind_of_copy(snapshot.archive.meta)}.", first=True)
     if not dry_run:
         warnings.warn(warning, CopyWarning, stacklevel=2)

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Sequence
 from urllib.parse import quote
 
-from snapkit._internal.display.text import listed
+from snapkit._internal.display.text import joined
 from snapkit._internal.model.allocations import AllocStub
 from snapkit._internal.model.jobs import JobGroup
 from snapkit._internal.model.json_values import WrongTypeError, from_api
@@ -21,11 +21,11 @@ from snapkit.client.typed_reads import get_as
 from snapkit.restore.messages import STICKY_LIMIT
 from snapkit.restore.objects.api_objects import ApiObject, Object
 from snapkit.restore.objects.live_objects import plan_job
-from snapkit.restore.objects.recovery_result import SharedNote, Step, joined
+from snapkit.restore.objects.recovery_result import Note, Step
 
 #: Without a cluster, it is unknown what the job replaces.
 STICKY_FILE_NOTE = (
-    f"WARNING: if this job runs now, `nomad job run` can lose the data on its sticky disks. {STICKY_LIMIT}"
+    f"WARNING: if this job runs now, `nomad job run` can lose the data on its sticky disks. {STICKY_LIMIT}."
 )
 _STICKY_SETTING = re.compile(r'\b(sticky|migrate)"?\s*[=:]\s*+(?!false|null|\{)', re.IGNORECASE)  # in HCL or JSON
 _ENDS_ALLOCATIONS = ("DestructiveUpdate", "Canary", "Migrate", "Stop")  # counts in a job plan
@@ -44,10 +44,9 @@ def note_sticky_disks(client: Client, steps: Sequence[Step]) -> None:
         if step.obj.table != "jobs" or step.action not in ("update", "keep"):
             continue
         if groups := _groups_at_risk(client, step):
-            risk = f"sticky data is at risk in {listed([f'group {name}' for name in groups], len(groups))}"
-            shared = SharedNote(joined(risk, STICKY_LIMIT), rest=risk)
-            step.note = joined(shared.text, step.note)
-            step._shared += (shared,)
+            names = joined([f"group {name}" for name in groups], "and")
+            limit = Note(f"{STICKY_LIMIT}.", is_in_warning=True)
+            step._add_notes(f"The sticky data is at risk in {names}.", limit, first=True)
             step._risks_sticky_data = True
 
 

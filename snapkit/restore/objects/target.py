@@ -67,56 +67,57 @@ class Target:
         """Return the reason if a server's release has no such objects; otherwise an empty string."""
         since = BY_TABLE[table].since
         if self.releases and self.releases[0] < parse(since):
-            return f"Nomad {_format_release(self.releases[0])} has no {table}, which need {since} or later"
+            return f"Nomad {_format_release(self.releases[0])} has no {table}, which need {since} or later."
         return ""
 
     def blocking_reason(self, obj: ApiObject) -> str:
         """Return the reason why a write would lose values or reach another region; empty if there is none."""
         for version in self.releases:
             if lost := unsupported_fields(obj, version):
-                advice = f"{remedy('write_to_file')}, and edit that"
-                return f"Nomad {_format_release(version)} does not support {listed(lost, most=5)}: {advice}"
+                advice = f"To recover the object, {remedy('write_to_file')}, and edit that file."
+                return f"Nomad {_format_release(version)} does not support {listed(lost, most=5)}. {advice}"
         if obj.table == "jobs":
             return self._job_blocking_reason(obj)
         if obj.table == "acl_policies" and (reason := self._policy_blocking_reason(obj)):
             return reason
         if self._is_replicated(obj):
             if not self._authoritative:
-                advice = f"set {remedy('address')} to one of its servers, and use a token with agent:read"
-                return f"Nomad writes this to the authoritative region, which is unknown: {advice}"
+                advice = f"Set {remedy('address')} to one of its servers, and use a token with agent:read."
+                return f"Nomad writes this object to the authoritative region, which is unknown. {advice}"
             if self._authoritative != self.region:
                 destination = f"the authoritative region {self._authoritative}, and from there to all regions"
-                return f"Nomad would write this to {destination}: set NOMAD_REGION={self._authoritative} to do that"
+                return f"Nomad would write this to {destination}. To do that, set NOMAD_REGION={self._authoritative}."
         return ""
 
     def _policy_blocking_reason(self, obj: ApiObject) -> str:
         """Nomad has no dry run for a policy, so predict its error."""
         strict = [version for version in self.releases if _rejects_extra_keys(version)]
         if strict and (keys := extra_keys(str(obj.body.get("Rules") or ""))):
-            advice = f"{remedy('write_to_file')}, and edit that"
+            advice = f"To recover the object, {remedy('write_to_file')}, and edit that file."
             problem = f"unknown or duplicate blocks ({listed(keys, most=5)})"
-            return f"Nomad {_format_release(strict[0])} rejects a policy with {problem}: {advice}"
+            return f"Nomad {_format_release(strict[0])} rejects a policy with {problem}. {advice}"
         return ""
 
     def _job_blocking_reason(self, obj: ApiObject) -> str:
         if (obj.body.get("Multiregion") or {}).get("Regions"):
-            return f"a multiregion job would also start in other regions: {remedy('write_to_file')}, and run that"
+            advice = f"If you want that, {remedy('write_to_file')}, and run that file."
+            return f"A multiregion job would also start in other regions. {advice}"
         # For a job, Nomad treats `?region=global` as the agent's own region (regionForJob). Reads go to `global`.
         if self._client.region == "global" and self._is_federated and self._agent.get("Region") != "global":
-            advice = f"set {remedy('address')} to an agent of region global, and unset NOMAD_REGION"
-            return f"Nomad would register the job in the agent's own region: {advice}"
+            advice = f"Set {remedy('address')} to an agent of region global, and unset NOMAD_REGION."
+            return f"Nomad would register the job in the agent's own region. {advice}"
         return ""
 
     def notes(self, obj: ApiObject) -> list[str]:
         """Return the notes to show before an object is written."""
         notes = []
         if self._is_replicated(obj):
-            notes.append(f"regions that replicate from {self.region} get it, too")
+            notes.append(f"The regions that replicate from {self.region} get this object too.")
         saved_in = obj.body.get("Region") if obj.table == "jobs" else None
         if saved_in and self.region and saved_in != self.region:
-            notes.append(f"it was in region {saved_in}, and goes to region {self.region}")
+            notes.append(f"The job was in region {saved_in}, and goes to region {self.region}.")
         if obj.submission is not None and self.releases and self.releases[0] < _JOB_FILES_SINCE:
-            notes.append(f"Nomad {_format_release(self.releases[0])} does not store its job file")
+            notes.append(f"Nomad {_format_release(self.releases[0])} does not store the job's source.")
         if obj.table == "jobs" and self.releases:
             settings = (str(setting) for _, setting in retired_settings(obj.body, self.releases[-1]))
             notes += dict.fromkeys(settings)

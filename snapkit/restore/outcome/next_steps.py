@@ -87,27 +87,29 @@ def _with_first_restart(session: RestoreSession, checked: CheckResult, workloads
     unsaved = sticky_jobs(session, without_saved_disk(session, dead))
     if unsaved and session.has_new_servers:
         yield OperatorStep(
-            f"If you have not saved the sticky data of {_names(unsaved)}, do it now, because the restart deletes it: "
-            f"{SAVE_THE_DATA}",
+            f"If you have not saved the sticky data of {_names(unsaved)}, do it now, "
+            f"because the agent restart deletes it: {SAVE_THE_DATA}",
             kind="save data",
         )
     has_lost_system_job = any(allocation.job_type == "system" for allocation in workloads.to_restart())
     # If the clients turn out to follow the new servers, a repair would start the sticky jobs without their data.
     if has_lost_system_job and checked.repair is None and not sticky:
-        text = "Repair the system jobs, so that each node gets them back with its restart. Other jobs may stay down."
+        text = "Repair the system jobs, so that they start when you restart the agents. Other jobs may stay down."
         yield _repair(session, f"{text} {remedy('same_repair')}")._replace(kind="repair first")
     for job in _pending_in_backup(session, workloads):
         namespace, name = job
         stop = nomad_command("job stop", name, namespace=namespace, detach=True)
         text = (
-            f"An allocation of {key_text(job)} is pending in the backup, and may start at the restart, beside a newer "
-            f"copy. If that is harmful, stop the job now with `{stop}`, and run it again after the last step."
+            f"An allocation of {key_text(job)} is pending in the backup, and may start when you restart the agents, "
+            f"while a newer copy still runs. "
+            f"If that is harmful, stop the job now with `{stop}`, and run it again after the last step."
         )
         yield OperatorStep(text, job=job, kind="caveat")
     if disabled := client_status.silent_on_servers(session, checked):
         text = (
-            f"On {listed(disabled, MAX_LISTED)}, the server runs and the client does not respond. If you have disabled "
-            "it, enable it again, and restart it soon: by default, Nomad counts it as lost 5 minutes after the restore."
+            f"On {listed(disabled, MAX_LISTED)}, the server runs, but the client does not respond. "
+            "If you have disabled the client, enable it again, and restart the agent soon. "
+            "By default, Nomad counts the node as lost 5 minutes after the restore."
         )
         yield OperatorStep(text, kind="caveat")
     put_back = list(_put_back(session, checked, jobs_to_put_back(session, dead)))
@@ -134,9 +136,10 @@ def _newer_tasks(checked: CheckResult) -> Iterator[OperatorStep]:
     """Yield the steps for the jobs that were not restarted, because their newer tasks may still run."""
     jobs = sorted(checked.newer.keys() & set(checked.outlasting))
     if unprobed := [job for job in jobs if math.isinf(checked.newer[job].seconds)]:
-        yield _wait_step(checked, unprobed, "The next repair probes again, if the node is eligible and has room.")
+        retry = "The next repair sends the node another probe job, if the node is eligible and has room."
+        yield _wait_step(checked, unprobed, retry)
     if slow := [job for job in jobs if math.isfinite(checked.newer[job].seconds)]:
-        yield _wait_step(checked, slow, "Wait for that.")
+        yield _wait_step(checked, slow, "Wait until that task has stopped.")
 
 
 def _wait_step(checked: CheckResult, jobs: list[JobKey], action: str) -> OperatorStep:

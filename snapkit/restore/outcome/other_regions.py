@@ -20,11 +20,11 @@ def region_steps(session: RestoreSession, checked: CheckResult) -> Iterator[Oper
         if finding.check == REGION_DIFFERS:
             action = f"Restart the leader of {finding.place}"
         elif finding.check == REGION_UNREAD and is_first:
-            action = f"If {finding.place} replicates from this one, restart its leader"
+            action = f"If {finding.place} replicates from this region, restart its leader"
         else:
             continue
         text = (
-            f"{action}, so that it fetches the restored ACLs. Its `replication_token` must be one of them. "
+            f"{action}, so that it fetches the restored ACLs. Its `replication_token` must be a restored token. "
             f"{RESTART_AGENT.reference} Then {remedy('check_again')}. This shows the leaders:"
         )
         yield OperatorStep(text, "nomad server members")

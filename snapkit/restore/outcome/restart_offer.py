@@ -45,7 +45,7 @@ def about_exits(ready: set[JobKey], dead: Collection[Allocation], tasks: NewerTa
     jobs = {allocation.job for allocation in dead}
     detail = f"{len(ready):,} of {counted(len(jobs), 'job')}"
     if assumed := ready & tasks.unconfirmed(dead):
-        detail += f"; {len(assumed):,} assumed, because the client does not show it"
+        detail += f". For {counted(len(assumed), 'job')}, the exit is only assumed from the elapsed time"
     return detail
 
 

@@ -279,6 +279,8 @@ def closing_lines(planned: Plan, details: bool) -> Iterator[str]:
     if details:
         yield ""
         yield from planned._details()
+    yield ""
+    yield "This is only a plan, and it has changed nothing. The restore itself will need a confirmation."
     yield f"To confirm, type {planned.confirmation}: the beginning of the live cluster's ID."
 
 

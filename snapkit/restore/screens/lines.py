@@ -12,13 +12,14 @@ from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.shell import shell_line
 from snapkit.restore.sticky.disk_commands import PASTED_FILE
 
-_PREFIXES = {"text": "", "item": "  ", "warning": "! ", "command": "    "}
+_PREFIXES = {"text": "", "item": "  ", "warning": "! ", "detail": "  ", "command": "    "}
 
 
 class Line(NamedTuple):
     text: str
+    #: A `detail` belongs to the line above it, as advice does to a warning.
     #: The text of a `recipe` is an argument for the script that keeps sticky data. See `with_recipe_file()`.
-    kind: Literal["text", "item", "warning", "command", "recipe"] = "text"
+    kind: Literal["text", "item", "warning", "detail", "command", "recipe"] = "text"
 
 
 def with_recipe_file(lines: Iterable[Line], file: Path | None) -> list[Line]:

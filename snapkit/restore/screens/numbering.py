@@ -10,7 +10,7 @@ from snapkit.restore.planning.job_effect import JobEffect, unsaved_allocations
 from snapkit.restore.planning.plan_content import PlanContent, is_server
 from snapkit.restore.screens.lines import Line
 
-MAX_LISTED = 5  # clients in a step
+MAX_LISTED = 5  # nodes in a step
 #: The steps on new servers. The manual has the same numbers.
 SAVE, RESTORE, RESTART_AGENTS, PUT_BACK, RESTART_JOBS = range(1, 6)
 #: On the old servers, a plan has numbered steps only for sticky data. The outcome goes on after the upload.
@@ -29,7 +29,7 @@ def steps_on_old_servers(jobs: Sequence[JobEffect], upload: str) -> Iterator[Lin
         yield from _save_step()
     else:
         yield numbered(SAVE, "Skip this step: no sticky disk is left to save.")
-    yield numbered(RESTORE, f"{upload} snapkit checks the save first.")
+    yield numbered(RESTORE, f"{upload} snapkit first checks that the data is saved.")
     if any(job.gets_saved_data for job in jobs):
         yield numbered(AFTER_SAVED_DISKS, "Put the saved data back, before you restart any agent.")
         yield numbered(AFTER_SAVED_DISKS + 1, "Restart the lost jobs.")
@@ -38,29 +38,33 @@ def steps_on_old_servers(jobs: Sequence[JobEffect], upload: str) -> Iterator[Lin
 
 
 def _save_step() -> Iterator[Line]:
-    text = "Save the sticky data. At a prompt, use another terminal. For sudo instead of root, set SSH_USER."
+    text = (
+        "Save the sticky data. If snapkit is waiting at a prompt, use another terminal. "
+        "The script logs in to the nodes as root. To use sudo instead, set SSH_USER."
+    )
     yield numbered(SAVE, text)
     yield Line("save", "recipe")
 
 
 def _way_back() -> Iterator[Line]:
-    yield Line(f"If you save, and then decide against step {RESTORE}, undo the save with the script's `cancel`.")
+    yield Line(f"If you save the data and then decide against step {RESTORE}, run the script again with `cancel`.")
 
 
 def steps_on_new_servers(plan: PlanContent) -> Iterator[Line]:
     """Yield the steps for the plan's screen."""
-    yield Line("RESTART NO AGENT yet: that deletes its tasks' data.")
+    yield Line("RESTART NO AGENT yet: a restart deletes the data of the tasks on its node.")
     has_script = any(job.possible_disks or job.disks for job in plan.jobs)
     if has_script:
         yield Line(f"{STICKY_LIMIT}.")
         yield from _save_step()
     else:
-        jobs = "newer jobs" if plan.jobs else "jobs"  # The plan of an earlier version lists no jobs.
+        jobs = "jobs that are newer than the backup" if plan.jobs else "jobs"  # Earlier versions planned no jobs.
         yield numbered(SAVE, f"If {jobs} have sticky data, save it: {SAVE_THE_DATA}")
-    names = plan.archive.get("clients") or ["all clients"]
-    clients = ", ".join(names) if len(names) <= MAX_LISTED else counted(len(names), "client")
-    yield numbered(RESTORE, "Restore. After a quiet day, that already stops all newer tasks.")
-    yield numbered(RESTART_AGENTS, f"Restart the agents of {clients}.")
+    names = plan.archive.get("clients") or ["all nodes"]
+    nodes = ", ".join(names) if len(names) <= MAX_LISTED else counted(len(names), "node")
+    early_stop = "If the cluster had few writes after the backup, this step already stops the tasks started since."
+    yield numbered(RESTORE, f"Restore. {early_stop}")
+    yield numbered(RESTART_AGENTS, f"Restart the agents of {nodes}.")
     yield numbered(PUT_BACK, "Put the saved data back.")
     yield numbered(RESTART_JOBS, "Restart the remaining jobs.")
     if has_script:
@@ -68,6 +72,7 @@ def steps_on_new_servers(plan: PlanContent) -> Iterator[Line]:
     has_system_job = any(job.type == "system" and job.may_be_replaced for job in plan.jobs)
     if has_system_job and any(is_server(name, plan.live) for name in names):
         text = (
-            f"On a server whose client is disabled, a released system job is down until step {RESTART_JOBS} or later."
+            "If you have disabled the client on a server, each system job that was updated after the backup "
+            f"is down on that node until step {RESTART_JOBS} or later."
         )
         yield Line(text, "warning")

@@ -73,10 +73,11 @@ class OutcomeScreen:
         if not self.jobs:
             return
         width = width or sys.maxsize
-        names_width = min(max(len(row.names) for row in self.jobs), max(width // 3, MIN_CELL_WIDTH))
-        used = len("  ") + names_width + max(len(row.state) for row in self.jobs) + 2 * GAP
+        table = [JobRow(*map(str.upper, JOB_COLUMNS)), *self.jobs]
+        names_width = min(max(len(row.names) for row in table), max(width // 3, MIN_CELL_WIDTH))
+        used = len("  ") + names_width + max(len(row.state) for row in table) + 2 * GAP
         rows: list[Sequence[str]] = []
-        for row in self.jobs:
+        for row in table:
             waits_for = _cell(row.waits_for, max(width - used, MIN_CELL_WIDTH))
             rows += zip_longest(_cell(row.names, names_width), [row.state], waits_for, fillvalue="")
         for line in aligned(rows, gap=GAP):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
@@ -31,6 +32,9 @@ MIN_REPEATS = 4  # findings with one text, which then share a line
 INDEX = "check.index"
 #: These are no reason to interrupt the steps, so only the last outcome has them, or only the journal.
 LATER = (INDEX, STILL_RESERVED, "check.server-not-compared")
+_RESTART_WATCHERS = (
+    "Restart programs that watch Nomad, such as proxies and autoscalers: they may miss updates after a restore."
+)
 _IN_ROWS = (JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE, JOB_UNKNOWN, BLOCKED)
 
 
@@ -43,7 +47,7 @@ def outcome_screen(session: RestoreSession, checked: CheckResult, outcome: Outco
         if finding.check == NODE_BLOCKED and (restart := steps.numbers.get("restart agents")):
             # This is expected after the replacement of a sticky job, and the list has its cure.
             warnings.append(
-                replace(finding, severity="warning", advice=f"Nomad places nothing there until step {restart}")
+                replace(finding, severity="warning", advice=f"Nomad places nothing on this node until step {restart}")
             )
         elif not has_row and finding.check not in LATER:
             warnings.append(finding)
@@ -77,16 +81,20 @@ def _result(session: RestoreSession, checked: CheckResult, outcome: Outcome) -> 
         return
     action = "Rolled back" if session.is_rollback else "Restored"
     action += "." if outcome.ok and not outcome.next_steps else ", NOT FINISHED:"
-    running = sum(state == "running" for state in workloads.jobs.values())
-    version = " as restored" if workloads.maybe_newer else ""
-    unknown = sum(state == "unknown" for state in workloads.jobs.values())
-    others = f", {unknown:,} unknown" if unknown else ""
-    yield Line(f"{action} {running:,} of {counted(len(workloads.jobs), 'job')} running{version}{others}.")
+    states = Counter(workloads.jobs.values())
+    runs_in_part = any(0 < count.running < count.desired for count in workloads.counts.values())
+    running = "fully running" if runs_in_part else "running"
+    if workloads.maybe_newer:
+        running += " in the restored version"
+    yield Line(f"{action} {states['running']:,} of {counted(len(workloads.jobs), 'job')} {running}.")
+    if states["unknown"]:
+        yield Line(f"The state of {counted(states['unknown'], 'job')} is unknown.")
     if checked.arrivals:
         arrived = sum(arrival.progress == "arrived" for arrival in checked.arrivals)
         yield Line(f"Saved sticky disks that are in use again: {arrived:,} of {len(checked.arrivals):,}.")
     if workloads.maybe_newer:
-        yield Line(f"{len(workloads.maybe_newer):,} may still run in a newer version, which Nomad does not list.")
+        jobs = counted(len(workloads.maybe_newer), "job")
+        yield Line(f"{jobs} may still run in a newer version, which Nomad does not list.")
     if not session.is_rollback and (raised := raised_index.about_raise(session.run.journal)):
         yield Line(raised)
     if outcome.server_error:
@@ -102,24 +110,23 @@ def finding_lines(findings: Iterable[Finding]) -> Iterator[Line]:
             text = as_sentence(finding.located, capital=False)
             if finding.severity == "error":
                 text = f"ERROR: {text}"
-            line = Line(text, "item" if finding.severity == "note" else "warning")
-            if following is not None and following.advice == finding.advice:
-                yield line
-            else:
-                yield from _with_advice(line, finding)
+            yield Line(f"Note: {text}") if finding.severity == "note" else Line(text, "warning")
+            if following is None or following.advice != finding.advice:
+                yield from _advice_lines(finding)
         if others := of_check[MAX_LISTED:]:
-            yield Line(f"And {len(others):,} more of this kind. The journal and --json have all.", "item")
+            yield Line(f"The journal and --json have {counted(len(others), 'more finding')} of this kind.", "detail")
 
 
-def _with_advice(line: Line, finding: Finding) -> Iterator[Line]:
-    """Add the advice to a finding's line. Its command stands alone."""
+def _advice_lines(finding: Finding) -> Iterator[Line]:
+    """Yield the advice of a finding. Its command stands alone."""
     advice = as_sentence(finding.advice)
     before, quoted, after = advice.partition(f"`{finding.command}`") if finding.command else (advice, "", "")
-    yield Line(f"{line.text} {before}".strip(), line.kind)
+    if before:
+        yield Line(before.strip(), "detail")
     if quoted:
         yield Line(finding.command, "command")
     if rest := after.lstrip("., "):
-        yield Line(rest, "item")
+        yield Line(rest, "detail")
 
 
 def without_repeats(findings: Sequence[Finding], at_least: int = MIN_REPEATS) -> list[Finding]:
@@ -139,7 +146,8 @@ def without_repeats(findings: Sequence[Finding], at_least: int = MIN_REPEATS) ->
 
 def _token_lines(outcome: Outcome) -> Iterator[Line]:
     if outcome.needs_token_after:
-        yield Line("Your token no longer works. Swap the two tokens:", "warning")
+        yield Line("Your token no longer works, but the second token that you gave snapkit does.", "warning")
+        yield Line("Swap the two tokens:", "detail")
         yield Line(SWAP_TOKENS, "command")
 
 
@@ -147,19 +155,20 @@ def _closing(outcome: Outcome, findings: Sequence[Finding], checked: CheckResult
     if not outcome.next_steps:
         # The writes of a repair can hide that the indexes had decreased, and a rollback does not check them.
         if outcome.state_ok or any(finding.check == INDEX for finding in findings):
-            yield Line("Later: restart proxies and autoscalers, which can miss changes now.")
+            yield Line(_RESTART_WATCHERS)
         if checked.workloads is not None and any(finding.check == STILL_RESERVED for finding in findings):
-            yield Line(f"Later: {_still_reserved(checked.workloads)}")
+            yield from _still_reserved(checked.workloads)
         if checked.arrivals and all(arrival.progress == "arrived" for arrival in checked.arrivals):
-            yield Line(f"Later: when the applications have confirmed their data, see {DELETE_THE_COPIES}")
-        yield Line(f"Journal: {outcome.journal}, head {outcome.head}")
+            yield Line(f"When you have checked each application's data, delete the saved copies: {DELETE_THE_COPIES}")
+        yield Line(f"Journal: {outcome.journal}")
+        yield Line(f"SHA-256 of its last line: {outcome.head}", "detail")
     if outcome.can_roll_back:  # without --confirm, so that the prompt names the data that it deletes
-        yield Line("Undo:")
+        yield Line("To undo the restore:")
         yield Line(shell_line(["snapkit", "restore", "--rollback", outcome.journal]), "command")
 
 
-def _still_reserved(workloads: Workloads) -> str:
+def _still_reserved(workloads: Workloads) -> Iterator[Line]:
     dead = workloads.leftovers
     nodes = listed(sorted({allocation.node_name for allocation in dead}), MAX_LISTED)
-    held = f"the ports and memory of {counted(len(dead), 'dead allocation')}"
-    return f"{held} stay reserved until an agent restart on {nodes}. {RESTART_AGENT.reference}"
+    yield Line(f"Nomad still reserves the ports and memory of {counted(len(dead), 'stopped allocation')}.")
+    yield Line(f"To free them, restart the Nomad agent on {nodes}. {RESTART_AGENT.reference}", "detail")

@@ -14,7 +14,7 @@ from snapkit.restore.state import client_status
 from snapkit.restore.state.check_result import CheckResult
 
 MAX_LISTED = 5  # names in a cell
-WAITS_FOR_DATA = "waiting for data. A restart now means an old or empty disk"
+WAITS_FOR_DATA = "waiting for data. If you restart it now, it gets an old or empty disk"
 
 
 def job_rows(jobs: Iterable[JobKey], checked: CheckResult, steps: StepList) -> Iterator[JobRow]:
@@ -31,10 +31,10 @@ def job_rows(jobs: Iterable[JobKey], checked: CheckResult, steps: StepList) -> I
 def _state(job: JobKey, workloads: Workloads) -> str:
     count = workloads.counts.get(job)
     if count is not None and count.running:
-        return str(count)
+        return f"{count} running"
     if workloads.jobs[job] == "unknown":
         return "unknown"
-    return "maybe newer" if job in workloads.maybe_newer else "down"
+    return "may run a newer version" if job in workloads.maybe_newer else "down"
 
 
 def _advice(job: JobKey, checked: CheckResult, workloads: Workloads, steps: StepList) -> str:
@@ -49,7 +49,7 @@ def _advice(job: JobKey, checked: CheckResult, workloads: Workloads, steps: Step
     if restart and checked.repair is not None and any(dead.job == job for dead in checked.repair.in_place):
         return "has its data, and starts with the agent restart"
     if job in checked.outlasting:
-        return "waiting for the newer task to stop"
+        return "waiting for its newer task to stop"
     if workloads.jobs[job] in ("lost", "failed") and (checked.repair is None or job in checked.repair.held):
         return _restarted_at(repair, job, workloads)
     if (
@@ -57,7 +57,7 @@ def _advice(job: JobKey, checked: CheckResult, workloads: Workloads, steps: Step
         and checked.repair.hands_over
         and any(dead.job == job for dead in checked.repair.left)
     ):
-        return f"waiting for its turn: step {repair} restarts one sticky job on each node"
+        return f"waiting for its turn: step {repair} restarts only one sticky job per node at a time"
     nodes = sorted({stopped.node_name for stopped in workloads.leftovers if stopped.job == job})
     if not nodes or any(step.job == job for step in workloads.steps):
         return "needs the steps below" if restart or "other" in steps.numbers else f"step {repair} prints what it needs"
@@ -71,15 +71,15 @@ def _before_first_restart(job: JobKey, checked: CheckResult, workloads: Workload
     is_system = any(allocation.job == job and allocation.job_type == "system" for allocation in workloads.allocations)
     is_repaired_first = state not in ("lost", "failed", "unknown") or (is_system and "repair first" in steps.numbers)
     if is_repaired_first and job not in checked.waiting_for_data:
-        return f"starts at step {restart}, maybe beside its newer tasks"
+        return f"starts at step {restart}, and may overlap with its newer tasks"
     effect = f"DOWN ON ALL NODES after step {restart}" if is_system else f"stops at step {restart}"
     if job in checked.unchecked_data:
-        effect += ", its DISK is DELETED unless saved"
-    condition = "if it was released since: " if state == "unknown" else ""
+        effect += ", which DELETES its sticky disk unless you have saved it"
+    condition = "if it was updated after the backup: " if state == "unknown" else ""
     return f"{condition}{effect}; {_restarted_at(steps.numbers['repair'], job, workloads)}"
 
 
 def _restarted_at(step: str, job: JobKey, workloads: Workloads) -> str:
     if any(allocation.job == job and allocation.static_ports for allocation in workloads.allocations):
-        return f"restarted at step {step}, and its port may need an agent restart"
-    return f"restarted at step {step}"
+        return f"step {step} restarts it. You may also have to restart an agent to free its static port"
+    return f"step {step} restarts it"

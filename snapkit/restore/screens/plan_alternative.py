@@ -43,9 +43,10 @@ def alternative_lines(plan: PlanContent, backup: Sequence[str], *, is_large: boo
     sticky = [names[job.key] for job in plan.jobs if job.disks and key_text(("jobs", *job.key)) in objects]
     fits = len(objects) <= MAX_WITH_DISKS if sticky else len(objects) <= MAX_LISTED and not left
     if backup and fits:
-        leaves = f", but leaves {listed(left, MAX_LISTED)} unchanged" if left else ""
-        yield Line(f"This would do, without a restore{leaves}:")
+        yield Line("You may not need a restore. This command reverts only the objects that it names:")
         yield Line(shell_line(["snapkit", "recover", *backup, *objects, "--overwrite"]), "command")
+        if left:
+            yield Line(f"Unlike the restore, it leaves these unchanged: {listed(left, MAX_LISTED)}.")
     elif is_large or not any(job.definition == "goes away" for job in plan.jobs):  # `recover` deletes nothing.
         yield Line(remedy("recover_some"))
     else:
@@ -53,7 +54,7 @@ def alternative_lines(plan: PlanContent, backup: Sequence[str], *, is_large: boo
     if sticky:
         text = (
             f"`recover` keeps no copy of the sticky disks of {listed(sticky, MAX_WITH_DISKS)}. As in any deployment, "
-            "a replica that moves, or whose client is short of disk space, can start empty."
+            "a replica that moves, or whose node is short of disk space, can start empty."
         )
         yield Line(text, "warning")
 

@@ -1,4 +1,4 @@
-"""The part of a plan's screen that says what happens on the connected clients if the others do not return."""
+"""The part of a plan's screen that says what happens on the connected nodes if the others do not return."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from snapkit.restore.screens.plan_table import job_names
 
 MAX_LISTED = 8  # names in a line, and lines of one kind
 _IF_GONE: Mapping[RelocationKind, str] = {
-    "no client": "NO CLIENT FITS",
+    "no client": "FITS ON NO NODE",
     "not replaced": "NOT REPLACED until you purge its node",
-    "runs again": "batch work WILL RUN AGAIN",
+    "runs again": "WILL RUN its batch work AGAIN",
     "placed": "will be placed",
 }
 _IN_ANY_CASE: Mapping[RelocationKind, str] = {"at once": "will start", "on schedule": "will be launched on schedule"}
 _IN_DOUBT: Mapping[RelocationKind, str] = {
     "not replaced": "MAY START despite replace = false",
-    "runs again": "batch work MAY RUN AGAIN",
+    "runs again": "MAY RUN its batch work AGAIN",
     "placed": "may be placed",
     "at once": "may start",
     "on schedule": "may be launched on schedule",
@@ -37,7 +37,7 @@ def is_on_other_machines(plan: PlanContent) -> bool:
 def plan_relocations(plan: PlanContent, *, every_job: bool = False) -> Iterator[Line]:
     absent = plan.live.get("absent_clients", [])
     if is_on_other_machines(plan):
-        yield Line(f"None of the backup's clients ({listed(absent, MAX_LISTED)}) is connected.", "warning")
+        yield Line(f"None of the backup's nodes ({listed(absent, MAX_LISTED)}) is connected.", "warning")
     yield from relocation_lines(plan.jobs, absent, every_job=every_job)
     if is_on_other_machines(plan) and plan.has_new_servers:
         yield Line("If this is a copy of production, these jobs use production's secrets.", "warning")
@@ -47,37 +47,37 @@ def relocation_lines(jobs: Sequence[JobEffect], absent: Sequence[str], *, every_
     if_gone = list(_lines(jobs, _IF_GONE, every_job))
     in_any_case = list(_lines(jobs, _IN_ANY_CASE, every_job))
     if if_gone:
-        subject = f"{absent[0]} does" if len(absent) == 1 else f"{listed(absent, MAX_LISTED) or 'their clients'} do"
-        yield Line(f"If {subject} not return, after about 5 minutes:")
+        subject = f"{absent[0]} does" if len(absent) == 1 else f"{listed(absent, MAX_LISTED) or 'the missing nodes'} do"
+        yield Line(f"If {subject} not return, this happens after about 5 minutes:")
         yield from if_gone
     if in_any_case:
-        yield Line("Without waiting for any client:")
+        yield Line("This happens whether or not the missing nodes return:")
         yield from in_any_case
     if if_gone or in_any_case:
-        yield Line("Free capacity, free ports and the new clients' eligibility after the restore were not checked.")
+        yield Line("snapkit has not checked free capacity, free ports, or whether new nodes stay eligible.")
 
 
-def _lines(jobs: Sequence[JobEffect], headings: Mapping[RelocationKind, str], every_job: bool) -> Iterator[Line]:
-    for kind, heading in headings.items():
-        yield from _items(heading, _by_result(jobs, kind, in_doubt=False), every_job)
+def _lines(jobs: Sequence[JobEffect], predictions: Mapping[RelocationKind, str], every_job: bool) -> Iterator[Line]:
+    for kind, prediction in predictions.items():
+        yield from _items(prediction, _by_result(jobs, kind, in_doubt=False), every_job)
         if kind in _IN_DOUBT:
             yield from _items(_IN_DOUBT[kind], _by_result(jobs, kind, in_doubt=True), every_job)
 
 
-def _items(heading: str, by_result: Mapping[tuple[str, str], list[str]], every_job: bool) -> Iterator[Line]:
+def _items(prediction: str, by_result: Mapping[tuple[str, str], list[str]], every_job: bool) -> Iterator[Line]:
     groups = list(by_result.items())
     shown = groups if every_job else groups[:MAX_LISTED]
     for (where, remark), names in shown:
         most = len(names) if every_job else MAX_LISTED
-        yield Line(f"{heading}{where}: {listed(names, most)}{remark}", "item")
+        yield Line(f"{listed(names, most)}: {prediction}{where}{remark}", "item")
     if omitted := sum(len(names) for _, names in groups[len(shown) :]):
-        yield Line(f"{heading}: {counted(omitted, 'more job')}", "item")
+        yield Line(f"{counted(omitted, 'more job')}: {prediction}", "item")
 
 
 def _by_result(
     jobs: Sequence[JobEffect], kind: RelocationKind, *, in_doubt: bool
 ) -> Mapping[tuple[str, str], list[str]]:
-    """Return the names of jobs by their clients and their remark. A job whose groups differ is named by group."""
+    """Return the names of jobs by their nodes and their remark. A job whose groups differ is named by group."""
     names = job_names(jobs)
     groups = defaultdict(list)
     for job in jobs:

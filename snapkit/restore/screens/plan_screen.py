@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -22,6 +21,14 @@ from snapkit.restore.planning.plan_content import PlanContent, location_of
 from snapkit.restore.screens.lines import Line
 from snapkit.restore.screens.numbering import steps_on_new_servers, steps_on_old_servers
 from snapkit.restore.screens.plan_alternative import alternative_lines
+from snapkit.restore.screens.plan_decision import (
+    MAX_IN_PROMPT,
+    consequences,
+    count_sentence,
+    data_loss,
+    restore_data_loss,
+    restore_decision,
+)
 from snapkit.restore.screens.plan_layout import PlanScreen
 from snapkit.restore.screens.plan_relocations import is_on_other_machines, plan_relocations, relocation_lines
 from snapkit.restore.screens.plan_table import JobTable, job_names, job_table
@@ -35,7 +42,6 @@ from snapkit.restore.screens.plan_warnings import (
 from snapkit.restore.sticky.script import StickyScript
 
 MAX_LISTED = 5  # names in a step
-MAX_IN_PROMPT = 20  # jobs that lose data
 #: These checks always have findings on new servers without jobs and variables. One sentence stands for them.
 _EXPECTED_IF_EMPTY = (
     *("preflight.other-cluster", "preflight.node-ghost", "preflight.watchers"),
@@ -69,11 +75,15 @@ def plan_screen(
     steps = list(_agent_check(plan.jobs))
     if has_unknown_clients(plan):
         if is_on_other_machines(plan):
-            steps.append(Line("Unless the backup's clients will connect to these servers, only step 2 applies."))
+            steps.append(Line("If the backup's nodes will never connect to these servers, only step 2 applies."))
         steps += steps_on_new_servers(plan)
     elif any(job.disks for job in plan.jobs):
         steps += steps_on_old_servers(plan.jobs, "Restore.")
     needs_script = any(job.possible_disks or job.unsaved_disks for job in plan.jobs)
+    if blocking:
+        decision = f"Blocked by {counted(len(blocking), 'error')}."
+    else:
+        decision = f"Plan: {restore_decision(plan, has_unknown_clients=has_unknown_clients(plan))}"
     return PlanScreen(
         title=_title(plan, name),
         preface=list(_preface(plan)),
@@ -91,8 +101,8 @@ def plan_screen(
         steps=steps,
         commands=StickyScript.of_restore(plan).lines() if needs_script else (),
         alternative=list(alternative_lines(plan, backup if location else (), is_large=table.is_folded)),
-        decision=f"Blocked by {counted(len(blocking), 'error')}." if blocking else f"Plan: {_decision(plan)}",
-        data_loss=_data_loss(plan.jobs) if plan.jobs else _data_loss_of_findings(plan),
+        decision=decision,
+        data_loss=restore_data_loss(plan),
         unsaved_disks=unsaved_allocations(plan.jobs),
         lock_out=warning_text(plan.report.finding_list),
     )
@@ -112,9 +122,10 @@ def rollback_screen(
     objects = object_lines(effects, jobs)
     preface = [Line("The current state, with its ACL tokens, is saved and then replaced.")]
     if any(finding.check == DATA_LOST for finding in plan.report.finding_list):
-        preface.append(Line("Only those sticky disks come back that were saved for the restore."))
+        preface.append(Line("A sticky disk that the restore deleted comes back only if you had saved it."))
     if any(disk.allocation == disk.to_allocation for job in jobs for disk in job.disks):
-        preface.append(Line("The rollback needs the restore's copies, alloc/*.keep. snapkit can't see if they exist."))
+        needs = "The rollback needs the sticky disks that you saved for the restore: alloc/*.keep on the nodes."
+        preface.append(Line(f"{needs} snapkit can't see whether they still exist."))
     steps = list(_agent_check(jobs))
     if any(job.disks for job in jobs):
         steps += steps_on_old_servers(jobs, "Roll back.")
@@ -131,8 +142,8 @@ def rollback_screen(
         steps=steps,
         commands=script if unsaved_allocations(jobs) else (),
         alternative=(),
-        decision=f"Rollback: {_consequences(jobs, effects)}",
-        data_loss=_data_loss(jobs),
+        decision=f"Rollback: {consequences(jobs, effects)}",
+        data_loss=data_loss(jobs, "rollback"),
         unsaved_disks=unsaved_allocations(jobs),
         lock_out=lock_out,
     )
@@ -143,22 +154,22 @@ def _stopped_for_restore(plan: PlanContent, jobs: Sequence[JobEffect]) -> Iterat
     writers = {job.key for job in plan.jobs if job.disks and job.running}
     names = job_names(jobs)
     if stopped := [names[job.key] for job in jobs if job.key in writers and job.ends and job.after == "stopped"]:
-        text = (
-            f"Stopped for the restore, so the rollback leaves them STOPPED, and can't put their data back: "
-            f"{listed(stopped, MAX_IN_PROMPT)}. To keep their disks, deploy the newer versions instead of rolling back."
+        stopped_names = listed(stopped, MAX_IN_PROMPT)
+        yield Line(
+            f"The rollback leaves these jobs STOPPED, and can't put their data back: {stopped_names}.", "warning"
         )
-        yield Line(text, "warning")
+        yield Line("They were already stopped when snapkit saved the state before the restore.", "detail")
+        yield Line("To keep their disks, deploy the newer versions instead of rolling back.", "detail")
 
 
 def _older_disks(jobs: Sequence[JobEffect]) -> Iterator[Line]:
     """Warn about the replicas that have two disks, of which the newer one wins."""
     disks = [disk for job in jobs for disk in job.disks if disk.started_empty]
     if names := [f"{disk.name} (on {disk.to_node or disk.node})" for disk in disks]:
-        text = (
-            f"These replicas may have started with an empty disk after the backup, and left their earlier one behind: "
-            f"{listed(names, MAX_IN_PROMPT)}. `put-back` moves that aside for the newer disk, and prints where it is."
-        )
-        yield Line(text, "warning")
+        replicas = listed(names, MAX_IN_PROMPT)
+        yield Line(f"These replicas may have started with an empty disk after the backup: {replicas}.", "warning")
+        yield Line("Each then has two disks: an older one from the time of the backup, and a newer one.", "detail")
+        yield Line("`put-back` uses the newer disk. It moves the older one aside, and prints its path.", "detail")
 
 
 def has_unknown_clients(plan: PlanContent) -> bool:
@@ -191,15 +202,16 @@ def _title(plan: PlanContent, name: str) -> str:
 
 def _preface(plan: PlanContent) -> Iterator[Line]:
     if _is_empty_cluster(plan):
-        yield Line("The servers get the backup's cluster ID, clients, ACLs and keys.")
+        yield Line("The servers get the backup's cluster ID, nodes, ACLs and keys.")
     elif plan.live.get("secondary"):
         yield Line("All newer writes of this region are reverted, local ACL tokens included.")
     else:
         yield Line("All newer writes are reverted, ACL tokens included.")
     if has_unknown_clients(plan) and any(job.now != "unknown" or job.relocations for job in plan.jobs):
-        yield Line("These servers can't see what the backup's clients run, so their jobs have the worst case.")
+        yield Line("These servers can't see what the backup's nodes run, so the table shows the worst case there.")
     elif has_unknown_clients(plan):
-        yield Line("What runs now is unknown. A row applies only IF its job was released or rescheduled since.")
+        yield Line("These servers can't see what the nodes run now.")
+        yield Line("A row applies only IF its job was updated or rescheduled after the backup.")
     for finding in plan.report.finding_list:
         if finding.check == COPY:
             yield Line(as_sentence(finding.message), "warning")
@@ -215,11 +227,13 @@ def _rest(
 ) -> list[Line]:
     others = [job for job in jobs if not job.is_affected]
     noun = "other job" if table.rows else "job"
-    sentences = []
-    if not every_job and (running := sum(bool(job.running) for job in others)):
-        sentences.append(f"{_subject(running, noun, 'keep')} running.")
-    if finished := sum(bool(job.finished) for job in others):
-        sentences.append(f"{_subject(finished, noun, 'lose')} the logs of finished allocations.")
+    sentences: list[str] = []
+    if not every_job:
+        running = sum(bool(job.running) for job in others)
+        sentences += count_sentence(running, noun, "keeps running", "keep running")
+    finished = sum(bool(job.finished) for job in others)
+    logs = "the logs of finished allocations"
+    sentences += count_sentence(finished, noun, f"loses {logs}", f"lose {logs}")
     if any(job.stopping and (job.volumes or job.csi_claims) for job in jobs):
         sentences.append("Each job that stops loses its logs.")
     if table.is_folded and can_unfold:
@@ -228,109 +242,17 @@ def _rest(
     return [*lines, *objects]
 
 
-def _subject(count: int, noun: str, verb: str) -> str:
-    """Return `1 job stops` or `2 jobs stop`."""
-    return f"{counted(count, noun)} {verb}{'s' if count == 1 else ''}"
-
-
 def _few(names: Sequence[str], noun: str) -> str:
     return ", ".join(names) if len(names) <= MAX_LISTED else counted(len(names), noun)
 
 
 def _agent_check(jobs: Sequence[JobEffect]) -> Iterator[Line]:
-    """Name the agents that are certain to need a restart."""
+    """Name the agents for whose restart a job in the table waits."""
     nodes: set[str] = set()
     for job in jobs:
         # The restart for a CSI claim is in a footnote.
         if job.agent_restart and job.agent_restart.reason != "csi-claim" and not job.may_be_replaced:
             nodes.update(job.agent_restart.nodes)
     if nodes:
-        yield Line(f"Check that you can restart the agents of {_few(sorted(nodes), 'node')}.")
-
-
-def _decision(plan: PlanContent) -> str:
-    if not plan.jobs:
-        return f"{plan.summary}. {_data_loss_of_findings(plan)}".strip()
-    if not has_unknown_clients(plan):
-        return " ".join([_consequences(plan.jobs, plan.effects), *_without_clients(plan.jobs)])
-    restored = sum(job.definition == "comes back" for job in plan.jobs)
-    sentences = [f"{_subject(restored, 'job', 'come')} back."] if restored else []
-    if any(job.running or job.disks for job in plan.jobs):  # The servers have jobs of their own.
-        sentences.insert(0, _consequences(plan.jobs, plan.effects))
-    sentences += _without_clients(plan.jobs)
-    if is_on_other_machines(plan) and not any(job.possible_disks for job in plan.jobs):
-        return " ".join(sentences)
-    if possible := sum(len(job.possible_disks) for job in plan.jobs):
-        sentences.append(f"{counted(possible, 'sticky disk')} may be DELETED unless saved.")
-    sentences.append("Jobs stopped since start again. Newer tasks will stop, and new jobs vanish: collect their files.")
-    return " ".join(sentences)
-
-
-def _without_clients(jobs: Sequence[JobEffect]) -> Iterator[str]:
-    starting = sum(any(each.nodes for each in job.relocations) for job in jobs)
-    down = sum(any(not each.nodes for each in job.relocations) for job in jobs)
-    parts = []
-    if starting:
-        parts.append(f"{counted(starting, 'job')} may start on the connected ones")
-    if down:
-        parts.append(f"{_subject(down, 'job', 'stay')} DOWN")
-    if parts:
-        yield f"If the missing clients do not return, {', and '.join(parts)}."
-
-
-def _consequences(jobs: Sequence[JobEffect], effects: Sequence[Effect]) -> str:
-    stopping = [job for job in jobs if job.stopping and not job.kept]
-    parts = []
-    if stopping:
-        for_good = sum(job.ends for job in stopping)
-        parts.append(_subject(len(stopping), "job", "stop") + (f" ({for_good:,} for good)" if for_good else ""))
-    if partly := sum(bool(job.stopping and job.kept) for job in jobs):
-        parts.append(f"{_subject(partly, 'job', 'stop')} in part")
-    if disconnected := sum(bool(job.disconnected) for job in jobs):
-        parts.append(f"{counted(disconnected, 'job')} may keep running unlisted")
-    if not parts:
-        parts.append("no running job stops")
-    if starting := sum(job.starts_again for job in jobs):
-        parts.append(f"{_subject(starting, 'job', 'start')} again")
-    if disks := len(unsaved_allocations(jobs)):
-        parts.append(f"{counted(disks, 'sticky disk')} {'is' if disks == 1 else 'are'} DELETED unless saved")
-
-    text = f"{', '.join(parts)}."
-    if deleted := _deleted(effects):
-        text += f" It DELETES {deleted}."
-    if volumes := sum(effect.table in ("csi_volumes", "host_volumes") for effect in effects):
-        return f"{text} Check the storage of {counted(volumes, 'volume')} first."
-    if any(job.disks or job.possible_disks or job.may_lack_disk for job in jobs):
-        return text
-    return f"{text} No sticky disk is deleted."
-
-
-def _deleted(effects: Sequence[Effect]) -> str:
-    """Return `1 job and 8 variables`, or ""."""
-    counts = Counter(effect.table for effect in effects if effect.happens == "goes away")
-    nouns = {"jobs": "job", "variables": "variable"}
-    return " and ".join(counted(counts[table], noun) for table, noun in nouns.items() if counts[table])
-
-
-def _data_loss(jobs: Sequence[JobEffect]) -> str:
-    names = job_names(jobs)
-    return _about_loss(
-        [names[job.key] for job in jobs if job.unsaved_disks], [names[job.key] for job in jobs if job.possible_disks]
-    )
-
-
-def _data_loss_of_findings(plan: PlanContent) -> str:
-    losses = [finding for finding in plan.report.finding_list if finding.check == DATA_LOST]
-    certain = [loss.place for loss in losses if loss.severity == "error"]
-    possible = [loss.place for loss in losses if loss.severity != "error"]
-    return _about_loss(certain, possible)
-
-
-def _about_loss(certain: Sequence[str], possible: Sequence[str]) -> str:
-    sentences = []
-    if certain:
-        sentences.append(f"It DELETES the sticky disks of {listed(certain, MAX_IN_PROMPT)}, unless you save them.")
-    if possible:
-        sentences.append(f"It may DELETE the sticky disks of {listed(possible, MAX_IN_PROMPT)}.")
-        sentences.append("snapkit can't tell whether you saved them.")
-    return " ".join(sentences)
+        names = _few(sorted(nodes), "node")
+        yield Line(f"Check that you can restart the Nomad agent on {names}: the table has jobs that may need this.")

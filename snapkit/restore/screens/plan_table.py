@@ -9,21 +9,34 @@ from string import ascii_lowercase
 from typing import NamedTuple
 
 from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.remedies import remedy
 from snapkit.restore.messages import STAYS_DOWN
 from snapkit.restore.planning.impact import VOLUME_MESSAGES
-from snapkit.restore.planning.job_effect import AgentRestart, Allocations, JobEffect, RelocationKind
+from snapkit.restore.planning.job_effect import AgentRestart, Allocations, JobEffect, RelocationKind, RestartReason
 from snapkit.restore.planning.node_findings import DISCONNECTED
 
 MAX_ROWS = 25  # Above this, jobs with the same consequences share a row.
 MAX_NAMES = 3  # in a cell
 MARKS = "!~+-"  # loses something or needs the operator, changes, comes back, stops
-_CSI_NOTE = f"If it stays down, see {STAYS_DOWN}"
+_CSI_NOTE = f"An allocation that has ended can still claim the CSI volume. If the job stays down, see {STAYS_DOWN}"
+_UNPLACED_NOTE = "In the restored state, the job should run, but has no allocation. Nomad may place one."
+_MISSING_NODE_NOTE = (
+    "The restored state has these allocations on nodes that are no longer connected. "
+    "They are down until Nomad replaces them on other nodes."
+)
+_SECOND_RESTART_NOTE = "If the agent on the job's node needs a second restart, snapkit says so after the last step."
+_PORT_NOTE = "An allocation that has ended holds the job's static port until you restart the Nomad agent on its node."
+_AGENT_NOTES: Mapping[RestartReason, str] = {
+    "pinned-port": _PORT_NOTE,
+    "static-port": f"{_PORT_NOTE} The job can start earlier on another node where that port is free.",
+    "predecessor": "A replacement on another node waits for the old allocation until you restart the old node's agent.",
+}
 _BATCH_NOTE = "A batch job may have finished its work. snapkit restarts it only if you name it."
-#: For the jobs on clients that are not connected, the worst first.
-_WITHOUT_CLIENT: Mapping[RelocationKind, str] = {
-    "no client": "DOWN without its client",
-    "not replaced": "DOWN without its client",
-    "runs again": "RUNS AGAIN without its client",
+#: For the jobs on nodes that are not connected, the worst first.
+_WITHOUT_NODE: Mapping[RelocationKind, str] = {
+    "no client": "DOWN unless its node returns",
+    "not replaced": "DOWN unless its node returns",
+    "runs again": "RUNS AGAIN unless its node returns",
 }
 _VOLUME_NOUNS = {"csi_volumes": "CSI volume", "host_volumes": "host volume"}
 
@@ -58,7 +71,7 @@ class _Footnotes:
                 letter = self._letters.setdefault(footnote, ascii_lowercase[len(self._letters)])
                 text += f" ({letter})"
             texts.append(text)
-        return ", ".join(texts) or "-"
+        return "; ".join(texts) or "-"
 
     def lines(self) -> list[str]:
         return [f"({letter}) {footnote}" for footnote, letter in self._letters.items()]
@@ -78,13 +91,13 @@ def job_table(jobs: Sequence[JobEffect], *, every_job: bool = False) -> JobTable
     footnotes = _Footnotes()
     if len(shown) > MAX_ROWS and not every_job:
         rows = list(_shared_rows(shown, names, footnotes))
-        return JobTable(("", "Jobs", "After", "Downtime", "Data at risk"), rows, footnotes.lines(), is_folded=True)
+        return JobTable(("", "Jobs", "After", "Effect", "Data at risk"), rows, footnotes.lines(), is_folded=True)
     rows = []
     for job in shown:
-        downtime = footnotes.cell(list(_downtime(job)))
+        effects = footnotes.cell(list(_effects(job)))
         data = footnotes.cell([*_disks([job]), *_other_data(job)])
-        rows.append((_mark(job), names[job.key], _now(job), _after(job), downtime, data))
-    return JobTable(("", "Job", "Now", "After", "Downtime", "Data at risk"), rows, footnotes.lines(), is_folded=False)
+        rows.append((_mark(job), names[job.key], _now(job), _after(job), effects, data))
+    return JobTable(("", "Job", "Now", "After", "Effect", "Data at risk"), rows, footnotes.lines(), is_folded=False)
 
 
 def _shared_rows(
@@ -92,33 +105,33 @@ def _shared_rows(
 ) -> Iterator[tuple[str, ...]]:
     groups = defaultdict(list)
     for job in jobs:
-        downtime = tuple(phrase.shared() for phrase in _downtime(job))
+        effects = tuple(phrase.shared() for phrase in _effects(job))
         data = tuple(dict.fromkeys(phrase.shared() for phrase in _other_data(job)))
         disks = bool(job.disks), bool(job.possible_disks)
-        groups[_mark(job), _shared_after(job), downtime, data, disks].append(job)
-    for (mark, after, downtime, data, _), group in groups.items():
+        groups[_mark(job), _shared_after(job), effects, data, disks].append(job)
+    for (mark, after, effects, data, _), group in groups.items():
         label = listed([names[job.key] for job in group], 1)
-        yield mark, label, after, footnotes.cell(downtime), footnotes.cell([*_disks(group), *data])
+        yield mark, label, after, footnotes.cell(effects), footnotes.cell([*_disks(group), *data])
 
 
 def _risks_data(job: JobEffect) -> bool:
     return any((job.disks, job.possible_disks, job.may_lack_disk, job.csi_claims, job.disconnected))
 
 
-def _is_deleted(job: JobEffect) -> bool:
+def is_purged(job: JobEffect) -> bool:
     return job.definition == "goes away"
 
 
-def _without_client(job: JobEffect) -> str:
+def _without_node(job: JobEffect) -> str:
     kinds = {relocation.kind for relocation in job.relocations if not relocation.doubt}
     doubted = {relocation.kind for relocation in job.relocations if relocation.doubt}
-    possibly = "MAY RUN AGAIN without its client" if doubted & {"not replaced", "runs again"} else ""
-    return next((text for kind, text in _WITHOUT_CLIENT.items() if kind in kinds), possibly)
+    possibly = "MAY RUN AGAIN unless its node returns" if doubted & {"not replaced", "runs again"} else ""
+    return next((text for kind, text in _WITHOUT_NODE.items() if kind in kinds), possibly)
 
 
 def _mark(job: JobEffect) -> str:
     needs_operator = job.deployment or (job.agent_restart and not job.may_be_replaced)
-    if _risks_data(job) or _is_deleted(job) or needs_operator or _without_client(job):
+    if _risks_data(job) or is_purged(job) or needs_operator or _without_node(job):
         return "!"
     if job.ends or job.after == "absent":
         return "-"
@@ -130,7 +143,7 @@ def _mark(job: JobEffect) -> str:
 def _urgency(job: JobEffect) -> tuple[object, ...]:
     reasons = (
         job.disks,
-        _is_deleted(job),
+        is_purged(job),
         job.possible_disks,
         _risks_data(job),
         _mark(job) == "!",
@@ -143,15 +156,15 @@ def _urgency(job: JobEffect) -> tuple[object, ...]:
 def _now(job: JobEffect) -> str:
     if job.now == "running":
         return _allocations(job.running, job)
-    return {"unknown": "?", "absent": "deleted"}.get(job.now, job.now)
+    return {"unknown": "?", "absent": "purged"}.get(job.now, job.now)
 
 
 def _after(job: JobEffect) -> str:
     if job.after == "running":
         return _allocations(job.restored, job)
-    if _is_deleted(job):
-        return "DELETED"
-    return "deleted" if job.after == "absent" else job.after
+    if is_purged(job):
+        return "PURGED"
+    return "purged" if job.after == "absent" else job.after
 
 
 def _shared_after(job: JobEffect) -> str:
@@ -169,20 +182,23 @@ def _allocations(allocations: Allocations, job: JobEffect) -> str:
     return f"{allocations.count:,} x {versions}"
 
 
-def _downtime(job: JobEffect) -> Iterator[_Phrase]:
-    if job.starts_again:
-        yield _Phrase("STARTS AGAIN")
+def _effects(job: JobEffect) -> Iterator[_Phrase]:
+    """Yield what happens to the tasks of a job. Each phrase can be read without the others."""
+    if job.starts_again and job.after == "down":
+        yield _Phrase("MAY START AGAIN", footnote=_UNPLACED_NOTE)
+    elif job.starts_again:
+        yield _Phrase("STARTS AGAIN", footnote=_restart_note() if job.dead else "")
     elif job.after == "idle" and job.is_batch and job.now in ("stopped", "absent"):
         yield _Phrase("LAUNCHES AGAIN")
     if job.disconnected:
         text = "MAY KEEP RUNNING" if job.ends else "MAY RUN TWICE"
         yield _Phrase(f"{text} on {listed(job.disconnected.nodes, MAX_NAMES)}", text, f"{DISCONNECTED}.")
 
-    without_client = _without_client(job)
+    without_node = _without_node(job)
     if job.ends:
-        yield _Phrase("for good")
-    elif without_client:
-        yield _Phrase(without_client)
+        yield _Phrase("stops for good")
+    elif without_node:
+        yield _Phrase(without_node)
     elif job.may_be_replaced:
         yield from _downtime_on_new_servers(job)
     elif job.dead:
@@ -190,63 +206,96 @@ def _downtime(job: JobEffect) -> Iterator[_Phrase]:
     elif not (job.on_lost_nodes or job.disconnected):
         yield from _downtime_without_restart(job)
 
-    if (lost := job.on_lost_nodes) and not without_client:
-        yield _Phrase(f"until moved off {listed(lost.nodes, MAX_NAMES)}", "until moved")
+    if job.on_lost_nodes and not without_node:
+        yield _on_missing_nodes(job)
     if job.deployment:
-        yield _Phrase(f"{job.deployment.status} deployment")
+        state = "unfinished" if job.deployment.status == "running" else job.deployment.status
+        yield _Phrase(f"its {state} deployment is restored")
+
+
+def _restart_note() -> str:
+    step = remedy("restart_lost_option")
+    return f"Nomad does not restart these tasks by itself. You restart them in a later step, with {step}."
+
+
+def _on_missing_nodes(job: JobEffect) -> _Phrase:
+    lost = job.on_lost_nodes
+    extent = "down" if lost.count >= job.restored.count else "partly down"
+    nodes = "node" if len(lost.nodes) == 1 else "nodes"
+    text = f"{extent} on missing {nodes} {listed(lost.nodes, MAX_NAMES)}"
+    return _Phrase(text, f"{extent} on missing nodes", _MISSING_NODE_NOTE)
 
 
 def _downtime_in_place(job: JobEffect) -> Iterator[_Phrase]:
-    restart = job.agent_restart
+    extent = None
     if 0 < job.kept < job.restored.count:
-        yield _Phrase(f"{job.restored.count - job.kept:,} of {job.restored.count:,}", "partly")
+        extent = _Phrase(f"{job.restored.count - job.kept:,} of {job.restored.count:,} down", "partly down")
     elif job.type == "system" and job.running and not job.kept:
-        yield _Phrase("ALL NODES")
+        extent = _Phrase("down on ALL NODES")
 
+    if end := _end_of_downtime(job):
+        extent = extent or _Phrase("down")
+        yield _Phrase(f"{extent.text} {end.text}", f"{extent.shared().text} {end.shared().text}", end.footnote)
+    elif extent:
+        yield extent
     if job.is_batch:
         yield _Phrase("not restarted", footnote=_BATCH_NOTE)
-    elif restart and restart.reason != "csi-claim":
-        yield _until_agents_restart(restart, job.gets_saved_data)
-    elif job.gets_saved_data:
-        yield _Phrase("until data is back")
-    elif not (job.csi_claims or job.starts_again or job.disconnected):
-        yield _Phrase("until restarted")
     if job.csi_claims:
-        yield _Phrase("maybe" if job.starts_again else "maybe until you act", footnote=_CSI_NOTE)
+        yield _Phrase("may stay down", footnote=_CSI_NOTE)
+
+
+def _end_of_downtime(job: JobEffect) -> _Phrase | None:
+    """Return what a job with dead allocations waits for. None if another phrase of its row says that."""
+    if job.is_batch:
+        return None
+    if job.agent_restart and job.agent_restart.reason != "csi-claim":
+        return _until_agents_restart(job.agent_restart, job.gets_saved_data)
+    if job.gets_saved_data:
+        return _Phrase("until its data is back")
+    if job.csi_claims or job.starts_again or job.disconnected:
+        return None
+    return _Phrase("until restarted", footnote=_restart_note())
 
 
 def _until_agents_restart(restart: AgentRestart, waits_for_data: bool) -> _Phrase:
-    until = "until" if restart.reason == "pinned-port" else "maybe until"
+    note = _AGENT_NOTES[restart.reason]
+    if restart.reason != "pinned-port":
+        until = "until its data is back" if waits_for_data else "until restarted"
+        return _Phrase(f"{until}; may need an agent restart", footnote=note)
     if waits_for_data:
-        return _Phrase("until data is back, agents restart")
-    kind = f"{until} agents restart"
-    return _Phrase(f"{until} agent {restart.nodes[0]} restarts" if len(restart.nodes) == 1 else kind, kind)
+        return _Phrase("until its data is back and you restart agents", footnote=note)
+    shared = "until you restart agents"
+    if len(restart.nodes) == 1:
+        return _Phrase(f"until you restart the agent on {restart.nodes[0]}", shared, note)
+    return _Phrase(shared, footnote=note)
 
 
 def _downtime_without_restart(job: JobEffect) -> Iterator[_Phrase]:
     if job.kept and job.stopping:
-        yield _Phrase(f"loses {job.stopping.count:,} of {job.running.count:,}", "some allocations stop")
+        yield _Phrase(f"{job.stopping.count:,} of {job.running.count:,} allocations will stop", "some allocations stop")
     elif job.kept:
-        yield _Phrase("none")
+        yield _Phrase("no task stops")
     elif job.stopping:
-        yield _Phrase("unknown")
+        yield _Phrase("down for an unknown time")
 
 
 def _downtime_on_new_servers(job: JobEffect) -> Iterator[_Phrase]:
     if job.is_batch:
         yield _Phrase("not restarted", footnote=_BATCH_NOTE)
     elif job.type == "system" and not (job.possible_disks or job.csi_claims):
-        yield _Phrase("each node, at its restart")  # which also frees its static ports
+        yield _Phrase("down on each node while its agent restarts")  # which also frees its static ports
         return
     elif job.possible_disks:
-        yield _Phrase("until data is back")
+        yield _Phrase("down until its data is back")
+    elif job.relocations:
+        yield _Phrase("down until Nomad moves it or you restart it")
     else:
-        yield _Phrase("until moved or restarted" if job.relocations else "until restarted")
+        yield _Phrase("down until restarted", footnote=_restart_note())
     if job.agent_restart and job.agent_restart.reason != "csi-claim":
-        note = "Its node's agent needs a second restart, listed last."
-        yield _Phrase("second restart" if job.agent_restart.reason == "pinned-port" else "maybe longer", footnote=note)
+        needs = "needs" if job.agent_restart.reason == "pinned-port" else "may need"
+        yield _Phrase(f"{needs} a second agent restart", footnote=_SECOND_RESTART_NOTE)
     if job.csi_claims:
-        yield _Phrase("maybe longer", footnote=_CSI_NOTE)
+        yield _Phrase("may stay down", footnote=_CSI_NOTE)
 
 
 def _disks(jobs: Sequence[JobEffect]) -> Iterator[_Phrase]:
@@ -283,6 +332,6 @@ def _other_data(job: JobEffect) -> list[_Phrase]:
     loses_logs = any((job.stopping, job.disconnected, job.finished, job.dead, job.may_be_replaced))
     if loses_logs and not (phrases or job.disks or job.possible_disks):
         phrases.append(_Phrase("logs"))
-    if _is_deleted(job):
-        phrases.append(_Phrase("definition"))
+    if is_purged(job):
+        phrases.append(_Phrase("job definition"))
     return list(dict.fromkeys(phrases))

@@ -47,45 +47,56 @@ def not_shown(findings: Iterable[Finding], jobs: Sequence[JobEffect], effects: I
 def error_lines(errors: Sequence[Finding]) -> Iterator[Line]:
     if errors:
         yield Line("Errors that block the restore:")
-    for check, text in _by_advice(errors):
-        yield Line(f"{check}: {text}", "item")
+    for group in _by_advice(errors):
+        for finding in group[:MAX_LISTED]:
+            yield Line(f"{finding.check}: {as_sentence(finding.located, capital=False)}", "item")
+        yield from _rest_and_advice(group)
 
 
 def warning_lines(warnings: Iterable[Finding], backup: str) -> Iterator[Line]:
-    """Yield a line for each check and advice. `backup` is the path of the backup, if it has one."""
-    for check, text in _by_advice(warnings):
-        if check == "archive.mode" and backup:
-            yield Line("Other users can read the backup's tokens. Unless it is evidence:", "warning")
+    """Yield a line for each warning. `backup` is the path of the backup, if it has one."""
+    for group in _by_advice(warnings):
+        if group[0].check == "archive.mode" and backup:
+            yield Line("Other users can read the backup file, which contains the cluster's secrets.", "warning")
+            yield Line("To protect the file, unless you must keep it untouched as evidence:", "detail")
             yield Line(shell_line(["chmod", "600", "--", backup]), "command")
-        else:
-            yield Line(text, "warning")
+            continue
+        for finding in group[:MAX_LISTED]:
+            yield Line(as_sentence(finding.located, capital=False), "warning")
+        yield from _rest_and_advice(group)
 
 
-def _by_advice(findings: Iterable[Finding]) -> Iterator[tuple[str, str]]:
-    """Yield the check and one text for the findings that have the same advice."""
+def _by_advice(findings: Iterable[Finding]) -> list[list[Finding]]:
+    """Group the findings that have the same check and the same advice."""
     groups = defaultdict(list)
     for finding in findings:
         groups[finding.check, finding.advice].append(finding)
-    for (check, advice), group in groups.items():
-        parts = [finding.located.removesuffix(".") for finding in group[:MAX_LISTED]]
-        if len(group) > MAX_LISTED:
-            is_truncated = group[-1].place == MORE_FINDINGS
-            parts.append(f"and {'at least ' if is_truncated else ''}{len(group) - MAX_LISTED:,} more")
-        yield check, f"{as_sentence('; '.join(parts), capital=False)} {as_sentence(advice)}".strip()
+    return list(groups.values())
+
+
+def _rest_and_advice(group: Sequence[Finding]) -> Iterator[Line]:
+    if others := group[MAX_LISTED:]:
+        at_least = "at least " if group[-1].place == MORE_FINDINGS else ""
+        yield Line(f"The plan has {at_least}{counted(len(others), 'more finding')} of this kind.", "detail")
+    if advice := group[0].advice:
+        yield Line(as_sentence(advice), "detail")
 
 
 def deployment_lines(jobs: Sequence[JobEffect]) -> Iterator[Line]:
     names = job_names(jobs)
     deployments = [(names[job.key], job.deployment) for job in jobs if job.deployment]
     for name, deployment in deployments[:MAX_LISTED]:
-        yield Line(f"{name}: {deployment.prediction} If the job is down afterwards: {deployment.advice}", "warning")
+        yield Line(f"Job {name} is restored with a deployment that has not succeeded.", "warning")
+        yield Line(deployment.prediction, "detail")
+        yield Line("What to do if the job is down afterwards:", "detail")
+        yield Line(deployment.advice, "detail")
         yield Line(deployment.command, "command")
     if others := deployments[MAX_LISTED:]:
         yield Line(f"The table has {counted(len(others), 'more job')} with such a deployment.", "warning")
 
 
 class ObjectLines(NamedTuple):
-    """A line for each table with changes that no job's row has."""
+    """The lines for each table with changes that no job's row has."""
 
     losses: list[Line]
     warnings: list[Line]
@@ -108,9 +119,9 @@ def object_lines(effects: Iterable[Effect], jobs: Sequence[JobEffect], expected:
         if check.id in expected:
             continue
         if any(map(_is_loss, changes)):
-            lines.losses.append(_object_warning(check, changes))
+            lines.losses.extend(_object_warning(check, changes))
         elif check.severity == "warning":
-            lines.warnings.append(_object_warning(check, changes))
+            lines.warnings.extend(_object_warning(check, changes))
         else:
             most = 1 if len(changes) > MAX_LISTED else MAX_LISTED
             lines.others.append(Line(f"{table}: {_changes(changes, most)}", "item"))
@@ -123,14 +134,24 @@ def _is_loss(effect: Effect) -> bool:
     return effect.happens == "goes away" and effect.table != "scaling_policies"  # These are parts of jobs.
 
 
-def _object_warning(check: Check, changes: Sequence[Effect]) -> Line:
-    sentences = [f"{changes[0].table}: {_changes(changes, MAX_LISTED)}."]
+def _object_warning(check: Check, changes: Sequence[Effect]) -> Iterator[Line]:
+    if changes[0].table == "nodes":
+        yield from _node_warning(changes)
+        return
+    yield Line(f"{changes[0].table}: {_changes(changes, MAX_LISTED)}.", "warning")
     if check.id == "preflight.volumes":
-        kinds = dict.fromkeys(change.happens for change in changes)
-        sentences += [f"Each {PARTICIPLES[kind]} one: {VOLUME_MESSAGES[kind]}" for kind in kinds]
+        for happens in dict.fromkeys(change.happens for change in changes):
+            yield Line(VOLUME_MESSAGES[happens], "detail")
     elif check.severity == "warning" and check.advice:
-        sentences.append(as_sentence(check.advice))
-    return Line(" ".join(sentences), "warning")
+        yield Line(as_sentence(check.advice), "detail")
+
+
+def _node_warning(changes: Sequence[Effect]) -> Iterator[Line]:
+    yield Line(f"The settings of {counted(len(changes), 'node')} are reverted:", "warning")
+    for change in changes[:MAX_LISTED]:
+        yield Line(f"{_name(change)} ({change.text})", "item")
+    if others := changes[MAX_LISTED:]:
+        yield Line(f"and {counted(len(others), 'more node')}", "item")
 
 
 def _changes(effects: Sequence[Effect], most: int) -> str:
@@ -149,9 +170,10 @@ def _changes(effects: Sequence[Effect], most: int) -> str:
 def _participle(effect: Effect) -> str:
     if not _is_loss(effect):
         return PARTICIPLES[effect.happens]
-    return "DELETED" if effect.happens == "goes away" else "OVERWRITTEN"
+    if effect.happens == "changes":
+        return "OVERWRITTEN"
+    return "PURGED" if effect.table == "jobs" else "DELETED"
 
 
 def _name(effect: Effect) -> str:
-    name = effect.name or key_text(effect.key)
-    return f"{name}: {effect.text}" if effect.table == "nodes" else name
+    return effect.name or key_text(effect.key)

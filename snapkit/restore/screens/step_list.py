@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from itertools import groupby
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import groupby, pairwise
+from typing import TypeAlias
 
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.remedies import remedy
@@ -29,6 +30,9 @@ from snapkit.restore.sticky.disk_commands import NodeCommand, caption, node_bloc
 MAX_COMMAND = 200  # characters on the screen
 MAX_LISTED = 10  # nodes in a step
 _UNNUMBERED = ("save data", "caveat")
+_NUMBERS_IN_PLAN: Mapping[StepKind, int] = {"repair first": RESTORE, "put data back": PUT_BACK}
+
+_Group: TypeAlias = Sequence[OperatorStep]  # steps of one kind that share a number
 
 
 class StepList:
@@ -50,61 +54,76 @@ class StepList:
         self.first = self.next = _first_number(session, checked, steps)
         groups = list(_grouped(steps))
         kinds = [group[0].kind for group in groups]
-        if session.has_new_servers and self.first == RESTART_AGENTS and "repair" in kinds:
-            end = kinds.index("repair")
-            self._add_planned(groups[:end], groups[end][0])
-            groups = groups[end + 1 :]
+        continues_plan = session.has_new_servers and self.first == RESTART_AGENTS
+        if continues_plan and "repair" in kinds:
+            position = kinds.index("repair")
+            self._add_with_numbers_of_plan(groups[:position])
+            self._add_last_step_of_plan(groups[position][0])
+            groups = groups[position + 1 :]
         for group in groups:
             self._add(str(self.next), group)
             if group[0].kind not in _UNNUMBERED:
                 self.next += 1
 
-    def _add_planned(self, groups: Sequence[Sequence[OperatorStep]], repair: OperatorStep) -> None:
-        """Add the plan's steps on new servers. Whatever else the clients need is a part of their step."""
-        fixed: dict[StepKind, int] = {"repair first": RESTORE, "put data back": PUT_BACK}
-        parts = [group for group in groups if group[0].kind not in (*_UNNUMBERED, *fixed)]
-        if not parts:
+    def _add_with_numbers_of_plan(self, groups: Sequence[_Group]) -> None:
+        """Add the steps before the repair on new servers. A step that the plan lacks is a part of the agents' step."""
+        agent_steps = [group for group in groups if _is_part_of_agent_step(group[0])]
+        if not agent_steps:
             self.lines.append(numbered(RESTART_AGENTS, "Skip this step: no agent needs a restart now."))
         for group in groups:
-            number = str(fixed.get(group[0].kind, RESTART_AGENTS))
-            if len(parts) > 1 and group in parts:
-                number += f".{parts.index(group) + 1}"
+            if len(agent_steps) > 1 and group in agent_steps:
+                part = agent_steps.index(group) + 1
+                number = f"{RESTART_AGENTS}.{part}"
+            else:
+                number = str(_NUMBERS_IN_PLAN.get(group[0].kind, RESTART_AGENTS))
             self._add(number, group)
         if "put data back" not in self.numbers:
             self.lines.append(numbered(PUT_BACK, "Skip this step: no job waits for sticky data."))
+
+    def _add_last_step_of_plan(self, repair: OperatorStep) -> None:
         text = f"Restart the remaining jobs. {remedy('same_repair_after_restart')}".strip()
         self._add(str(RESTART_JOBS), [repair._replace(text=text)])
         self.next = RESTART_JOBS + 1
 
-    def _add(self, number: str, group: Sequence[OperatorStep]) -> None:
+    def _add(self, number: str, group: _Group) -> None:
         step = group[0]
         self.numbers.setdefault(step.kind, number)
-        if step.kind == "save data":
-            self.lines += [
-                Line(f"If you have skipped step {SAVE}, save the sticky data NOW:", "warning"),
-                Line(self._session.sticky_script.command("save"), "command"),
-            ]
-        elif step.kind == "caveat":
-            self.lines.append(Line(step.text, "warning"))
-        elif step.kind == "put data back" and not step.command:
-            command = self._session.sticky_script.command("put-back")
-            self.lines += [numbered(number, "Put the saved data back:"), Line(command, "command")]
-        elif step.kind == "unpack":
-            nodes = listed(sorted({each.node for each in group}), MAX_LISTED)
-            blocks = node_blocks(NodeCommand(each.node, each.command) for each in group)
-            self.commands += ["", caption(f"Step {number}"), *blocks]
-            disks = counted(len(group), "saved disk")
-            self.lines.append(numbered(number, f"Unpack {disks} on {nodes}: step {number} of the commands."))
-        elif len(step.command) > MAX_COMMAND and step.kind == "other":
-            self.commands += ["", caption(f"Step {number}"), step.command]
-            self.lines.append(numbered(number, f"{step.text} Paste step {number} of the commands."))
-        else:
-            self.lines.append(numbered(number, step.text))
-            if step.command:
-                self.lines.append(Line(step.command, "command"))
+        match step.kind:
+            case "caveat":
+                self._show(Line(step.text, "warning"))
+            case "save data":
+                reminder = Line(f"If you have skipped step {SAVE}, save the sticky data NOW:", "warning")
+                self._show(reminder, self._session.sticky_script.command("save"))
+            case "put data back" if not step.command:
+                put_back = self._session.sticky_script.command("put-back")
+                self._show(numbered(number, "Put the saved data back:"), put_back)
+            case "unpack":
+                disks = counted(len(group), "saved disk")
+                nodes = listed(sorted({each.node for each in group}), MAX_LISTED)
+                blocks = node_blocks(NodeCommand(each.node, each.command) for each in group)
+                self._show_with_long_commands(number, f"Unpack {disks} on {nodes}.", blocks)
+            case "other" if len(step.command) > MAX_COMMAND:
+                self._show_with_long_commands(number, step.text, [step.command])
+            case _:
+                self._show(numbered(number, step.text), step.command)
+
+    def _show(self, line: Line, command: str = "") -> None:
+        self.lines.append(line)
+        if command:
+            self.lines.append(Line(command, "command"))
+
+    def _show_with_long_commands(self, number: str, text: str, commands: Iterable[str]) -> None:
+        """Add a step whose commands stand apart from the list, under a caption."""
+        title = f"Step {number}"
+        self.lines.append(numbered(number, f'{text} Paste the commands that are marked "{title}".'))
+        self.commands += ["", caption(title), *commands]
 
 
-def _grouped(steps: Sequence[OperatorStep]) -> Iterator[list[OperatorStep]]:
+def _is_part_of_agent_step(step: OperatorStep) -> bool:
+    return step.kind not in _UNNUMBERED and step.kind not in _NUMBERS_IN_PLAN
+
+
+def _grouped(steps: Sequence[OperatorStep]) -> Iterator[_Group]:
     """Yield the steps that share a number: all that unpack a disk, and each other one alone."""
     for kind, of_kind in groupby(steps, key=lambda step: step.kind):
         if kind == "unpack":
@@ -115,21 +134,25 @@ def _grouped(steps: Sequence[OperatorStep]) -> Iterator[list[OperatorStep]]:
 
 def _first_number(session: RestoreSession, checked: CheckResult, steps: Sequence[OperatorStep]) -> int:
     """Return where the list goes on. A repair ends the previous list, and a mere check repeats it."""
-    if session.has_new_servers:
-        kinds = [step.kind for step in steps]
-        # The plan's numbers don't fit a list that restarts agents after the data is back.
-        repeats_plan = "put data back" in kinds and kinds[kinds.index("put data back") + 1] == "repair"
-        if client_status.need_restart(checked) or repeats_plan:
-            return RESTART_AGENTS
-        after_plan = RESTART_AGENTS
-    else:
+    if not session.has_new_servers:
         after_plan = _after_plan_on_old_servers(session)
+    elif client_status.need_restart(checked) or _repairs_right_after_put_back(steps):
+        return RESTART_AGENTS  # The steps of the plan are still to do.
+    else:
+        after_plan = RESTART_AGENTS
     earlier = session.done_since_upload(JournalStep.END)
     if not earlier:
         return after_plan
+    previous_outcome = earlier[-1].details
     if checked.repair is None:
-        return earlier[-1].details.get("first_step", after_plan)
-    return earlier[-1].details.get("next_step", after_plan)
+        return previous_outcome.get("first_step", after_plan)
+    return previous_outcome.get("next_step", after_plan)
+
+
+def _repairs_right_after_put_back(steps: Sequence[OperatorStep]) -> bool:
+    """Whether the order is that of the plan, whose numbers don't fit an agent restart after the data is back."""
+    kinds = [step.kind for step in steps]
+    return ("put data back", "repair") in pairwise(kinds)
 
 
 def _after_plan_on_old_servers(session: RestoreSession) -> int:
