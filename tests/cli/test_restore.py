@@ -57,7 +57,7 @@ def files(folder: Path) -> list[str]:
 def test_plan_apply_and_rollback(friday: ServedCluster, tmp_path: Path) -> None:
     text = output_of("restore", THURSDAY, "--plan", "-o", "plan.json")
     assert text.startswith(f"Restore {THURSDAY} (2026-")
-    assert re.search(r"^. payments/payments +deleted .* STARTS AGAIN", text, re.M)
+    assert re.search(r"^. payments/payments +purged .* STARTS AGAIN", text, re.M)
     assert f"To confirm, type {CONFIRM}" in text
     assert text.endswith(f"To restore: snapkit restore {THURSDAY} --apply plan.json --confirm {CONFIRM}\n")
     assert is_(friday, FRIDAY)
@@ -216,7 +216,7 @@ def at_a_terminal(typed: str, *arguments: object) -> subprocess.CompletedProcess
 @pytest.mark.parametrize("typed", [CONFIRM, "yes"])
 def test_a_terminal_shows_the_plan_and_asks_for_confirmation(typed: str, friday: ServedCluster) -> None:
     done = at_a_terminal(typed, THURSDAY, "--journal", "j.jsonl")
-    assert re.search(r"payments/payments +deleted", done.stderr), "the plan is shown first"
+    assert re.search(r"payments/payments +purged", done.stderr), "the plan is shown first"
     assert f"into {friday.address}" in done.stderr
     assert "All newer writes are reverted, ACL tokens included." in done.stderr
     assert done.returncode == (1 if typed == CONFIRM else 2)

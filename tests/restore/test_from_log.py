@@ -25,7 +25,7 @@ def test_a_deleted_variable_is_recovered_and_decrypted(young: bool, tmp_path: Pa
         ignored = shutil.ignore_patterns("snapshots")
         server = Path(shutil.copytree(server, tmp_path / "server", ignore=ignored))
     told = output_of("recover", "--from-log", server, "--index", 174, *VARIABLE, "--to", tmp_path / "out")
-    assert told.startswith("nomad var put -in json @")
+    assert told.splitlines()[-1].startswith("nomad var put -in json @")
     (file,) = (tmp_path / "out").iterdir()
     known = json.loads((ORACLES / "servers" / "v2.0.5" / "variables.json").read_text())
     (truth,) = (one["Items"] for one in known if one["Path"] == "psp/credentials")

@@ -36,7 +36,7 @@ def test_while_a_client_ignores_the_scheduler_only_jobs_that_may_run_twice_are_r
     assert "data of default/logs, default/sticky back" in steps[3].text
     finding = recovery.findings("check.job-lost")["job default/single"]
     assert finding.severity == "error"
-    assert finding.message.endswith("A newer version may still run. Its repair follows after the restart.")
+    assert finding.message.endswith("A newer version may still run. Restart the agents before this job.")
 
     recovery.check(FOLLOWS)
     assert recovery.restarted >= {"single", "sticky", "logs", "volume"}

@@ -292,6 +292,6 @@ def test_a_restore_changes_only_the_record_of_a_volume():
     with snapkit.open(folder / "before.snap") as live, snapkit.open(folder / "backup.snap") as backup:
         findings = list(preflight._effects(impact.effects(live, backup)))
     messages = {finding.place: finding.message for finding in findings}
-    assert messages["table csi_volumes, default/billing (billing)"].startswith("Nomad forgets this volume.")
-    assert messages["table csi_volumes, default/legacy (legacy)"].startswith("Only its record returns.")
+    assert messages["table csi_volumes, default/billing (billing)"].startswith("A deleted volume")
+    assert messages["table csi_volumes, default/legacy (legacy)"].startswith("A restored volume")
     assert messages["table jobs, default/billing-db"].endswith("will be deleted.")

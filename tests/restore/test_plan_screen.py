@@ -27,6 +27,7 @@ from snapkit.restore.sticky.disk_commands import HEADER, write_beside
 from snapkit.restore.sticky.script import StickyScript
 from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.verdict import Verdict
+from tests.conftest import path_of
 from tests.containers import manual
 from tests.restore.test_node_effects import BACKUP, DB, WRITTEN, alloc, job, of_check, state
 from tests.support import samples
@@ -96,7 +97,7 @@ def test_each_job_has_one_row_and_lost_data_comes_first(busy):
         ("~", "api", "1 x v1", "1 x v0", "down until restarted (b)", "logs"),
     ]
     *_, decision, _, disclaimer, confirmation = busy.to_text().splitlines()
-    assert decision == "Plan: 4 running jobs are interrupted. 1 job is PURGED. 2 sticky disks are DELETED unless saved."
+    assert decision == "Plan: 4 jobs are interrupted. 1 job is PURGED. 2 sticky disks are DELETED unless saved."
     assert "changed nothing" in disclaimer
     assert confirmation.startswith("To confirm, type cccccccc")
     assert all("down on ALL NODES until you restart the agent on one (a)" in display for display in displays(busy))
@@ -149,6 +150,14 @@ def test_a_database_that_goes_down_has_a_row_although_its_job_is_unchanged():
     assert table["uploads"][5] == "host volume uploads (a); job definition"
     assert {name for name, row in table.items() if "STARTS AGAIN" in row[4]} == {"legacy-db", "scratch", "mail"}
     assert all(messages.STAYS_DOWN in display for display in displays(plan))
+
+
+def test_the_plan_and_the_overview_call_the_same_jobs_down():
+    live = path_of("nightly/outage/friday")
+    table = rows(plan_of(live, path_of("nightly/outage/monday")))
+    down = {name for _, name in snapkit.health(live).query("Down").index}
+    assert {name for name, row in table.items() if row[2] == "down"} == down
+    assert "checkout" in down, "it has an allocation, whose task can't start"
 
 
 def test_a_job_on_a_disconnected_client_may_run_twice():

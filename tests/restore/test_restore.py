@@ -126,7 +126,7 @@ def test_preflight_lists_what_a_restore_brings_back() -> None:
     assert report.target == "2.0.5"
     assert found(report, "preflight.jobs") == [
         "table jobs, shop/web: The restore reverts it. Fields: "
-        "front Count 2 → 4, Env.IMAGE changed, cache Count 1 → 5.",
+        "count of group front: 2 → 4; Env.IMAGE changed; count of group cache: 1 → 5.",
         "table jobs, payments/payments: It is only in the backup, so it will be restored.",
     ]
     assert found(report, "preflight.variables") == [
@@ -137,7 +137,7 @@ def test_preflight_lists_what_a_restore_brings_back() -> None:
     assert severities["preflight.nodes"] == "warning", "somebody has to set it again"
     assert found(report, "preflight.nodes") == [
         "table nodes, 65e4f3e5-0bfa-d8bf-5aa5-5bc503b44072 (client0): The restore reverts it. "
-        "Fields: SchedulingEligibility ineligible → eligible."
+        "Fields: SchedulingEligibility: ineligible → eligible."
     ]
     assert found(report, "preflight.allocs-stop") == ["job shop/web: 2 allocations will be stopped and deleted."]
     assert len(found(report, "preflight.allocs-ghost")) == 3
@@ -192,21 +192,21 @@ def test_new_and_missing_clients_are_named() -> None:
     """Nomad issues 20024 and 16640."""
     without = build_archive(damage.without("nodes", ID=CLIENT1))
     assert found(preflight_of(FRIDAY, without), "preflight.node-vanishes") == [
-        f"node {CLIENT1}: The client client1 is ready, and not in the backup."
+        f"node {CLIENT1}: Node client1 is not in the backup, so Nomad forgets it until it registers again."
     ]
     assert found(preflight_of(without, FRIDAY), "preflight.node-ghost") == [
-        f"node {CLIENT1}: The client client1 is missing, and ready in the backup."
+        f"node {CLIENT1}: Node client1 was ready when the backup was taken, but the live cluster does not have it."
     ]
     cut_off = preflight_of(build_archive(damage.without("allocs"), damage.without("nodes")), FRIDAY)
     assert found(cut_off, "preflight.allocs-ghost") == [], "these clients may still run their allocations"
     down = build_archive(damage.put("nodes", {"Status": b"down"}, ID=CLIENT1))
     assert found(preflight_of(down, FRIDAY), "preflight.node-ghost") == [
-        f"node {CLIENT1}: The client client1 is down, and ready in the backup."
+        f"node {CLIENT1}: Node client1 was ready when the backup was taken, but is down now."
     ]
     assert found(preflight_of(down, without), "preflight.node-vanishes") == []
     anew = build_archive(damage.put("nodes", {"SecretID": b"00000000-0000-0000-0000-000000000000"}, ID=CLIENT1))
     assert found(preflight_of(anew, FRIDAY), "preflight.node-secret") == [
-        f"node {CLIENT1}: The client client1 has a different secret than in the backup."
+        f"node {CLIENT1}: Node client1 has a different secret than in the backup."
     ]
 
 
@@ -299,7 +299,7 @@ def test_changed_namespaces_pools_volumes_and_policies_are_named() -> None:
         damage.put("scheduler_config", {"SchedulerAlgorithm": b"spread"}),
     )
     report = preflight_of(FRIDAY, fewer)
-    assert "Nomad forgets this volume" in found(report, "preflight.volumes")[0]
+    assert "disappears only from Nomad" in found(report, "preflight.volumes")[0]
     severities = {finding.check: finding.severity for finding in report.finding_list}
     assert severities["preflight.node-pools"] == "warning", "what goes away is lost"
     assert severities["preflight.policies"] == "warning", "somebody may get back a right"
@@ -308,11 +308,11 @@ def test_changed_namespaces_pools_volumes_and_policies_are_named() -> None:
         "table node_pools, gpu: It is not in the backup, so it will be deleted."
     ]
     assert found(report, "preflight.policies") == [
-        'table acl_policies, anonymous: The restore reverts it. Fields: Rules namespace "default" { policy = "read" }'
+        'table acl_policies, anonymous: The restore reverts it. Fields: Rules: namespace "default" { policy = "read" }'
         " → x."
     ]
     assert found(report, "preflight.scheduler") == [
-        "table scheduler_config: The restore reverts it. Fields: SchedulerAlgorithm binpack → spread."
+        "table scheduler_config: The restore reverts it. Fields: SchedulerAlgorithm: binpack → spread."
     ]
 
 
@@ -432,7 +432,7 @@ def test_a_plan_is_a_table_a_text_and_a_file(friday: ServedCluster, tmp_path: Pa
     text = planned.to_text()
     assert "  variables: 1 restored (payments/psp/credentials)\n" in text
     assert planned.id not in text
-    assert text.index("payments/payments") < text.index("! nodes: ") < text.index("Plan: "), "the decision is last"
+    assert text.index("payments/payments") < text.index("settings of") < text.index("Plan: "), "the decision is last"
     text = planned.to_text(details=True)
     assert planned.id in text
     assert planned.archive["sha256"] in text
@@ -1125,10 +1125,10 @@ def test_check_finds_each_difference(build: damage.Builder, check: str, place: s
 def test_check_finds_lost_and_missing_clients(monkeypatch: pytest.MonkeyPatch) -> None:
     without = build_archive(damage.without("nodes", ID=CLIENT1))
     assert found(checked(without, without, before=FRIDAY), "check.node-vanished") == [
-        f"node {CLIENT1}: The client client1 was ready before."
+        f"node {CLIENT1}: Node client1 was ready before the upload, and is missing now."
     ]
     assert found(checked(FRIDAY, FRIDAY, before=without), "check.node-ghost") == [
-        f"node {CLIENT1}: The client client1 does not respond, although Nomad lists it as ready."
+        f"node {CLIENT1}: Node client1 does not respond, although Nomad lists it as ready."
     ]
     get = Client.get
     answer = ApiResponse({}, None, None)
@@ -1197,7 +1197,7 @@ def test_a_restore_into_a_cluster_without_its_old_clients(tmp_path: Path) -> Non
         outcome = apply(client, planned, FRIDAY, journal=tmp_path / "j", confirm=CONFIRM, timeout=0)
         assert outcome.report is not None
         assert found(outcome.report, "check.node-ghost") == [
-            f"node {CLIENT1}: The client client1 does not respond, although Nomad lists it as ready."
+            f"node {CLIENT1}: Node client1 does not respond, although Nomad lists it as ready."
         ]
 
 
@@ -1292,7 +1292,7 @@ def test_a_real_client_disappears_and_returns(tmp_path: Path) -> None:
             until(lambda: [node for node in client.nodes() if node["Status"] == "ready"])
             planned = plan(client, tmp_path / "before.snap")
             (named,) = found(planned.report, "preflight.node-vanishes")
-            assert named.endswith("The client client9 is ready, and not in the backup.")
+            assert named.endswith("Node client9 is not in the backup, so Nomad forgets it until it registers again.")
             options: dict[str, Any] = {"confirm": planned.confirmation, "timeout": 0}
             # The agent is paused, because a heartbeat right after the upload would bring it back before the check.
             pausing = late(client, last=lambda: agent.send_signal(signal.SIGSTOP))

@@ -35,7 +35,7 @@ def chosen(client: Client, backup: object) -> snapkit.RecoverObjects:
 def test_a_stopped_job_fails_the_last_step_until_it_is_overwritten(client: Client) -> None:
     client.delete("/v1/job/web", namespace="shop")
     run = chosen(client, FRIDAY)
-    assert "Stop False → True" in repr(run.list_missing("*/shop/*"))
+    assert "stopped: false → true" in repr(run.list_missing("*/shop/*"))
     assert "overwrite = True" in repr(run.plan("*/shop/*"))
     run.recover()
     assert run.check().status == "warning"

@@ -158,8 +158,8 @@ def test_an_attended_run_stops_once_for_the_disks_to_unpack(cluster, monkeypatch
     if not confirm:
         with pytest.raises(SnapshotError, match="has to be put back"):
             run.wait_for_clients()
-    unpack = '1. Unpack 1 saved disk on client1. Paste the commands that are marked "Step 1".'
-    assert unpack in run.wait_for_clients().details
+    step = '1. Unpack 1 saved disk on client1. Paste the commands that are marked "Step 1".'
+    assert step in run.wait_for_clients().details
 
 
 # -- the raised index

@@ -221,6 +221,11 @@ class Job(msgspec.Struct, gc=False):
         return self.is_batch and not self.is_parent
 
     @property
+    def has_completed(self) -> bool:
+        """Whether it has ended without being stopped. A service that has failed is `dead` too, but not completed."""
+        return self.can_complete and self.Status == "dead" and not self.Stop
+
+    @property
     def is_gcable(self) -> bool:
         """Whether Nomad may collect it, unless another of its versions has a tag (jobIsGCable, and jobGC)."""
         if self.VersionTag is not None:

@@ -21,8 +21,8 @@ def displaced_reasons(allocations: Iterable[Allocation]) -> Iterator[str]:
     for allocation in allocations:
         for port in allocation.displaced_ports:
             yield (
-                f"On {allocation.node_name}, it got the port {port.number} at {port.address}, because a stopped "
-                f"allocation holds it at {port.expected_address}. Callers may not reach it there."
+                f"On {allocation.node_name}, the job got port {port.number} at {port.address}, because a stopped "
+                f"allocation holds that port at {port.expected_address}. Callers may not reach the job."
             )
 
 

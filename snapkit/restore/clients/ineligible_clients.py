@@ -1,4 +1,4 @@
-"""Notices that jobs can't come back, because every connected client is ineligible or draining.
+"""Notices that jobs can't come back, because every connected node is ineligible or draining.
 
 An agent with `drain_on_shutdown` is ineligible after its restart, and has stopped its tasks.
 """
@@ -28,10 +28,10 @@ def eligibility_step(client: Client, workloads: Workloads, restored: Snapshot) -
     if not connected or not all(node.is_cordoned for node in connected):
         return None
     names = listed([node.Name for node in connected], MAX_LISTED)
-    text = f"Every connected client is ineligible or draining: {names}."
+    text = f"Every connected node is ineligible or draining: {names}."
     if sticky := [key_text(job) for job in jobs if saved_traits(restored, job).is_sticky]:
         text += f" First copy the sticky data of {listed(sticky, MAX_LISTED)}: a replacement can get an empty disk."
-    text += " Make the clients eligible, except any that was taken out on purpose."
+    text += " Make the nodes eligible, except any that was taken out on purpose."
     return OperatorStep(text, " && ".join(map(_enable_command, connected)))
 
 

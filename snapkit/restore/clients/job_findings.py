@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from snapkit._internal.display.text import counted, key_text, listed
@@ -66,61 +66,116 @@ def job_findings(
     for allocation in workloads.allocations:
         by_job[allocation.job].append(allocation)
     down = set(workloads.down if is_final else ())
-    held = repair.held if repair is not None else set()
-    restarted = repair.restarted if repair is not None else {}
-    awaits_repair = repair is None or may_have_newer  # Then the numbered list has one.
-    in_steps = {step.job for step in workloads.steps}
-    in_steps.update(held_for_data)
-    if repair is not None:
-        in_steps.update(dead.job for dead in repair.left)
-    if workloads.steps:
-        in_steps.update(stopped.job for stopped in workloads.leftovers)
+    in_steps = _jobs_in_steps(workloads, repair).union(held_for_data)
     if lacks_clients:
         in_steps.update(down)
-    data_first = _data_first(waiting_for_data)
+    reporter = _JobReporter(
+        workloads=workloads,
+        repair=repair,
+        may_have_newer=may_have_newer,
+        newer=newer or {},
+        in_steps=in_steps,
+        waiting_for_data=waiting_for_data,
+        data_first=_data_first(waiting_for_data),
+    )
     for job, state in workloads.jobs.items():
-        affected = [allocation for allocation in by_job[job] if allocation.state == state]
-        see_status = _Advice(f"For the reason, run `{status_command(job)}`", status_command(job))
-        if_idle = _Advice(FOLLOW_STEPS) if may_have_newer else see_status
-        find_out = _how_to_find_out(job, waits_for_data=job in waiting_for_data)
-        if job not in waiting_for_data:
-            find_out = data_first + find_out
+        in_this_state = [allocation for allocation in by_job[job] if allocation.state == state]
         if state in ("lost", "failed"):
-            message = _what_has_ended(affected, may_have_newer=may_have_newer)
-            if newer and job in newer:
-                message += f" {newer[job].text}"
-            if job in held and may_have_newer:
-                message += " Its repair follows after the restart."
-            elif job in waiting_for_data:
-                message += " It waits for its data."
-            has_step = job in in_steps or job in held or (awaits_repair and affected[0].job_type in LONG_RUNNING_TYPES)
-            advice = FOLLOW_STEPS if has_step else _how_to_restart(affected[0])
-            if advice and job in waiting_for_data and not has_step:
-                advice = f"Put its saved data back first. {advice}"
-            elif advice and not has_step and affected[0].job_type == "batch":
-                advice = data_first + advice
-            yield _finding(JOB_LOST if state == "lost" else JOB_FAILED, job, message, advice)
+            yield reporter.ended(job, in_this_state)
         elif job in down:
-            count = workloads.counts[job]
-            message = f"{count} allocations running; the snapshot had {count.in_snapshot:,}. {_reasons(by_job[job])}"
-            if job in in_steps:
-                yield _finding(JOB_DOWN, job, message, FOLLOW_STEPS)
-            else:
-                text, command = _purge_silent_node(by_job[job]) or see_status
-                yield _finding(JOB_DOWN, job, message, f"{text}. {remedy('repair_again')}", command)
-        elif state == "unknown" and job in workloads.elsewhere:
-            message = f"It may still run on {listed(workloads.elsewhere[job], MAX_LISTED)}, so it is not restarted."
-            yield _finding(JOB_UNKNOWN, job, message, find_out)
+            yield reporter.down(job, by_job[job])
         elif state == "unknown":
-            yield _finding(JOB_UNKNOWN, job, _why_unknown(affected), find_out)
-        elif state != "running" and may_have_newer and job in restarted:
-            yield _finding(JOB_IDLE, job, "It is repaired, and starts with the restart of the agents.", FOLLOW_STEPS)
+            yield reporter.unknown(job, in_this_state)
+        elif state != "running" and reporter.starts_with_agents(job):
+            yield reporter.idle(job, "The job starts when you restart the agents.")
         elif state == "degraded":
-            message = f"Only {workloads.counts[job]} allocations are running. {_reasons(by_job[job])}"
-            yield _finding(JOB_IDLE, job, message, *if_idle)
+            yield reporter.idle(job, f"Only {workloads.counts[job]} allocations are running. {_reasons(by_job[job])}")
         elif state == "starting":
-            yield _finding(JOB_IDLE, job, _why_starting(affected), *if_idle)
+            yield reporter.idle(job, _why_starting(in_this_state))
     yield from _stopped_allocation_findings(workloads)
+
+
+def _jobs_in_steps(workloads: Workloads, repair: Repair | None) -> set[JobKey]:
+    """Return the jobs that a repair has left to the operator's steps."""
+    jobs = {step.job for step in workloads.steps if step.job is not None}
+    if repair is not None:
+        jobs.update(dead.job for dead in repair.left)
+    if workloads.steps:
+        jobs.update(stopped.job for stopped in workloads.leftovers)
+    return jobs
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _JobReporter:
+    """Builds the finding for each state of a job. See `job_findings()` for the attributes."""
+
+    workloads: Workloads
+    repair: Repair | None
+    may_have_newer: bool
+    newer: Mapping[JobKey, NewerTask]
+    in_steps: Collection[JobKey]  # the jobs that a numbered step takes care of
+    waiting_for_data: Collection[JobKey]
+    data_first: str  # precedes the advice to restart a job by name
+
+    def ended(self, job: JobKey, allocations: Sequence[Allocation]) -> Finding:
+        sentences = [_what_has_ended(allocations, may_have_newer=self.may_have_newer)]
+        if job in self.newer:
+            sentences.append(self.newer[job].text)
+        if self._is_held(job) and self.may_have_newer:
+            sentences.append("Restart the agents before this job.")
+        elif job in self.waiting_for_data:
+            sentences.append("The job waits for its data.")
+        check = JOB_LOST if allocations[0].state == "lost" else JOB_FAILED
+        return _finding(check, job, " ".join(sentences), self._restart_advice(allocations[0]))
+
+    def _restart_advice(self, ended: Allocation) -> str:
+        """Return "" if the check's own advice fits."""
+        if ended.job in self.in_steps or self._is_held(ended.job):
+            return FOLLOW_STEPS
+        if ended.job_type in LONG_RUNNING_TYPES:
+            has_repair_step = self.repair is None or self.may_have_newer
+            return FOLLOW_STEPS if has_repair_step else ""
+        advice = _how_to_restart_batch(ended)
+        if ended.job in self.waiting_for_data:
+            return f"Put its saved data back first. {advice}"
+        if ended.job_type == "batch":
+            return self.data_first + advice
+        return advice
+
+    def _is_held(self, job: JobKey) -> bool:
+        return self.repair is not None and job in self.repair.held
+
+    def down(self, job: JobKey, allocations: Sequence[Allocation]) -> Finding:
+        count = self.workloads.counts[job]
+        message = f"{count} allocations running; the snapshot had {count.in_snapshot:,}. {_reasons(allocations)}"
+        if job in self.in_steps:
+            return _finding(JOB_DOWN, job, message, FOLLOW_STEPS)
+        advice = _purge_silent_node(allocations) or _see_status(job)
+        return _finding(JOB_DOWN, job, message, f"{advice.text}. {remedy('repair_again')}", advice.command)
+
+    def unknown(self, job: JobKey, allocations: Sequence[Allocation]) -> Finding:
+        if job in self.workloads.elsewhere:
+            nodes = listed(self.workloads.elsewhere[job], MAX_LISTED)
+            message = f"The job may still run on {nodes}, so it is not restarted."
+        else:
+            message = _why_unknown(allocations)
+        waits_for_data = job in self.waiting_for_data
+        advice = _how_to_find_out(job, waits_for_data=waits_for_data)
+        if not waits_for_data:
+            advice = self.data_first + advice
+        return _finding(JOB_UNKNOWN, job, message, advice)
+
+    def starts_with_agents(self, job: JobKey) -> bool:
+        return self.may_have_newer and self.repair is not None and job in self.repair.restarted
+
+    def idle(self, job: JobKey, message: str) -> Finding:
+        advice = _Advice(FOLLOW_STEPS) if self.may_have_newer else _see_status(job)
+        return _finding(JOB_IDLE, job, message, advice.text, advice.command)
+
+
+def _see_status(job: JobKey) -> _Advice:
+    command = status_command(job)
+    return _Advice(f"For the reason, run `{command}`", command)
 
 
 def _finding(check: str, job: JobKey, message: str, advice: str, command: str = "") -> Finding:
@@ -182,10 +237,8 @@ def _reasons(allocations: Sequence[Allocation]) -> str:
     return " ".join(sentences)
 
 
-def _how_to_restart(allocation: Allocation) -> str:
-    """Return the advice for an allocation that has ended, if the check's own advice does not fit."""
-    if allocation.job_type in LONG_RUNNING_TYPES:
-        return ""
+def _how_to_restart_batch(allocation: Allocation) -> str:
+    """Return the advice for an ended allocation of a batch or sysbatch job."""
     namespace, job = allocation.job
     if allocation.job_type == "sysbatch":  # Nomad runs each version only once on a node
         purge = nomad_command("job stop", job, namespace=namespace, purge=True)

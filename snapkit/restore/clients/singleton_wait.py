@@ -65,7 +65,7 @@ class NewerTask(NamedTuple):
     def text(self) -> str:
         nodes = listed(self.nodes, MAX_LISTED)
         if math.isinf(self.seconds):
-            return f"A newer task may still run on {nodes}, which got no probe."
+            return f"A newer task may still run on {nodes}, which got no probe job to make it stop that task."
         if self.seconds <= 0:
             return f"A newer task may still run on {nodes}, which takes longer to stop its tasks than their jobs allow."
         end = datetime.now(UTC) + timedelta(seconds=self.seconds + 1)

@@ -75,5 +75,5 @@ def orphan_findings(orphans: Iterable[Orphan]) -> Iterator[Finding]:
     for orphan in orphans:
         jobs[orphan.node_name, orphan.node].add(key_text(orphan.job))
     for (name, node), of_node in sorted(jobs.items()):
-        message = f"The client {name} does not respond, and may still run {listed(sorted(of_node), MAX_LISTED)}."
+        message = f"Node {name} does not respond, and may still run {listed(sorted(of_node), MAX_LISTED)}."
         yield CHECKS[CLIENT_UNREACHABLE].finding(f"node {node}", message)

@@ -15,9 +15,11 @@ from typing import Any, NamedTuple, TypeAlias, Unpack
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import listed
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.jobs import Job
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.remedies import remedy
-from snapkit._internal.schema.codec import from_json
+from snapkit._internal.schema.codec import from_json, pack
 from snapkit._internal.schema.types import ANY, BY_TABLE, Type, fields, set_by_server
 from snapkit._internal.time_units import DAY
 from snapkit.client.client import Client
@@ -29,7 +31,6 @@ from snapkit.restore.objects.older_states import older_copies
 from snapkit.restore.objects.selection import (
     TABLES,
     TableAndKey,
-    has_finished,
     is_pattern,
     matching,
     parse,
@@ -254,6 +255,12 @@ def as_record(value: Any, type_: Type) -> Any:
     return record | {name.encode(): from_json(item, ANY) for name, item in unknown.items() if item}
 
 
+def as_job(job: Object) -> Job:
+    """Return a job in Nomad's JSON as a struct, for its rules. A job that can't be decoded is empty."""
+    record = as_record(job, BY_TABLE["jobs"].type)
+    return decoded(pack(record), Job) or Job()
+
+
 def _not_none(items: Iterable[Any] | None) -> list[Any]:
     """Return the items that are not None."""
     return [item for item in items or () if item is not None]
@@ -315,7 +322,7 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> Ap
         if unknown:
             reason = "The snapshot does not show whether it was on before the job was stopped."
             notes.append(f"Autoscaling stays off for group {listed(unknown, most=5)}. {reason}")
-    elif has_finished(record):
+    elif record.get("Status") == "dead" and as_job(record).has_completed:  # The first test saves time.
         notes.append("This batch job had finished, and will run again.")
     lacks_source = submission is None
     if submission is not None and target != key:

@@ -8,15 +8,13 @@ from dataclasses import replace
 from functools import cache, partial
 
 from snapkit._internal.display.text import key_text, listed
-from snapkit._internal.model.decoding import decoded
-from snapkit._internal.model.jobs import Job
-from snapkit._internal.schema.codec import Mask, pack
+from snapkit._internal.schema.codec import Mask
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.access.task_reads import variables_read
 from snapkit.client.client import Client
 from snapkit.errors import RecordError
-from snapkit.restore.objects.api_objects import ApiObject, Object, as_record
+from snapkit.restore.objects.api_objects import ApiObject, Object, as_job, as_record
 from snapkit.restore.objects.comparison import described_differences
 from snapkit.restore.objects.hcl_text import files_read
 from snapkit.restore.objects.job_versions import started
@@ -134,9 +132,7 @@ def note_variables(client: Client, steps: Sequence[Step]) -> None:
 
 def _required_variables(obj: ApiObject) -> list[tuple[str, str]]:
     """Return the namespace and the path of each variable without which a task of a job does not start."""
-    job = _as_job(obj)
-    if job is None:
-        return []
+    job = as_job(obj.body)
     required = [read for read in variables_read(job) if read.kind == "required"]
     return sorted({(read.namespace, read.path.strip("/")) for read in required})
 
@@ -170,9 +166,7 @@ def note_volumes(client: Client, steps: Sequence[Step]) -> None:
 
 def _required_volumes(obj: ApiObject) -> list[tuple[str, str]]:
     """Return the type and the source of each volume that an allocation of a job mounts."""
-    job = _as_job(obj)
-    if job is None:
-        return []
+    job = as_job(obj.body)
     required = []
     for group in job.TaskGroups or ():
         for request in group.volumes:
@@ -183,8 +177,3 @@ def _required_volumes(obj: ApiObject) -> list[tuple[str, str]]:
                 sources = [f"{request.Source}[{index}]" for index in range(min(group.Count, MAX_PER_ALLOC))]
             required += [(request.Type, source) for source in sources]
     return list(dict.fromkeys(required))
-
-
-def _as_job(obj: ApiObject) -> Job | None:
-    job: Job | None = decoded(pack(as_record(obj.body, BY_TABLE["jobs"].type)), Job)
-    return job

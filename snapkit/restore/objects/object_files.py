@@ -109,10 +109,10 @@ def write_files(
         tag_notes = lost_tag_notes(snapshot, recoverable)
         files: list[tuple[ObjectFile, bytes]] = []
         for obj in recoverable:
-            if obj.live_key in tag_notes:
-                obj = replace(obj, notes=(*obj.notes, tag_notes[obj.live_key]))
             if obj.lacks_source:
                 obj = replace(obj, notes=(*obj.notes, _ONLY_JSON))
+            if obj.live_key in tag_notes:
+                obj = replace(obj, notes=(*obj.notes, tag_notes[obj.live_key]))
             if is_sticky_job(obj):
                 obj = replace(obj, notes=(STICKY_FILE_NOTE, *obj.notes))
             files += _files_of(obj, folder, snapshot.mask)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from typing import Any, TypeAlias
+from typing import TypeAlias
 
+from snapkit._internal.model.decoding import read_intact
+from snapkit._internal.model.jobs import Job
 from snapkit._internal.schema.types import BY_TABLE, table_name
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.snapshot import Snapshot
@@ -179,20 +181,12 @@ def _keys(snapshot: Snapshot, table: str, parts: Sequence[str]) -> list[tuple[st
 
 
 def finished_jobs(snapshot: Snapshot) -> dict[tuple[str, ...], str]:
-    """Return the batch jobs that have finished, and the children of other jobs, with the reason to omit each.
-
-    A service is `dead` too, if it is scaled to zero or has failed. It is not finished.
-    """
+    """Return the batch jobs that have finished, and the children of other jobs, with the reason to omit each."""
     finished: dict[tuple[str, ...], str] = {}
-    for job in snapshot.objects("jobs", dict.fromkeys(("Namespace", "ID", "ParentID", "Type", "Status", "Stop"))):
-        key = ("jobs", str(job.get("Namespace")), str(job.get("ID")))
-        if job.get("ParentID"):
+    for job in read_intact(snapshot, "jobs", Job):
+        key = ("jobs", *job.key)
+        if job.ParentID:
             finished[key] = "a run of a periodic or parameterized job can't be recovered"
-        elif has_finished(job):
+        elif job.has_completed:
             finished[key] = "a finished batch job would run again, so it is only recovered by name"
     return finished
-
-
-def has_finished(job: Mapping[str, Any]) -> bool:
-    """Whether a job is a batch job that has ended by itself."""
-    return job.get("Type") in ("batch", "sysbatch") and job.get("Status") == "dead" and not job.get("Stop")

@@ -18,6 +18,7 @@ from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.model.statuses import BATCH_TYPES
 from snapkit._internal.remedies import remedy
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.operator_steps import drain_caveat, restart_step
@@ -182,7 +183,7 @@ def _starts_in_place(checked: CheckResult, workloads: Workloads) -> Iterator[Ope
     forgotten = [each for each in workloads.allocations if each.sign == "forgotten" and each.node in nodes]
     if others := [each for each in forgotten if each.id not in intended]:
         text += f" The restart can also start {_replica_names(others)}, which snapkit has not restarted."
-        if any(each.job_type in ("batch", "sysbatch") for each in others):
+        if any(each.job_type in BATCH_TYPES for each in others):
             text += " A batch job then repeats its work."
     yield OperatorStep(text, kind="caveat")
 

@@ -16,8 +16,9 @@ from typing import Any, Literal, TypeAlias
 from snapkit._internal.progress import phase
 from snapkit._internal.schema.codec import Buffer, pick
 from snapkit._internal.schema.types import BY_TABLE, TYPES
-from snapkit.analysis.records.changed_fields import changes_of, describe_change
+from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.field_diff import differences
+from snapkit.analysis.records.field_labels import change_lines
 from snapkit.client.upload_result import last_writes
 from snapkit.diff.compare import compare
 from snapkit.snapshot import Snapshot
@@ -28,9 +29,9 @@ CHANGE_KINDS: Mapping[str, ChangeKind] = {"added": "comes back", "removed": "goe
 PARTICIPLES: Mapping[ChangeKind, str] = {"comes back": "restored", "goes away": "deleted", "changes": "changed"}
 #: A snapshot has only the record of a volume.
 VOLUME_MESSAGES: Mapping[ChangeKind, str] = {
-    "comes back": "Only its record returns. If its storage was deleted, its jobs will not start.",
-    "goes away": "Nomad forgets this volume. Its storage stays, and may stay attached.",
-    "changes": "The restore reverts its record, and not its storage.",
+    "comes back": "A restored volume is only a record in Nomad. If its storage was deleted, its jobs will not start.",
+    "goes away": "A deleted volume disappears only from Nomad. Its storage stays, and may stay attached.",
+    "changes": "A changed volume is reverted only in Nomad. Its storage stays as it is.",
 }
 
 #: User-managed table -> the check that reports its changes.
@@ -50,7 +51,7 @@ class Effect:
     name: str  # if the key is an ID
     live: int | None  # the index of the last write to the live object, if it is known
     what: str  # the fields that change, in the form that the plan ID hashes
-    #: The same for display, as `diff` shows it: `web Count 2 → 4`. Plans of earlier versions lack it.
+    #: The same for display, as `diff` shows it: `count of group web: 2 → 4`. Plans of earlier versions lack it.
     values: str = field(default="", compare=False)
     #: In a secondary region: whether replication takes this effect back
     is_replicated: bool = field(default=False, compare=False)
@@ -126,8 +127,7 @@ def _described(table: str, key: Any, live: Snapshot, backup: Snapshot, paths: Co
     if not changes:
         stored = differences(before, after, BY_TABLE[table].type)
         changes = [each for each in stored if each.path in paths and not each.path.endswith(("Index", "Time"))]
-    texts = dict.fromkeys(describe_change(change, live.mask) for change in changes)
-    return ", ".join(texts) or "only indexes and timestamps"
+    return "; ".join(change_lines(changes, live.mask)) or "only indexes and timestamps"
 
 
 #: Fields that servers and clients set. They change without a restore, too.

@@ -7,6 +7,7 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
+from snapkit._internal.model.statuses import BATCH_TYPES
 from snapkit.restore.planning.impact import ChangeKind
 
 #: `down` should run, and has no allocation. `idle` needs none: it is periodic, parameterized or scaled to 0.
@@ -98,7 +99,7 @@ class Relocation(_Value, frozen=True):
     def where(self) -> str:
         """Such as ` on a or b`. Empty if no client fits."""
         if self.node_count > len(self.nodes):
-            return f" on any of {self.node_count:,} clients"
+            return f" on any of {self.node_count:,} nodes"
         separator = ", " if self.kind == "at once" else " or "
         return f" on {separator.join(self.nodes)}" if self.nodes else ""
 
@@ -130,6 +131,7 @@ class JobEffect(_Value, frozen=True):
     volumes: tuple[VolumeEffect, ...] = ()
     deployment: DeploymentEffect | None = None
     relocations: tuple[Relocation, ...] = ()
+    is_down: bool = False  #: Whether it is down now despite its allocations. Only checked if it is affected
 
     @property
     def key(self) -> tuple[str, str]:
@@ -137,7 +139,7 @@ class JobEffect(_Value, frozen=True):
 
     @property
     def is_batch(self) -> bool:
-        return self.type in ("batch", "sysbatch")
+        return self.type in BATCH_TYPES
 
     @property
     def kept(self) -> int:

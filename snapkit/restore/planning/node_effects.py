@@ -19,6 +19,8 @@ from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import read_intact
 from snapkit._internal.model.jobs import Job, JobKey
 from snapkit.analysis.health.cluster_state import ClusterState
+from snapkit.analysis.health.job_health import judge
+from snapkit.errors import SnapshotError
 from snapkit.findings import Finding
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.deployments import unfinished_deployments
@@ -119,7 +121,7 @@ class _Prediction:
         stopping = [alloc for alloc in running if not _still_runs(alloc, restored) and not _is_cut_off(alloc, now)]
         disks = tuple(self._disks(key))
         state = _state(self._live_jobs.get(key), running)
-        return JobEffect(
+        effect = JobEffect(
             *key,
             type=self._type(key),
             now="unknown" if self._has_unknown_clients and state == "absent" else state,
@@ -142,6 +144,21 @@ class _Prediction:
             deployment=self._deployments.get(key),
             relocations=self._relocations.get(key, ()),
         )
+        if effect.is_affected and self._is_down_despite(running, key):
+            return msgspec.structs.replace(effect, is_down=True)
+        return effect
+
+    def _is_down_despite(self, running: Sequence[Alloc], key: JobKey) -> bool:
+        """Whether none of a live job's allocations serves, as in a crash loop."""
+        job = self._live_jobs.get(key)
+        if job is None or job.is_batch or not running:
+            return False
+        if any(alloc.ClientStatus == "running" and alloc.has_only_running_tasks for alloc in running):
+            return False  # This spares most jobs the full judgement.
+        try:
+            return judge(self._now, job).is_down
+        except SnapshotError:  # A corrupt record may be the reason for the restore.
+            return False
 
     def _running(self, key: JobKey) -> list[Alloc]:
         """Return the allocations that run now, without newer ones whose nodes are gone."""
@@ -204,7 +221,7 @@ def _state(job: Job | None, running: Sequence[Alloc]) -> JobState:
         return "stopped"
     if job.is_parent or not any(group.Count for group in job.TaskGroups or ()):
         return "idle"
-    return "finished" if job.is_batch and job.Status == "dead" else "down"
+    return "finished" if job.has_completed else "down"
 
 
 def _summary(allocs: Sequence[Alloc], evidence: ClusterState) -> Allocations:

@@ -23,8 +23,8 @@ JOB_CHECKS = (
 )
 WHAT_STOPS = "Tasks that were started since the backup will stop, and their directories will be deleted."
 DISCONNECTED = (
-    "These clients are disconnected, and Nomad will no longer list these allocations. So that none runs twice, "
-    "snapkit restarts such a service or batch job only when its client is back, or if you name the job"
+    "The node is disconnected, and Nomad will no longer list its newer allocations. To avoid a second copy, "
+    "snapkit restarts such a service or batch job only when its node is back, or if you name the job"
 )
 #: The reason for the restart of an agent -> whether the job will or may be down until then, and why.
 _RESTARTS: Mapping[RestartReason, tuple[str, str]] = {
@@ -80,7 +80,7 @@ def _possible_disks(jobs: Iterable[JobEffect]) -> Iterator[Finding]:
     for job in jobs:
         for group, disks in _by_group(job.possible_disks):
             nodes = _names(disk.node for disk in disks)
-            message = f"Its data is deleted if it was replaced since the backup, which has it on {nodes}."
+            message = f"The backup has this group on {nodes}. If it was replaced since, its sticky data is deleted."
             yield CHECKS[DATA_LOST].finding(job_place(job.key, group), message, advice, "warning")
 
 
@@ -96,7 +96,7 @@ def _removed_allocations(jobs: Sequence[JobEffect]) -> Iterator[Finding]:
             yield check.finding(job_place(job.key), message, DISCONNECTED)
     if names := [key_text(job.key) for job in jobs if job.finished]:
         count = sum(job.finished.count for job in jobs)
-        message = f"{counted(count, 'finished allocation')} will be deleted, of {listed(names, MAX_LISTED)}."
+        message = f"{counted(count, 'finished allocation')} of {listed(names, MAX_LISTED)} will be deleted."
         yield CHECKS["preflight.allocs-deleted"].finding("the clients", message)
 
 
@@ -119,7 +119,7 @@ def _restart_advice(job: JobEffect, any_waits_for_data: bool) -> str:
     if job.gets_saved_data:
         return "Leave it down until its saved data is put back, or it gets an old or empty disk"
     if job.disconnected and job.type != "system":
-        return "Leave it down until its disconnected client is back, or it may run twice"
+        return "Leave it down until its disconnected node is back, or it may run twice"
     if job.is_batch:
         return "It may have finished its work, so snapkit restarts a batch job only if you name it"
     if any_waits_for_data:  # One option restarts all jobs.

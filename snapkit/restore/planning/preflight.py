@@ -173,9 +173,9 @@ def _periodic(backup: Snapshot, jobs: Iterable[Job], now: datetime) -> Iterator[
         due = next_run(job.schedule, last.value)
         last_run = format_time(last, seconds=False)
         if due == 0:
-            message = f"It last ran at {last_run} UTC. Its next run time can't be calculated."
+            message = f"In the backup, this periodic job last ran at {last_run} UTC. Its next run can't be calculated."
         elif due < now.timestamp() * SECOND:
-            message = f"It last ran at {last_run} UTC, and will start immediately."
+            message = f"In the backup, this periodic job last ran at {last_run} UTC, so it will start immediately."
         else:
             continue
         yield CHECKS["preflight.periodic"].finding(f"job {'/'.join(job.key)}", message)
@@ -259,15 +259,16 @@ def _clients(inputs: PreflightInputs, live: Snapshot, backup: Snapshot) -> Itera
     for node_id, node in live_nodes.items():
         if node_id not in backup_nodes:
             if not node.is_terminal:
-                message = f"The client {node.Name} is {node.Status}, and not in the backup."
+                message = f"Node {node.Name} is not in the backup, so Nomad forgets it until it registers again."
                 yield CHECKS["preflight.node-vanishes"].finding(f"node {node_id}", message, advice)
         elif node.SecretID != backup_nodes[node_id].SecretID:
-            message = f"The client {node.Name} has a different secret than in the backup."
+            message = f"Node {node.Name} has a different secret than in the backup."
             yield CHECKS["preflight.node-secret"].finding(f"node {node_id}", message)
     for node_id, node in backup_nodes.items():
         live_status = live_nodes[node_id].Status if node_id in live_nodes else "missing"
         if node.is_connected and live_status in ("missing", "down", "disconnected"):
-            message = f"The client {node.Name} is {live_status}, and {node.Status} in the backup."
+            now = f"is {live_status} now" if node_id in live_nodes else "the live cluster does not have it"
+            message = f"Node {node.Name} was {node.Status} when the backup was taken, but {now}."
             yield CHECKS["preflight.node-ghost"].finding(f"node {node_id}", message)
 
 

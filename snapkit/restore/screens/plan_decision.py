@@ -72,7 +72,7 @@ def _stops(jobs: Sequence[JobEffect]) -> Iterator[str]:
     partly = len(stopping) - len(entirely)
     for_good = sum(job.ends for job in entirely)
     interrupted = len(entirely) - for_good
-    yield from count_sentence(interrupted, "running job", "is interrupted", "are interrupted")
+    yield from count_sentence(interrupted, "job", "is interrupted", "are interrupted")
     yield from count_sentence(partly, "job", "loses some allocations", "lose some allocations")
     yield from count_sentence(for_good, "job", "stops for good", "stop for good")
     yield from count_sentence(disconnected, "job", "may keep running on disconnected nodes, unknown to Nomad")

@@ -154,6 +154,8 @@ def _urgency(job: JobEffect) -> tuple[object, ...]:
 
 
 def _now(job: JobEffect) -> str:
+    if job.is_down:
+        return "down"
     if job.now == "running":
         return _allocations(job.running, job)
     return {"unknown": "?", "absent": "purged"}.get(job.now, job.now)
@@ -176,7 +178,7 @@ def _shared_after(job: JobEffect) -> str:
 def _allocations(allocations: Allocations, job: JobEffect) -> str:
     """Return `2 x v1`, or the node if only that changes."""
     has_moved = job.running.versions == job.restored.versions and job.running.nodes != job.restored.nodes
-    if has_moved and len(job.running.nodes) == len(job.restored.nodes) == 1:
+    if has_moved and not job.is_down and len(job.running.nodes) == len(job.restored.nodes) == 1:
         return f"{allocations.count:,} on {allocations.nodes[0]}"
     versions = "/".join(f"v{version}" for version in allocations.versions)
     return f"{allocations.count:,} x {versions}"

@@ -42,14 +42,14 @@ def _result(relocation: Relocation, *, is_pending: bool) -> str:
     """`is_pending`: Nomad has not yet noticed that the clients are gone."""
     needs = " and ".join(relocation.needs)
     if relocation.kind == "no client":
-        return f"no client fits: it needs {needs}"
+        return f"the job fits on no node, because it needs {needs}"
     if relocation.doubt and is_pending:
         outcome = "may run again" if relocation.kind in ("runs again", "not replaced") else "may not start"
-        return f"it {outcome}{relocation.where}: {relocation.doubt}"
+        return f"the job {outcome}{relocation.where} ({relocation.doubt})"
     if relocation.kind == "runs again" and is_pending:
-        return f"this batch work runs again{relocation.where}"
+        return f"the job runs its batch work again{relocation.where}"
     if relocation.kind == "not replaced" and is_pending:
-        return "it is not replaced until you purge its node"
+        return "the job is not replaced until you purge its node"
     if relocation.kind == "placed" and needs and is_pending:
-        return f"it needs {needs}"
+        return f"the job needs {needs}"
     return ""

@@ -324,17 +324,17 @@ def _nodes(live: Snapshot, expected: Snapshot, before: Snapshot | None, silent: 
     if before is not None:
         for node in read_intact(before, "nodes", Node):
             if not node.is_terminal and node.ID not in nodes:
-                message = f"The client {node.Name} was {node.Status} before."
+                message = f"Node {node.Name} was {node.Status} before the upload, and is missing now."
                 yield CHECKS["check.node-vanished"].finding(f"node {node.ID}", message)
         for node in nodes.values():
             if node.Status == "ready" and node.ID in silent:
-                message = f"The client {node.Name} does not respond, although Nomad lists it as ready."
+                message = f"Node {node.Name} does not respond, although Nomad lists it as ready."
                 yield CHECKS["check.node-ghost"].finding(f"node {node.ID}", message)
         should_be_ready &= ready_nodes(before)
     for node_id in sorted(should_be_ready & nodes.keys()):
         node = nodes[node_id]
         if node.Status != "ready":
-            message = f"The client {node.Name} is {node.Status}."
+            message = f"Node {node.Name} is {node.Status}."
             yield CHECKS["check.node-not-back"].finding(f"node {node.ID}", message)
 
 

@@ -58,9 +58,9 @@ def probe_findings(probes: Iterable[Probed]) -> Iterator[Finding]:
     for probe in probes:
         place = f"node {probe.node}"
         if probe.result == "ignores":
-            yield CHECKS[CLIENT_IGNORES].finding(place, f"The client {probe.name} did not accept the probe job.")
+            yield CHECKS[CLIENT_IGNORES].finding(place, f"Node {probe.name} did not accept the probe job.")
         elif probe.result == "not probed":
-            message = f"The client {probe.name} was not probed: {probe.reason}."
+            message = f"Node {probe.name} was not probed: {probe.reason}."
             yield CHECKS[NOT_PROBED].finding(place, message, "" if probe.responds else _SILENT)
 
 
@@ -90,7 +90,7 @@ def _sleeping_clients(session: RestoreSession, probes: Iterable[Probed]) -> Iter
         if probe.result != "not probed" or not probe.responds or probe.node in synced_nodes:
             continue
         if removed := [allocation for allocation in work.get(probe.node, ()) if (allocation,) not in known]:
-            message = f"The client {probe.name} may still run {counted(len(removed), 'removed allocation')}."
+            message = f"Node {probe.name} may still run {counted(len(removed), 'removed allocation')}."
             yield CHECKS[CLIENT_ASLEEP].finding(f"node {probe.node}", message, severity=None if is_first else "warning")
 
 
