@@ -177,7 +177,7 @@ class ClusterState:
     def describe_outage(self, node: Node) -> str:
         """Describe since when a node has been down or unreachable."""
         state = "down" if node.Status == "down" else "unreachable"
-        return f"node {node.Name or node.ID[:8]} {state} since {clock_time(node.since, self.now)}"
+        return f"node {node.Name or node.ID[:8]} has been {state} since {clock_time(node.since, self.now)}"
 
 
 def _by_job(records: Iterable[AllocOrEval]) -> Mapping[JobKey, list[AllocOrEval]]:

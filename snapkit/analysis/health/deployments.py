@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from snapkit._internal.display.text import listed
+from snapkit._internal.display.text import counted, listed
 from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import nanoseconds
 from snapkit._internal.model.jobs import Job
@@ -72,7 +72,12 @@ def _failed_beside_old(
         return None
     why, fault = failure
     _, old_version = old.version
-    return JobHealth("degraded", reason(why, f"version {old_version} still runs"), faults=(fault,))
+    return _beside_old(job, old_version, why, fault)
+
+
+def _beside_old(job: Job, old_version: int, why: str, fault: Fault) -> JobHealth:
+    sentences = f"Version {job.Version} does not work, and version {old_version} still runs.", *fault.sentences
+    return JobHealth("degraded", reason(why, f"version {old_version} still runs"), faults=(fault,), sentences=sentences)
 
 
 def _never_healthy(deployment: Deployment, new: Sequence[Alloc], *, all_work: bool) -> JobHealth | None:
@@ -91,7 +96,10 @@ def _never_healthy(deployment: Deployment, new: Sequence[Alloc], *, all_work: bo
     healthy_count = sum(alloc.was_healthy for alloc in new)
     outcome = "the deployment failed" if has_failed else "healthy_deadline has passed"
     why = reason(f"{healthy_count:,} of {len(new):,} became healthy", outcome)
-    return JobHealth("degraded", why, faults=(_unhealthy(unhealthy[0]),), missing=len(unhealthy) / len(new))
+    fault = _unhealthy(unhealthy[0])
+    share = f"{healthy_count:,} of {counted(len(new), 'new allocation')} became healthy, and {outcome}."
+    sentences = (share, fault.detail) if fault.detail else (share,)
+    return JobHealth("degraded", why, faults=(fault,), missing=len(unhealthy) / len(new), sentences=sentences)
 
 
 def _active_health(
@@ -132,14 +140,16 @@ def outdated_version(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) 
     proof = (f"allocs/{old[0].ID}",)
     if found := _fault_of_new_version(evidence, job, allocs):
         why, fault = found
-        return JobHealth("degraded", reason(why, f"version {old_version} still runs"), proof, faults=(fault,))
+        return _beside_old(job, old_version, why, fault)._replace(proof=proof)
     replaced = f"{len(live) - len(old):,} of {len(live):,} replaced"
     if any(each.Status == "pending" for each in evidence.evals_of.get(job.key, ())):
         return JobHealth("deploying", f"version {job.Version} is deploying: {replaced}", proof, works=None)
     why = f"version {job.Version} is not running" if len(old) == len(live) else f"version {job.Version}: {replaced}"
     detail = f"Version {old_version} runs instead of version {job.Version}, and no deployment is in progress."
     fault = Fault(Kind.NEVER_RAN, why, detail, group=old[0].TaskGroup)
-    return JobHealth("degraded", reason(why, f"version {old_version} still runs"), proof, faults=(fault,))
+    sentences = detail, f"This affects {len(old):,} of {counted(len(live), 'allocation')}."
+    why = reason(why, f"version {old_version} still runs")
+    return JobHealth("degraded", why, proof, faults=(fault,), sentences=sentences)
 
 
 def _is_broken(slot: Slot) -> bool:
@@ -191,15 +201,18 @@ def _unhealthy(alloc: Alloc) -> Fault:
     task, event = tasks[name], events[name]
     prestart = [other for other in events if hooks.get(other) == "prestart" and tasks[other].State == "dead"]
     was_late = last_start(task) > event.Time and not task.Restarts
-    detail = "The task did not become healthy by its healthy_deadline."
+    predicate = "did not become healthy by its healthy_deadline."
     if was_late and prestart:
-        name, detail = prestart[0], f"This prestart task outlasted healthy_deadline, so {name} started too late."
+        name, predicate = (
+            prestart[0],
+            f"is a prestart task that outlasted healthy_deadline, so {name} started too late.",
+        )
     elif was_late:
-        detail = "The task started only after its healthy_deadline."
+        predicate = "started only after its healthy_deadline."
     elif not task.Restarts and (checks := _checks(alloc)):
-        detail = f"The task runs, but its health checks did not pass by healthy_deadline: {listed(checks, 4)}."
-    detail += f" Nomad reports: {quoted(event.DisplayMessage)}."
-    return located(fault._replace(detail=detail, task=name), alloc)
+        predicate = f"runs, but its health checks did not pass by healthy_deadline: {listed(checks, 4)}."
+    predicate += f" Nomad reports: {quoted(event.DisplayMessage)}."
+    return located(fault._replace(predicate=predicate, task=name), alloc)
 
 
 def _checks(alloc: Alloc) -> list[str]:

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
+from snapkit._internal.display.text import counted
 from snapkit._internal.model.allocations import Alloc, TaskRun
 from snapkit._internal.model.decoding import nanoseconds
 from snapkit._internal.model.jobs import Job, JobGroup
@@ -31,6 +32,7 @@ from snapkit.analysis.health.tasks import (
     start_delay,
     task_problem,
 )
+from snapkit.errors import as_sentence
 
 #: Nanoseconds. An allocation that has not been modified for this long has no task in a crash loop.
 RECENT = HOUR
@@ -53,6 +55,16 @@ class Slot(NamedTuple):
     group: str = ""  # the task group
     evals: tuple[str, ...] = ()  # the evaluation that shows why there is no allocation
     faults: tuple[Fault, ...] = ()  # why it does not work
+    remarks: tuple[str, ...] = ()  # sentences with what `why` adds to the faults, such as the next restart
+
+    @property
+    def description(self) -> tuple[str, ...]:
+        """The reason and the details of the faults, in whole sentences."""
+        if not self.faults:
+            return (as_sentence(self.why),)
+        first, *others = self.faults
+        later = [sentence for fault in others for sentence in fault.sentences]
+        return *first.sentences, *self.remarks, *later
 
     @property
     def works(self) -> bool:
@@ -158,7 +170,8 @@ def _why_absent(evidence: ClusterState, job: Job, group: JobGroup) -> Fault:
     if why := _why_not_scheduled(evidence, job):
         return Fault(Kind.UNPLACED, why)
     if (job.key, group.Name) in evidence.failed_groups:  # the job summary still counts collected allocations
-        return Fault(Kind.COLLECTED, "its allocation failed, and was garbage-collected")
+        detail = f'An allocation of task group "{group.Name}" failed, and Nomad has garbage-collected it.'
+        return Fault(Kind.COLLECTED, "its allocation failed, and was garbage-collected", detail, has_full_detail=True)
     earlier = [alloc for alloc in evidence.allocs_of.get(job.key, ()) if alloc.TaskGroup == group.Name]
     if any(alloc.version == job.version and not alloc.is_live for alloc in earlier):
         return Fault(Kind.UNPLACED, "stopped allocations are not replaced yet")
@@ -238,10 +251,16 @@ def _troubled_slot(evidence: ClusterState, alloc: Alloc, tasks: Mapping[str, Tas
     hooks = alloc.hooks
     problems.sort(key=lambda problem: (SEVERITY.index(problem.state), problem.fault.task in hooks))
     worst = problems[0]
-    retry = f"next restart at {clock_time(worst.retry, evidence.now)}" if worst.retry else ""
+    retry = ""
+    remarks = [f"Nomad has restarted the task {counted(worst.restarts, 'time')}."] if worst.restarts > 1 else []
+    if worst.retry:
+        when = clock_time(worst.retry, evidence.now)
+        retry = f"next restart at {when}"
+        remarks.append(f"The next restart is due at {when}.")
     sound = tasks.keys() - hooks.keys() - {problem.fault.task for problem in problems}
     is_serving = any(tasks[name].State == "running" for name in sound)  # a sidecar alone does no work
-    return Slot("degraded" if is_serving else worst.state, reason(worst.why, retry), alloc, faults=(worst.fault,))
+    state = "degraded" if is_serving else worst.state
+    return Slot(state, reason(worst.why, retry), alloc, faults=(worst.fault,), remarks=tuple(remarks))
 
 
 def _retry_slot(
@@ -262,8 +281,9 @@ def _retry_slot(
             return None
         if not may_crash_again(task, earlier, sum(map(failure_count, predecessors)), evidence.now):
             return None
-    progress = "its replacement is starting" if is_starting else "its replacement just started"
-    return Slot("recovering", reason(f"{fault.summary}{_attempts(predecessors)}", progress), alloc, faults=(fault,))
+    progress = "is starting" if is_starting else "just started"
+    slot = _failure_slot("recovering", alloc, fault, _attempts(predecessors))
+    return _with_fact(slot, f"its replacement {progress}", f"A replacement allocation {progress}.")
 
 
 def _due_tasks(alloc: Alloc) -> dict[str, TaskRun]:
@@ -318,14 +338,16 @@ def _broken_slot(
     `unplaced`: why no replacement could be placed. `names_node`: whether the reason must name its node.
     """
     node = evidence.nodes.get(alloc.NodeID)
-    where = f" on {node.Name}" if names_node and node is not None else ""
+    node_name = node.Name if names_node and node is not None else ""
     if alloc.DesiredStatus != "evict" and not alloc.is_lost:
-        return _failed_slot(evidence, job, alloc, unplaced, where)
+        return _failed_slot(evidence, job, alloc, unplaced, node_name)
+    where = f" on {node_name}" if node_name else ""
     unplaced_reason = "" if unplaced is None else unplaced.summary
     if alloc.DesiredStatus == "evict":
         other = evidence.allocs_by_id.get(alloc.PreemptedByAllocation)
         by = f"{other.Namespace}/{other.JobID}" if other is not None else "a higher-priority job"
-        fault = Fault(Kind.PREEMPTED, f"preempted by {by}{where}")
+        detail = f"An allocation was preempted by {by}{where}, and has not been replaced."
+        fault = Fault(Kind.PREEMPTED, f"preempted by {by}{where}", detail, has_full_detail=True)
         slot = Slot("waiting", reason(fault.summary, unplaced_reason or "not replaced"), alloc)
     else:
         fault = Fault(Kind.NODE_LOST, f"its node was lost{where}")
@@ -333,43 +355,64 @@ def _broken_slot(
             fault = Fault(Kind.NODE_LOST, evidence.describe_outage(node))
             if unplaced_reason == why_ineligible([node]):  # it would only repeat the fault
                 unplaced_reason = "no other node is allowed"
-        slot = _retried(evidence, alloc, fault.summary, unplaced_reason)
+        slot = Slot("failed", fault.summary, alloc)
+        slot = _rescheduled(evidence, alloc, slot) or _with_fact(slot, unplaced_reason)
     return slot._replace(faults=tuple(filter(None, (located(fault, alloc), unplaced))))
 
 
-def _failed_slot(evidence: ClusterState, job: Job, alloc: Alloc, unplaced: Fault | None, where: str) -> Slot:
+def _failed_slot(evidence: ClusterState, job: Job, alloc: Alloc, unplaced: Fault | None, node_name: str) -> Slot:
     """Return the slot of an allocation that failed on its node."""
     fault = failure_of(alloc)
-    why = f"{fault.summary}{_attempts([alloc, *evidence.failed_predecessors(alloc)])}{where}"
+    slot = _failure_slot("failed", alloc, fault, _attempts([alloc, *evidence.failed_predecessors(alloc)]))
+    if node_name:
+        remarks = *slot.remarks, f"The failed allocation is on node {node_name}."
+        slot = slot._replace(why=f"{slot.why} on {node_name}", remarks=remarks)
     is_blocked = any(each.Status == "blocked" for each in evidence.evals_of.get(job.key, ()))
     if is_blocked and unplaced is not None and alloc.version < job.version:
-        return Slot(
-            "failed", reason(unplaced.summary, f"an earlier version failed: {why}"), alloc, faults=(unplaced, fault)
-        )
+        why = reason(unplaced.summary, f"an earlier version failed: {slot.why}")
+        return slot._replace(why=why, faults=(unplaced, fault), remarks=("Before that, an earlier version failed.",))
     deployment = current_deployment(evidence, job)
     if deployment is not None and deployment.Status == "failed" and alloc.DeploymentID == deployment.ID:
         # A failed deployment blocks rescheduling, whatever the reschedule policy allows.
-        is_late = "progress deadline" in deployment.StatusDescription
-        return Slot("failed", reason(why, TOO_LATE if is_late else NO_RESCHEDULE), alloc, faults=(fault,))
+        if "progress deadline" in deployment.StatusDescription:
+            return _with_fact(slot, TOO_LATE, "The deployment missed its progress deadline, so Nomad does not retry.")
+        return _with_fact(slot, NO_RESCHEDULE, "The deployment has failed, so Nomad does not retry.")
     if unplaced is not None and (is_blocked or alloc.reschedule_failed):
-        return _retried(evidence, alloc, why, unplaced.summary)._replace(faults=(fault, unplaced))
-    return _retried(evidence, alloc, why, "" if alloc.reschedule_failed else NO_RESCHEDULE)._replace(faults=(fault,))
+        slot = slot._replace(faults=(fault, unplaced))
+        return _rescheduled(evidence, alloc, slot) or _with_fact(slot, unplaced.summary)
+    if rescheduled := _rescheduled(evidence, alloc, slot):
+        return rescheduled
+    if alloc.reschedule_failed:
+        return slot
+    return _with_fact(slot, NO_RESCHEDULE, "Nomad has not rescheduled the allocation.")
 
 
-def _retried(evidence: ClusterState, alloc: Alloc, why: str, otherwise: str) -> Slot:
-    """Return the slot of an allocation that Nomad may reschedule. If it does not, the reason has `otherwise`."""
+def _failure_slot(state: str, alloc: Alloc, fault: Fault, count: int) -> Slot:
+    """Return the slot for a fault that has happened `count` times in a row."""
+    if count <= 1:
+        return Slot(state, fault.summary, alloc, faults=(fault,))
+    remark = f"That has happened {count:,} times in a row."
+    return Slot(state, f"{fault.summary} ({count:,} times)", alloc, faults=(fault,), remarks=(remark,))
+
+
+def _with_fact(slot: Slot, phrase: str, *sentences: str) -> Slot:
+    """Add a fact to the reason of a slot: as a phrase for tables, and in sentences unless a fault has it."""
+    return slot._replace(why=reason(slot.why, phrase), remarks=(*slot.remarks, *sentences))
+
+
+def _rescheduled(evidence: ClusterState, alloc: Alloc, slot: Slot) -> Slot | None:
+    """Return a slot with the time at which Nomad will reschedule its allocation. None if that is not planned."""
     follow_up = evidence.evals.get(alloc.FollowupEvalID)
     if follow_up is None or follow_up.Status != "pending":
-        return Slot("failed", reason(why, otherwise), alloc)
-    retry = "will be rescheduled"
-    if time := nanoseconds(follow_up.WaitUntil):
-        retry += f" at {clock_time(time, evidence.now)}"
-    return Slot("recovering", reason(why, retry), alloc)
+        return None
+    time = nanoseconds(follow_up.WaitUntil)
+    when = f" at {clock_time(time, evidence.now)}" if time else ""
+    recovering = slot._replace(state="recovering")
+    return _with_fact(recovering, f"will be rescheduled{when}", f"Nomad will reschedule the allocation{when}.")
 
 
-def _attempts(failed: Sequence[Alloc]) -> str:
-    """Return how often in a row some allocations, the newest first, failed alike: ` (2 times)`, or "" for once."""
+def _attempts(failed: Sequence[Alloc]) -> int:
+    """Return how often in a row some allocations, the newest first, failed in the same way."""
     newest = failure(failed[0].tasks)
     same = takewhile(lambda alloc: failure(alloc.tasks) == newest, failed)
-    count = sum(map(failure_count, same))
-    return f" ({count:,} times)" if count > 1 else ""
+    return sum(map(failure_count, same))

@@ -101,8 +101,8 @@ def _fault_of(event: TaskEvent) -> Fault:
     cause = _WRONG_CHECKSUM if _WRONG_CHECKSUM in message.lower() else root_cause(message)
     summary = ": ".join(filter(None, (step, cause))) or event.Type.lower()
     lacked_servers = message.startswith("Template failed: nomad.") and bool(_NO_SERVER.search(message))
-    detail = f"Nomad reports: {quoted(message) or event.Type}"
-    return Fault(kind, summary, detail, lacked_servers=lacked_servers, has_full_detail=True)
+    predicate = f"failed with this error: {quoted(message) or event.Type}"
+    return Fault(kind, summary, predicate=predicate, lacked_servers=lacked_servers)
 
 
 def _step(event: TaskEvent, message: str) -> tuple[Kind, str]:
@@ -132,8 +132,8 @@ def _failed_check(event: TaskEvent) -> Fault:
         name = quoted(match["service"] or match["name"] or "")
         check = f"the health check of its service {name}" if match["service"] else f"its health check {name}"
     summary = " ".join(filter(None, ("killed by Nomad: health check", name, "failed")))
-    detail = f"Nomad restarts the task because {check} fails (check_restart)."
-    return Fault(Kind.CHECK_FAILED, summary, detail, started=True, has_full_detail=True)
+    predicate = f"was killed by Nomad because {check} failed (check_restart)."
+    return Fault(Kind.CHECK_FAILED, summary, predicate=predicate, started=True)
 
 
 def _exit(event: TaskEvent) -> Fault:
@@ -142,16 +142,16 @@ def _exit(event: TaskEvent) -> Fault:
     signal = str(event.Signal or details.get("signal") or 0)
     if details.get("oom_killed") == "true":
         kind, summary = Kind.OUT_OF_MEMORY, f"out of memory, exit code {code}".removesuffix(", exit code 0")
-        detail = "The kernel killed the process, because it ran out of memory."
+        predicate = "ran out of memory, and the kernel killed it" + ("." if code == "0" else f" (exit code {code}).")
     elif code != "0":
-        detail = f"The process exited with code {code}."
-        return Fault(Kind.EXITED, f"exit code {code}", detail, started=True, exit_code=code)
+        predicate = f"exited with code {code}."
+        return Fault(Kind.EXITED, f"exit code {code}", predicate=predicate, started=True, exit_code=code)
     elif signal != "0":
-        kind, summary, detail = Kind.EXITED, f"signal {signal}", f"The process was ended by signal {signal}."
+        kind, summary, predicate = Kind.EXITED, f"signal {signal}", f"was ended by signal {signal}."
     else:
         kind, summary = Kind.EXITED_ZERO, "ended with exit code 0"
-        detail = "The process exited with code 0, but a task of a service must keep running, unless it has a lifecycle."
-    return Fault(kind, summary, detail, started=True)
+        predicate = "exited with code 0, but a task of a service must keep running, unless it has a lifecycle."
+    return Fault(kind, summary, predicate=predicate, started=True)
 
 
 def root_cause(message: str) -> str:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from enum import StrEnum, auto
 from typing import NamedTuple
 
+from snapkit.errors import as_sentence
+
 
 class Kind(StrEnum):
     """A way in which a job fails. Each has an entry in `investigate/why/fault_facts.py`."""
@@ -64,3 +66,12 @@ class Fault(NamedTuple):
     exit_code: str = ""  # of the kind EXITED, as Nomad recorded it. Empty if a signal ended the process
     lacked_servers: bool = False  # of the kind TEMPLATE: whether the client got no answer from the servers
     has_full_detail: bool = False  # whether `detail` has all facts of `summary`, and so can replace it
+    predicate: str = ""  # continues `Task "web"`. `located()` knows the task, and writes `detail` from it
+
+    @property
+    def sentences(self) -> tuple[str, ...]:
+        """The facts of the summary and the detail."""
+        if self.has_full_detail:
+            return (self.detail,)
+        lead = f'Nomad can\'t place an allocation of task group "{self.group}".' if self.blockers else ""
+        return tuple(filter(None, (lead, as_sentence(self.summary), self.detail)))

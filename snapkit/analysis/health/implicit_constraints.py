@@ -21,8 +21,10 @@ class Requirement(NamedTuple):
 
 
 REQUIREMENTS = (
-    Requirement("attr.consul.*version", "semver", "reaches Consul", 'a service lacks provider = "nomad"'),
-    Requirement("attr.vault.*version", "semver", "reaches Vault", "a task has a vault block"),
+    Requirement(
+        "attr.consul.*version", "semver", "reports a connection to Consul", 'a service lacks provider = "nomad"'
+    ),
+    Requirement("attr.vault.*version", "semver", "reports a connection to Vault", "a task has a vault block"),
     Requirement(
         "attr.plugins.cni.version.consul-cni",
         "semver",

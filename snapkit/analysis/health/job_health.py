@@ -86,7 +86,7 @@ def _with_notes(evidence: ClusterState, health: JobHealth, job: Job, job_slots: 
     if not notes or not health.works:
         return health._replace(notes=notes)
     why = reason(health.why, *(note.summary for note in notes))
-    return health._replace(why=why, notes=notes)
+    return health._replace(why=why, notes=notes, sentences=health.description)  # a note has its own sentences
 
 
 def _masked(evidence: ClusterState, health: JobHealth, job: Job) -> JobHealth:
@@ -99,7 +99,8 @@ def _masked(evidence: ClusterState, health: JobHealth, job: Job) -> JobHealth:
         return fault._replace(job=job.ID, summary=mask(fault.summary), detail=mask(fault.detail))
 
     faults, notes = tuple(map(shown, health.faults)), tuple(map(shown, health.notes))
-    return health._replace(why=mask(health.why), faults=faults, notes=notes)
+    sentences = tuple(map(mask, health.sentences))
+    return health._replace(why=mask(health.why), faults=faults, notes=notes, sentences=sentences)
 
 
 def _with_extent(health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobHealth:
@@ -123,7 +124,10 @@ def _summary(job: Job, slots: Sequence[Slot]) -> JobHealth:
         return JobHealth("finished" if is_finished else "healthy", _counted(job, slots), works=True)
     worst = min(slots, key=lambda slot: slot.rank)
     state, why, lead = worst.state, worst.why, ""
+    sentences = list(worst.description)
     if len({slot.group for slot in slots}) > 1:
+        if not any(fault.blockers for fault in worst.faults):  # a placement failure names the group
+            sentences.insert(0, f'Task group "{worst.group}" is affected.')
         why = f"group {worst.group}: {why}"
     if state == "starting":  # if a batch job has other allocations, some of its work is done or under way
         state = "healthy" if job.is_batch and working else "deploying"
@@ -131,8 +135,12 @@ def _summary(job: Job, slots: Sequence[Slot]) -> JobHealth:
         state = "degraded"
         if len(slots) > 1:
             lead = _counted(job, slots)
+            verb = "works" if len(working) == 1 else "work"
+            sentences.insert(0, f"{len(working):,} of {len(slots):,} allocations {verb}.")
     works = {"healthy": True, "deploying": None, "unknown": None}.get(state, False)
-    return JobHealth(state, reason(lead, why), worst.proof, works=works, faults=_faults(slots))
+    return JobHealth(
+        state, reason(lead, why), worst.proof, works=works, faults=_faults(slots), sentences=tuple(sentences)
+    )
 
 
 def _faults(slots: Sequence[Slot]) -> tuple[Fault, ...]:

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from snapkit._internal.display.theme import tone_of
 from snapkit.analysis.health.faults import Fault
+from snapkit.errors import as_sentence
 
 #: The states of a job, the worst first.
 STATES = (
@@ -28,11 +29,22 @@ class JobHealth(NamedTuple):
     missing: float = 0  # the share of its desired allocations that does not work
     is_down: bool = False  # whether it should run all the time, and no allocation does
     awaits_promotion: bool = False  # whether all its allocations run, and only healthy canaries have the new version
+    sentences: tuple[str, ...] = ()  # `why` with the details of its faults. Empty: `why` can be read as a sentence
 
     @property
     def label(self) -> str:
         """The word that people see, such as `down`. Programs read `state`."""
         return tone_of(self.state, self.is_down)[1]
+
+    @property
+    def description(self) -> tuple[str, ...]:
+        """The reason and the detail of the worst fault, in whole sentences."""
+        if self.sentences:
+            return self.sentences
+        if self.faults and self.faults[0].summary == self.why:
+            return self.faults[0].sentences
+        details = [fault.detail for fault in self.faults[:1] if fault.detail]
+        return as_sentence(self.why), *details
 
     @property
     def is_critical(self) -> bool:

@@ -52,7 +52,12 @@ def _last_restart(task: TaskRun) -> Fault:
     if not message:
         return Fault(Kind.OTHER, "")
     requester = next((who for start, who in _REQUESTERS.items() if message.startswith(start)), "Nomad")
-    return Fault(Kind.OTHER, f"by {requester}", f"Nomad reports: {quoted(message)}", time=event.Time)
+    return Fault(
+        Kind.OTHER,
+        f"by {requester}",
+        predicate=f"was last restarted for this reason: {quoted(message)}",
+        time=event.Time,
+    )
 
 
 def rollback_note(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> Fault | None:
@@ -67,4 +72,5 @@ def rollback_note(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> 
     crashed = [alloc for alloc in allocs if alloc.ClientStatus == "failed" and alloc.version == failed]
     if crashed:
         fault = failure_of(max(crashed, key=lambda alloc: alloc.CreateIndex))
-    return fault._replace(kind=Kind.ROLLED_BACK, summary=summary, detail=f"{detail} {fault.detail}".strip())
+    detail = f"{detail} {fault.detail}".strip()
+    return fault._replace(kind=Kind.ROLLED_BACK, summary=summary, detail=detail, has_full_detail=True)

@@ -21,6 +21,7 @@ from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.job_states import JobHealth
 from snapkit.analysis.health.reasons import clock_time, reason, waiting_time
+from snapkit.errors import as_sentence
 
 GRACE = MINUTE  # the time in which a new run needs no allocation yet
 ACTIVE = ("healthy", "deploying")  # the states of a run that is in progress
@@ -83,9 +84,11 @@ def _periodic_health(evidence: ClusterState, job: Job, children: Sequence[tuple[
         return JobHealth("degraded", why, faults=(Fault(Kind.OTHER, why, job=job.ID),))
     last = runs[-1]
     if last.state in ("failed", "degraded"):
-        return JobHealth(last.state, reason(f"the last run failed: {last.why}", upcoming))
+        sentences = "The last run failed.", *last.description, as_sentence(upcoming)
+        return JobHealth(last.state, reason(f"the last run failed: {last.why}", upcoming), sentences=sentences)
     if stuck := _stuck_run(children, now):
-        return stuck._replace(why=reason(stuck.why, SKIPS_LAUNCHES if schedule.ProhibitOverlap else upcoming))
+        outlook = SKIPS_LAUNCHES if schedule.ProhibitOverlap else upcoming
+        return stuck._replace(why=reason(stuck.why, outlook), sentences=(*stuck.sentences, as_sentence(outlook)))
     if hung := _hung_run(evidence, schedule, children):
         return hung
     ended = [(run, health) for run, health in children if health.state in ("finished", "failed")]
@@ -93,7 +96,8 @@ def _periodic_health(evidence: ClusterState, job: Job, children: Sequence[tuple[
         run, previous = ended[-1]
         if previous.state == "failed" and run.SubmitTime >= job.SubmitTime:  # nobody has changed the job since
             why = reason(f"the previous run failed: {previous.why}", LAST_RUNS[last.state])
-            return JobHealth("recovering", why, faults=previous.faults, missing=previous.missing)
+            sentences = "The previous run failed.", *previous.description, as_sentence(LAST_RUNS[last.state])
+            return JobHealth("recovering", why, faults=previous.faults, missing=previous.missing, sentences=sentences)
     if active > 1:
         return JobHealth("scheduled", reason(upcoming, f"{active:,} runs overlap"))
     return JobHealth("scheduled", reason(upcoming, LAST_RUNS.get(last.state, f"the last run is {last.state}")))
@@ -140,13 +144,16 @@ def _stuck_run(children: Sequence[tuple[Job, JobHealth]], now: int) -> JobHealth
         return None
     run, health = stuck[-1]
     age = f"the affected run was launched {waiting_time(max(now - run.SubmitTime, 0))} ago" if run.SubmitTime else ""
-    return JobHealth(health.state, reason(health.why, age), faults=health.faults, missing=health.missing)
+    why = reason(health.why, age)
+    sentences = (*health.description, as_sentence(age)) if age else health.description
+    return JobHealth(health.state, why, faults=health.faults, missing=health.missing, sentences=sentences)
 
 
 def _parameterized_health(runs: Sequence[JobHealth]) -> JobHealth:
     failed = sum(run.state == "failed" for run in runs)
     if runs and failed == len(runs):
-        return JobHealth("degraded", f"all its runs failed; the last one: {runs[-1].why}")
+        sentences = "All recorded runs failed. The following is from the last one.", *runs[-1].description
+        return JobHealth("degraded", f"all its runs failed; the last one: {runs[-1].why}", sentences=sentences)
     past = f"{counted(len(runs), 'run')} recorded, none failed" if runs else "no runs recorded"
     if failed:
         past = f"{failed:,} of its {len(runs):,} runs failed"

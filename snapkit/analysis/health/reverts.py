@@ -173,7 +173,10 @@ def _other_releases(versions: Sequence[_Version], causes: Collection[int]) -> st
     """Name the releases that a revert undoes, except for the only cause."""
     target, current = versions[0], versions[-1]
     if _has_gap(versions):
-        return f"The revert undoes everything since version {target.number}. The current version is {current.number}."
+        return (
+            f"Nomad has kept version {target.number}, because it is the last stable one. "
+            f"The revert undoes everything since version {target.number}. The current version is {current.number}."
+        )
     numbers = [version.number for version in _releases(versions)]
     if len(causes) == 1:
         numbers = [number for number in numbers if number not in causes]

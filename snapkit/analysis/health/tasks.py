@@ -41,6 +41,7 @@ class TaskProblem(NamedTuple):
     why: str  # the reason
     fault: Fault
     retry: int = 0  # the time of the next start, in Unix nanoseconds. 0: unknown
+    restarts: int = 0
 
 
 def task_fault(task: TaskRun) -> Fault | None:
@@ -75,7 +76,7 @@ def _first_failure(tasks: Mapping[str, TaskRun], helpers: Collection[str] = ()) 
 def failure_of(alloc: Alloc) -> Fault:
     """Return why an allocation failed."""
     fault = _first_failure(alloc.tasks, alloc.hooks) or Fault(
-        Kind.OTHER, alloc.ClientDescription.lower() or "it failed"
+        Kind.OTHER, alloc.ClientDescription.lower() or "the allocation failed"
     )
     return located(fault, alloc)
 
@@ -89,10 +90,12 @@ def failure_count(alloc: Alloc) -> int:
 def located(fault: Fault, alloc: Alloc) -> Fault:
     """Add the allocation to a fault, and name the task in its texts."""
     summary, detail = fault.summary, fault.detail
+    if fault.predicate:
+        subject = f'Task "{fault.task}"' if fault.task else "A task"
+        detail = f"{subject} {fault.predicate}"
+        fault = fault._replace(predicate="", has_full_detail=True)  # Only `detail` is masked later.
     if fault.kind == Kind.OUT_OF_MEMORY and (task := alloc.allocated.tasks.get(fault.task)):
         detail += f" The task's limit is {max(task.Memory.MemoryMB, task.Memory.MemoryMaxMB):,} MB."
-    if fault.task and detail:
-        detail = f'Task "{fault.task}": {detail}'
     if fault.task and _needs_name(fault, alloc):
         summary = f"{fault.task}: {summary}"
     return fault._replace(summary=summary, detail=detail, group=alloc.TaskGroup, alloc=alloc.ID)
@@ -128,8 +131,10 @@ def task_problem(alloc: Alloc, name: str, task: TaskRun, now: int, created: _Cre
         retry = last.Time + last.StartDelay
     fault = located(fault._replace(task=name), alloc)
     if count < LOOP:
-        return TaskProblem("recovering", fault.summary, fault, retry)
-    return TaskProblem("failed", reason(f"crash loop: {fault.summary}", f"restarted {count:,} times"), fault, retry)
+        return TaskProblem("recovering", fault.summary, fault, retry, count)
+    return TaskProblem(
+        "failed", reason(f"crash loop: {fault.summary}", f"restarted {count:,} times"), fault, retry, count
+    )
 
 
 def _missing(events: Sequence[TaskEvent], created: _Created) -> Fault | None:
@@ -143,21 +148,21 @@ def _missing(events: Sequence[TaskEvent], created: _Created) -> Fault | None:
         source, name = match["source"], match["name"]
         noun = next((noun for prefix, noun in SOURCES.items() if source.startswith(prefix)), "source")
         kind, summary = Kind.TEMPLATE, f"its {noun} {name} is missing"
-        detail = f"A template waits for the {noun} {name}, which is missing."
+        predicate = f"waits for the {noun} {name}, which a template needs. The {noun} is missing."
         since = created(match["namespace"] or "default", name) if noun == "variable" else None
         # A client reports the same while its requests are refused.
         if noun == "Vault secret":
             kind, summary = Kind.VAULT, f"{summary} or forbidden"
-            detail = f"A template waits for the Vault secret {name}, which is missing, or forbidden by a Vault policy."
+            predicate = f"waits for the Vault secret {name}, which is missing, or forbidden by a Vault policy."
         elif since is not None and since > event.Time:
             return None
         elif since is not None:
             summary = f"a task can't read variable {name}, although the variable exists"
-            detail = (
-                f"A template waits for the variable {name}. "
+            predicate = (
+                f"waits for the variable {name}, which a template needs. "
                 "The variable exists, so the task probably lacks permission to read it."
             )
-        return Fault(kind, summary, detail, time=event.Time, has_full_detail=True)
+        return Fault(kind, summary, predicate=predicate, time=event.Time)
     return None
 
 
@@ -173,12 +178,12 @@ def start_delay(tasks: Mapping[str, TaskRun], now: int) -> Fault | None:
         since = clock_time(step.Time, now)
         others = [other for other, run in tasks.items() if run.State == "running"]
         if others and step.Type == "Received":
-            detail = f"The task still runs, and task {name} has waited for its end since {since}."
+            predicate = f'still runs, and task "{name}" has waited for its end since {since}.'
             summary = f"{name} waits until {others[0]} ends"
-            return Fault(Kind.SLOW_START, summary, detail, task=others[0], time=step.Time, started=True)
+            return Fault(Kind.SLOW_START, summary, predicate=predicate, task=others[0], time=step.Time, started=True)
         summary = f"stuck since {since}: {root_cause(step.DisplayMessage)}"
-        detail = f"The task has not started. Its last event, at {since}: {quoted(step.DisplayMessage)}"
-        return Fault(Kind.SLOW_START, summary, detail, task=name, time=step.Time, has_full_detail=True)
+        predicate = f"has not started. Its last event, at {since}: {quoted(step.DisplayMessage)}"
+        return Fault(Kind.SLOW_START, summary, predicate=predicate, task=name, time=step.Time)
     return None
 
 

@@ -92,7 +92,7 @@ def _draw_health(canvas: Canvas, y: float, moments: Sequence[Moment], step: floa
 
 def _describe(canvas: Canvas, top: float, change: Change, explanation: Explanation) -> float:
     """Write what changed, and return the height of its row."""
-    headline = f"{capitalized(change.role)}: {change.headline}"
+    headline = f"{capitalized(change.label)}: {change.headline}"
     is_in_title = change is explanation.cause and change.difference == change.reason
     detail = change.difference
     if is_in_title or not detail:

@@ -114,9 +114,19 @@ def job_named(name: str, keys: Iterable[Key]) -> JobKey:
         return key[0], key[1]
     if same_id := [key_text(job) for job in jobs if job[1] == name]:
         raise AmbiguousError(f"Several namespaces have a job {name!r:.60}.", "", f"Use one of: {listed(same_id, 8)}")
-    similar = get_close_matches(name, [key_text(job) for job in jobs if job_of_run(job[1]) == job[1]], n=3)
+    similar = _similar_jobs(name, [job for job in jobs if job_of_run(job[1]) == job[1]])
     advice = f"Did you mean {' or '.join(similar)}?" if similar else "Use NAMESPACE/ID, or add an earlier snapshot."
     raise NotInSnapshotError(f"No snapshot has the job {name!r:.60}.", "", advice)
+
+
+def _similar_jobs(name: str, jobs: Sequence[Key]) -> list[str]:
+    """Return up to three jobs that a mistyped name may mean. A name without a namespace is compared with the IDs."""
+    by_spelling: dict[str, list[str]] = {}
+    for job in jobs:
+        spelling = key_text(job) if "/" in name else str(job[1])
+        by_spelling.setdefault(spelling, []).append(key_text(job))
+    matches = get_close_matches(name, by_spelling)
+    return [job for match in matches for job in by_spelling[match]][:3]
 
 
 def explain(series: SnapshotSeries, key: JobKey) -> Explanation:

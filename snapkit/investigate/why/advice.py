@@ -49,7 +49,7 @@ def next_step(outage: Outage, suspects: Sequence[SuspectChange], diagnosis: Diag
         return NextStep("")
     for key, link in outage.down_providers.items():
         sources = [seen.source for seen in outage.observations]
-        text = f"{link} To find out why:"
+        text = f"{link} Find out why:"
         return NextStep(text, ("snapkit", "why", "--", key_text(key), *sources))
     return _investigate(outage, fault)
 
@@ -65,7 +65,7 @@ def _investigate(outage: Outage, fault: Fault) -> NextStep:
     """Return where to look if no repair is known."""
     # An allocation can crash, and lose its node later. Another node would not help then.
     if outage.now.unplaced and any(facts_of(kind).lacks_node for kind in outage.now.kinds):
-        return NextStep("To see the placement failures:", outage.command("status"))
+        return NextStep("Check the placement failures:", outage.command("status"))
     if fault.kind == Kind.VOLUME_CLAIMED:
         return claims_step(outage.spec.Namespace, fault.volume)
     if fault.kind == Kind.TEMPLATE and (read := InputComparison(outage, Attempt()).denied_read()):
@@ -92,11 +92,11 @@ def _investigate(outage: Outage, fault: Fault) -> NextStep:
 def _status_step(outage: Outage) -> NextStep:
     if outage.now.spec is None:
         return NextStep("")
-    return NextStep(f"To see the current status of job {outage.name}:", outage.command("status"))
+    return NextStep(f"Check the current status of job {outage.name}:", outage.command("status"))
 
 
 def _events_step(outage: Outage, alloc_id: str) -> NextStep:
-    text = f"To see the task events of allocation {alloc_id[:8]}:"
+    text = f"Check the task events of allocation {alloc_id[:8]}:"
     return NextStep(text, ("nomad", "alloc", "status", _namespace(outage), "--", alloc_id))
 
 
@@ -116,7 +116,7 @@ def _stopped_run(outage: Outage) -> NextStep:
     if outage.now.spec is None or not outage.spec.Dispatched:
         return NextStep("")
     parent = job_name(outage.owner)
-    text = f"If the run is still needed, dispatch job {parent} again. To see the run's metadata and payload:"
+    text = f"If the run is still needed, dispatch job {parent} again. Check the run's metadata and payload:"
     return NextStep(text, outage.command("inspect"))
 
 
@@ -137,7 +137,7 @@ def _undo(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep:
     if action.table == "nodes":
         return _undo_departure(outage, action)
     if action.table == "acl_policies" and action.action == Verb.CREATED:
-        text = f"To see the rules of policy {key_text(action.key)}:"
+        text = f"Check the rules of policy {key_text(action.key)}:"
         return NextStep(text, ("nomad", "acl", "policy", "info", "--", *action.key))
     step = job_step(outage, suspects) if action.table == "jobs" else recovery_step(outage, suspects)
     return step or _status_step(outage)
@@ -148,10 +148,10 @@ def _undo_departure(outage: Outage, action: Action) -> NextStep:
     if node is None:
         return _status_step(outage)
     if node.is_unresponsive or node.is_ready:
-        return node_step(node, f"To see the status and the events of node {node.Name}:")
+        return node_step(node, f"Check the status and the events of node {node.Name}:")
     was_restarted = node.drain_message == _OWN_DRAIN and not node.is_draining
     if action.action == Verb.DRAINED and node.drain_message and not was_restarted:
-        text = f"Node {node.Name} was drained with a message, and so may be unfit for work. To see the node's status:"
+        text = f"Node {node.Name} was drained with a message, and so may be unfit for work. Check the node's status:"
         return node_step(node, text)
     undo = ("drain", "-disable") if node.is_draining else ("eligibility", "-enable")
     goal = "end its drain" if node.is_draining else "make it eligible again"

@@ -9,6 +9,7 @@ from itertools import groupby
 from snapkit._internal.display.text import joined
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.credentials import MASKED
 from snapkit.analysis.actions import time_text
 from snapkit.analysis.health.drains import blocking_jobs, describe_drain
 from snapkit.analysis.health.faults import Kind
@@ -17,7 +18,7 @@ from snapkit.analysis.health.tasks import failure_of
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import JobEdit, is_off
 from snapkit.investigate.why.suspects import Rank, SuspectChange, sentence
-from snapkit.investigate.why.symptoms import recorded_fault
+from snapkit.investigate.why.symptoms import recorded_fault, symptom_lines
 
 NOTHING = "The search for a cause covered the job's versions, nodes, variables and services."
 
@@ -25,6 +26,8 @@ NOTHING = "The search for a cause covered the job's versions, nodes, variables a
 def caveats(outage: Outage, suspects: Sequence[SuspectChange], *, is_diagnosed: bool = False) -> Iterator[str]:
     """Yield the lines between the changes and the next step."""
     now = outage.now
+    if any(MASKED.search(line) for line in symptom_lines(outage)):
+        yield 'In the error, "masked:…" replaces a value that may be secret.'
     yield from _history_notes(outage)
     yield from _replaced_without_servers(outage)
     yield from _blocked_drains(outage)
@@ -105,6 +108,8 @@ def _comparison(outage: Outage, suspects: Sequence[SuspectChange], *, is_explain
         yield "No snapshot shows the job fully working. If it ever did, add a snapshot from that time."
     elif not is_explained:
         yield NOTHING
+        if any(suspect.rank == Rank.TRIGGER for suspect in suspects):
+            yield "The trigger restarted the job, but does not explain the fault. The cause may be outside Nomad."
     if good is None:
         return
     yield from _versions_ruled_out(outage, suspects, is_explained=is_explained)

@@ -16,7 +16,8 @@ from snapkit.analysis.actions import Action, ActionText, action_clause, author_p
 from snapkit.investigate.why.explanation import Change, utc_time
 from snapkit.investigate.why.names import field_names, job_name, version_name
 from snapkit.investigate.why.outage import Outage
-from snapkit.investigate.why.suspects import SuspectChange, sentence
+from snapkit.investigate.why.series import is_off
+from snapkit.investigate.why.suspects import Rank, SuspectChange, sentence
 
 
 def action_text(outage: Outage, suspect: SuspectChange) -> ActionText:
@@ -48,6 +49,7 @@ def described_changes(
         change = Change(suspect.rank.role, link, when, token, summary, series.position(action), place)
         change.verb = action.action.value
         change.object = name_of(action, series.tokens)
+        change.label = _label(outage, suspect, suspects[0])
         change.headline = headline
         change.reason = masked(suspect.reason or _changed_fields(outage, suspect)) or headline
         change.dependency = dependency
@@ -66,6 +68,16 @@ def described_changes(
 
 def _time(nanoseconds: int | None) -> datetime | None:
     return None if nanoseconds is None else utc_time(nanoseconds)
+
+
+def _label(outage: Outage, suspect: SuspectChange, first: SuspectChange) -> str:
+    """Return the role of a suspect, or how a further likely cause relates to the first one."""
+    is_likely = Rank.PROVEN < suspect.rank < Rank.LATE
+    if suspect is first or not is_likely or is_off(outage.now.spec):
+        return suspect.rank.role
+    if outage.now.unplaced and not outage.failures and first.rank <= Rank.FITS:  # each rules out other nodes
+        return "may contribute"
+    return "also possible" if suspect.rank == first.rank else "less likely"
 
 
 def _headline(action: Action, tokens: Mapping[str, str]) -> str:

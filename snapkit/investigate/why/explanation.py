@@ -53,6 +53,7 @@ class Change(_ChangeFields):
     details: Sequence[str] = ()  # what changed, one line for each field or permission
     dependency: Sequence[str] = ()  # the sentences of `link`; none if the job itself was turned off
     author: str = ""  # such as `with token "ci"`
+    label: str = ""  # its role for display, relative to the first cause: such as `less likely`
 
 
 @dataclass(frozen=True, repr=False)
@@ -77,7 +78,7 @@ class Explanation:
     diagnosis: str = ""  # the most likely cause if it is no change, such as `node a was restarted at …`
     start_obstacle: str = ""  # why it would not start again, although it runs
     survey: Survey | None = None  # the jobs that need attention, if the caller named no job
-    symptoms: Sequence[str] = ()  # the reason for its state and `evidence`, unless one repeats the other
+    symptoms: Sequence[str] = ()  # the reason for its state and the evidence, in whole sentences
     first_symptom: str = ""  # the reason in `first_failed`, if the fault was another one then
     was_reverted: bool = False  # whether Nomad has reverted its last release, and the old version does not fail
     _texts: Sequence[ActionText] = field(default=(), compare=False)  # of the changes
@@ -93,7 +94,7 @@ class Explanation:
     def answer(self) -> str:
         """The state of the job, and its most likely cause. Without a cause, the symptom follows."""
         if self._is_unexplained and self.symptoms:
-            return f"{self.headline} Symptom: {as_sentence(self.moments[-1].why, capital=False)}"
+            return f"{self.headline} {' '.join(map(as_sentence, self.symptoms))}"
         return self.headline
 
     @property
@@ -150,7 +151,7 @@ class Explanation:
 
         Returns:
             The columns of `actions()`, and Dependency (str): the role of the change, and how the job depends on its
-            object, such as `cause: Job web needs variable default/db.`.
+            object, such as `cause: Job web needs variable default/db.`
         """
         frame = self._actions()
         frame["Dependency"] = [f"{change.role}: {change.link}" for change in self.changes]
@@ -182,7 +183,7 @@ class Explanation:
         return values
 
     def _symptom_rows(self) -> list[Row]:
-        lines = [line for line in self.symptoms if line != self.diagnosis]
+        lines = [line for line in self.symptoms if line != as_sentence(self.diagnosis)]
         return [("Symptom" if self.works is False else "Status", lines)] if lines else []
 
     def _history_rows(self) -> list[Row]:
@@ -193,7 +194,7 @@ class Explanation:
         origin = f"{_when(change)}, {change.author}"
         if change is self.cause and self._is_own_stop(change):
             return capitalized(change.verb), [origin, *details, *further_links(self, change)]
-        return capitalized(change.role), [sentence(change.headline), *details, *further_links(self, change), origin]
+        return capitalized(change.label), [sentence(change.headline), *details, *further_links(self, change), origin]
 
     def _left_out_lines(self) -> list[str]:
         return [f"Not shown: {counted(self.left_out, 'less likely change')}."] if self.left_out else []

@@ -138,5 +138,5 @@ class HostComparison:
             change = NodeChange(action, last_good, node)
             differences = history.describe(change, [name], outage.spec)
             link = f"Job {outage.name} worked on node {last_good.Name}, and fails on node {node.Name}."
-            step = node_step(node, f"To see the attributes of node {node.Name}:")
+            step = node_step(node, f"Check the attributes of node {node.Name}:")
             yield SuspectChange(action, rank, [link, f"Node {node.Name} {differences}."], step=step)

@@ -68,9 +68,8 @@ def _command(verb: str, job: Job, *arguments: str, flags: Sequence[str] = ()) ->
 
 
 def _inspection_step(job: Job, text: str) -> NextStep:
-    return NextStep(
-        f"{text} To see what each version of job {job_name(job.key)} changed:", _command("history", job, flags=["-p"])
-    )
+    advice = f"Check what each version of job {job_name(job.key)} changed:"
+    return NextStep(f"{text} {advice}", _command("history", job, flags=["-p"]))
 
 
 # -- scaling up again
@@ -124,7 +123,9 @@ def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep:
     advice = f"Register a corrected version of job {changed.name}, or revert the job to version {revert.version}"
     if edits[-1].action.action == Verb.STOPPED or (len(edits) == 1 and is_off(edits[0].after)):
         verb = "stopped" if job.Stop else "turned off"
-        advice = f"Unless job {changed.name} was {verb} on purpose, revert it to version {revert.version}"
+        advice = (
+            f"Unless job {changed.name} was {verb} on purpose, start it again by reverting to version {revert.version}"
+        )
     return _revert_step(job, revert, advice)
 
 

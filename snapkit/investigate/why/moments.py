@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime
-from itertools import groupby
+from itertools import groupby, takewhile
 from typing import NamedTuple
 
 from snapkit._internal.display.dates import format_time
@@ -57,15 +57,23 @@ def history_rows(
     last_label = "Last snapshot" if len(moments) > 1 else "Snapshot"
     if first_failed is not None and first_failed is not now:
         symptom = [f"Symptom at that time: {first_symptom}"] if first_symptom else []
-        word = "Already" if first_failed is moments[0] else "First"
-        yield f"{word} {first_failed.label}", [_named(first_failed), *symptom]
+        yield _onset_label(moments, first_failed), [_named(first_failed), *symptom]
         if first_failed.label == now.label:
             last_label = f"Still {now.label}"
     elif first_failed is now and len(periods) > 1 and len(periods[-1]) == 1:
-        last_label = f"First {now.label}"
+        last_label = _onset_label(moments, now)
     yield last_label, [_named(now)]
     if len(periods) > told_periods:
         yield "History", [_period(period) for period in periods]
+
+
+def _onset_label(moments: Sequence[Moment], onset: Moment) -> str:
+    earlier = list(takewhile(lambda moment: moment is not onset, moments))
+    if not earlier:
+        return f"Already {onset.label}"
+    if any(moment.label == onset.label for moment in earlier):
+        return f"{onset.label.capitalize()} again"
+    return f"First {onset.label}"
 
 
 def _named(moment: Moment) -> str:

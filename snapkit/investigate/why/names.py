@@ -35,12 +35,12 @@ def version_name(action: Action) -> str:
     return f"version {number}"
 
 
-def field_names(changes: Sequence[FieldChange], conjunction: str = "and") -> str:
+def field_names(changes: Sequence[FieldChange]) -> str:
     """Return the object of the verb `change`, such as `Env.MODE and the count of group web`."""
     names = list(dict.fromkeys(map(_field_name, changes)))
     if len(names) > MAX_FIELDS:
         names[MAX_FIELDS:] = [counted(len(names) - MAX_FIELDS, "other field")]
-    return joined(names, conjunction)
+    return joined(names)
 
 
 def _field_name(change: FieldChange) -> str:

@@ -42,6 +42,13 @@ _INCIDENTAL = (
 )
 #: The properties that tell groups of nodes apart.
 _GROUP = ("node.class", "node.pool")
+#: The attributes that a node reports only if it has a feature -> that feature.
+_FEATURES = {
+    r"attr\.driver\.(\w+)": "the {} driver",
+    r"attr\.driver\.(\w+)\.volumes\.enabled": "support for host paths in {} tasks",
+    r"attr\.driver\.(\w+)\.privileged\.enabled": "support for privileged {} tasks",
+    r"attr\.plugins\.cni\.version\.([\w-]+)": 'the CNI plugin "{}"',
+}
 MAX_DIFFERENCES = 3  # in a sentence. A new machine image can differ in hundreds of attributes
 Properties = Mapping[str, str]
 
@@ -200,7 +207,7 @@ class NodeHistory:
         """Return the row for a change or replacement. `first` are the properties that matter to the job."""
         names = differing(properties(change.before), properties(change.after))
         main = [name for name in names if name in first or f"{WRITABLE} {name}" in first]
-        step = node_step(change.after, f"To see the attributes and resources of node {change.after.Name}:")
+        step = node_step(change.after, f"Check the attributes and resources of node {change.after.Name}:")
         suspect = SuspectChange(change.action, rank, [link], step=step)
         if not change.is_replacement:
             difference = f"node {change.after.Name} now {self.describe(change, main, job)}" if main else ""
@@ -236,7 +243,9 @@ class NodeHistory:
         parts = []
         for name in names:
             is_secret = name.startswith("meta.") and name not in public and not self._series.reveal
-            if name not in now:
+            if name not in now and (feature := _feature(name)):
+                parts.append(f"lacks {feature}")
+            elif name not in now:
                 parts.append(f"lacks {with_article(name)}" if " " in name else f"lacks {name}")
             elif is_secret:
                 parts.append(f"has a different value of {name}" if name in was else f"has {name}")
@@ -256,6 +265,14 @@ class NodeHistory:
         for name in values.keys() & names:
             shown[name] = mask_credentials(f"{name}={values[name]}", mask, free_text=True).removeprefix(f"{name}=")
         return shown
+
+
+def _feature(name: str) -> str:
+    """Return what the presence of an attribute stands for, or "" if that is not known."""
+    for pattern, feature in _FEATURES.items():
+        if match := re.fullmatch(pattern, name):
+            return feature.format(match[1])
+    return ""
 
 
 def _paths(action: Action, names: Collection[str]) -> tuple[str, ...]:

@@ -390,7 +390,7 @@ def _placement_paths(edit: JobEdit) -> tuple[str, ...]:
 
 
 def _holders_step(node: Node, resource: str) -> NextStep:
-    return node_step(node, f"To see the allocations that compete for {resource} on node {node.Name}:")
+    return node_step(node, f"Check the allocations that compete for {resource} on node {node.Name}:")
 
 
 def _fewest(fixes: Sequence[NodeFix]) -> list[SuspectChange]:

@@ -150,7 +150,7 @@ class ProviderComparison:
 def claims_step(namespace: str, volume: str) -> NextStep:
     """Return a step that only reads. A snapshot can't prove that a writer has ended, and two can corrupt a volume."""
     command = "nomad", "volume", "status", "-type=csi", f"-namespace={namespace}", "--", volume
-    return NextStep(f"To see which allocations claim volume {volume}:", command)
+    return NextStep(f"Check which allocations claim volume {volume}:", command)
 
 
 def _endpoints(query: str, namespace: str, job: Job | None) -> list[Endpoint]:

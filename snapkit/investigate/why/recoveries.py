@@ -33,7 +33,7 @@ _AFFECTED = {
     "acl_tokens": "everybody who has the token",
 }
 _ASKS = "The command shows the change, and asks before it writes:"
-_PREVIEW = "To preview the recovery:"
+_PREVIEW = "Preview the recovery:"
 
 
 def recovery_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep | None:
@@ -102,7 +102,7 @@ def _variable_step(outage: Outage, suspects: Sequence[SuspectChange], source: Sn
     if action.key in outage.evidence.snapshot.records("variables"):
         readers = _other_readers(outage, action)
         text = f"If {name} was changed by mistake, recover it from {file}."
-        affected = "No other running job names the variable in its specification."
+        affected = "No other running job refers to the variable, so the recovery should affect no other job."
         if readers:
             affected = f"The recovery affects {_AFFECTED['variables']}, including {listed(readers, MAX_LISTED)}."
         return NextStep(f"{text} {affected} {_PREVIEW}", _preview(source, action))
@@ -170,7 +170,7 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> NextStep | None:
         return NextStep(text, _recover(source, path, "--overwrite"))
     needs = _deleted_needs(outage, source, seen.spec or outage.spec)
     text = f"Unless job {outage.name} was purged on purpose, recover it from {seen.source}."
-    return NextStep(f"{text} Any later change to the job is lost. {_ASKS}", _recover(source, *needs, path))
+    return NextStep(f"{text} The job comes back as it was in that snapshot. {_ASKS}", _recover(source, *needs, path))
 
 
 def _doubt(outage: Outage, since: int, cause: JobEdit) -> str:

@@ -8,9 +8,6 @@ from snapkit.investigate.why.observations import Observation
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import is_off
 
-#: The faults whose detail only repeats their summary.
-_PLAIN = (Kind.EXITED, Kind.CHECK_FAILED)
-
 
 def evidence(outage: Outage) -> str:
     """Return Nomad's evidence of the worst fault. After a garbage collection, an earlier snapshot has it."""
@@ -21,20 +18,16 @@ def evidence(outage: Outage) -> str:
 
 
 def symptom_lines(outage: Outage) -> list[str]:
-    """Return the reason for the job's state, and the evidence. Neither repeats the fault that the other has."""
+    """Return the reason for the job's state in sentences, and the evidence that only an earlier snapshot has."""
     now = outage.now
     reason = now.health.why
     if now.spec is None or (now.spec.Stop and any(fault.summary == reason for fault in now.health.faults)):
         return []  # the answer says that the job is gone or stopped
     seen, fault = recorded_fault(outage)
-    if seen is now and fault.has_full_detail and fault.summary == reason:
-        return [fault.detail]
-    if seen is now and fault.kind in _PLAIN and fault.summary in reason:
-        return [reason]
-    if seen is now and fault.has_full_detail:
-        mention = "a task could not run" if fault.task else "an allocation can't start"
-        reason = reason.replace(fault.summary, mention)
-    return list(filter(None, (reason, evidence(outage))))
+    lines = list(now.health.description)
+    if seen is not now:
+        lines += [f"The following is from {seen.source}, which still has the details.", *fault.sentences]
+    return lines
 
 
 def first_symptom(outage: Outage) -> str:

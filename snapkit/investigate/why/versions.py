@@ -138,7 +138,7 @@ class VersionComparison:
             yield self._reported(edit, reported).at_best(Rank.FITS)
         elif unusual := [change for change in changes if not self._routine.has(change)]:
             link = (
-                f"Job {outage.name} started successfully after the change, but no later snapshot shows the job working."
+                f"Job {outage.name} ran at first after the change, so only a delayed effect could explain the outage."
             )
             rank = Rank.WEAK if outage.fails_at_once else Rank.UNUSUAL
             yield SuspectChange(edit.action, rank, [link], _paths(unusual))
@@ -163,7 +163,7 @@ class VersionComparison:
             return None
         links = [f"No snapshot shows job {self._outage.name} working since that change."]
         if any(map(self._routine.has, edit.action.changes)):
-            links.append(f"The job's routine releases do not change {field_names(unusual, 'or')}.")
+            links.append(f"The change to {field_names(unusual)} is unlike those in the job's routine releases.")
         return SuspectChange(edit.action, Rank.NEW_VERSION, links, _paths(unusual))
 
     def _reported(self, edit: JobEdit, changes: Sequence[FieldChange]) -> SuspectChange:

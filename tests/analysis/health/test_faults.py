@@ -161,7 +161,7 @@ def test_a_system_job_does_not_miss_a_retired_node(nodes, state):
 def test_an_implicit_constraint_is_explained():
     constraint = {"LTarget": "${attr.consul.version}", "Operand": "semver", "RTarget": ">= 1.8.0"}
     found = health_of(jobs=[job(Constraints=[constraint])], evals=[refused("${attr.consul.version} semver >= 1.8.0")])
-    assert found.why == "no node reaches Consul"
+    assert found.why == "no node reports a connection to Consul"
     assert found.faults[0].blockers == ("attr.consul.version",)
     assert 'provider = "nomad"' in found.detail
 

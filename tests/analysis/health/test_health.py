@@ -55,7 +55,7 @@ def test_the_reasons_have_the_decisive_fact() -> None:
     assert why["soap-bridge"] == "1 of 3 running; port 25250 is used by shop/soap-bridge"
     assert why["disk-agent"] == "no node meets constraint meta.disk=nvme"
     assert why["db-backup"] == "the last run failed: exit code 3; not rescheduled; next run at 02:30 UTC"
-    assert why["kiosk-feed"] == "node node-b unreachable since 20:05 UTC; it may still run"
+    assert why["kiosk-feed"] == "node node-b has been unreachable since 20:05 UTC; it may still run"
 
 
 def job(**fields: Any) -> dict[str, Any]:

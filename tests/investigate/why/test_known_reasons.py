@@ -19,7 +19,7 @@ def series():
         ("pooled", "node pool gpu"),
         ("classy", "meta.role=db"),
         ("cores", "12 cores"),
-        ("migrator", "exit code 1"),
+        ("migrator", 'Task "init" exited with code 1.'),
         ("report", "max_run_duration"),
         ("crowded", "bakery-2 allows 2 allocations (node_max_allocs)"),
     ],
@@ -32,7 +32,9 @@ def test_a_new_job_is_called_new_with_its_reason(job, reason, series):
 
 
 def test_one_snapshot_has_the_reason_but_does_not_show_that_a_job_is_new(series):
-    assert snapkit.why("typo", series[1]).answer == "Job default/typo is down. Symptom: no node has the driver exce."
+    assert snapkit.why("typo", series[1]).answer == (
+        'Job default/typo is down. Nomad can\'t place an allocation of task group "app". No node has the driver exce.'
+    )
 
 
 def test_a_periodic_job_with_a_count_of_zero_is_scaled_down(series):

@@ -55,6 +55,7 @@ def test_a_down_job_has_no_other_state_on_any_screen():
         ("healthy failed failed", 0, 1, ["Last worked", "First failed", "Still failed"]),
         ("healthy degraded failed", 0, 1, ["Last worked", "First degraded", "Last snapshot", "History"]),
         ("healthy absent absent", 0, None, ["Last worked", "Last snapshot", "History"]),
+        ("failed healthy failed", 1, 2, ["Last worked", "Failed again", "History"]),
         ("failed healthy", 1, None, ["Last snapshot", "History"]),
     ],
 )

@@ -116,6 +116,8 @@ def test_the_default_is_the_worst_job(days):
 def test_a_wrong_job_is_one_error(days):
     with pytest.raises(NotInSnapshotError, match="default/cordoned"):
         snapkit.why("cordond", *days)
+    with pytest.raises(NotInSnapshotError, match="default/class"):
+        snapkit.why("calss", *days)
     with pytest.raises(AmbiguousError):
         snapkit.why("web", samples.archive({"jobs": [{"Namespace": name, "ID": "web"} for name in "ab"]}))
 
