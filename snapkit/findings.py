@@ -90,6 +90,12 @@ class Finding:
     job: tuple[str, str] | None = field(default=None, kw_only=True, compare=False, repr=False)  # namespace and ID
     command: str = field(default="", kw_only=True, compare=False, repr=False)  # the command line in the advice
 
+    def __eq__(self, other: object) -> bool:
+        """Compare `FIELDS`, and not the class: a stored finding equals the one of a subclass that it came from."""
+        if not isinstance(other, Finding):
+            return NotImplemented
+        return all(getattr(self, name) == getattr(other, name) for name in FIELDS)
+
     @property
     def located(self) -> str:
         """The message, prefixed with the location unless that would repeat a name."""

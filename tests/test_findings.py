@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import UTC, datetime, timedelta, timezone
 from html.parser import HTMLParser
 from typing import Any
@@ -460,3 +460,10 @@ def test_generated_reports_are_well_formed_and_reproducible(report: Report) -> N
 )
 def test_the_place_is_omitted_only_if_the_message_has_that_name(place, message, shown):
     assert Finding("a.b", "error", place, message, "").located == shown
+
+
+def test_a_total_equals_its_stored_copy():
+    total = TotalFinding.of(Finding("refs.job", "note", "", "", ""), "5,000", 20)
+    stored = Finding(**asdict(total))
+    assert {total} == {stored}
+    assert total != replace(stored, severity="error")

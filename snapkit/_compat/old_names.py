@@ -24,6 +24,7 @@ NAMES = {
     "snapkit.analysis.compare": "snapkit.diff.compare",
     "snapkit.analysis.events": "snapkit.analysis.timeline.events",
     "snapkit.analysis.field_diff": "snapkit.analysis.records.field_diff",
+    "snapkit.analysis.health.cluster_state:Evidence": "snapkit.analysis.health.cluster_state:ClusterState",
     "snapkit.analysis.health.job_health:MAX_WORDS": "snapkit._compat.adapters.constants:MAX_WORDS",
     "snapkit.analysis.health.job_health:clock_time": "snapkit.analysis.health.reasons:clock_time",
     "snapkit.analysis.health.job_health:name_or_count": "snapkit.analysis.health.reasons:name_or_count",

@@ -9,6 +9,7 @@ import sys
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
+from pkgutil import resolve_name
 
 import pytest
 
@@ -61,3 +62,18 @@ def test_each_form_of_import_works_without_a_warning(program, tmp_path):
         (tmp_path / folder / "__pycache__").mkdir(parents=True)
     setup = f"import snapkit; snapkit.__path__.append({str(tmp_path)!r})"
     subprocess.run([sys.executable, "-W", "error", "-c", f"{setup}; {program}"], check=True)
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("analysis.health.evidence:Evidence", "ClusterState"),
+        ("restore.clients.running_jobs:JobWatch", "JobWatch"),
+        ("restore.node_requests:impatient", "with_short_timeout"),
+        ("restore.state.after_restore:Checked", "CheckResult"),
+        ("restore.state.replacement:Replacement", "RestoreSession"),
+    ],
+)
+def test_a_renamed_object_has_its_old_name(old, new):
+    with pytest.warns(DeprecationWarning, match=new):
+        assert resolve_name(f"snapkit.{old}").__name__ == new

@@ -35,8 +35,6 @@ _DEPLOYMENT_PATHS = (
 )  # fmt: skip
 _ORDER = ("ModifyIndex", "Namespace", "ID")
 
-#: The namespace and ID of a job.
-
 
 @route("/jobs/statuses", "GET", "POST", bodiless=True)
 def job_statuses(api: Api, request: Request) -> Response:
