@@ -114,23 +114,23 @@ class ClusterHealth:
 
     def __init__(self, snapshot: Snapshot) -> None:
         self.snapshot = snapshot
-        self.evidence = ClusterState(snapshot)
+        self.cluster = ClusterState(snapshot)
 
     @property
     def allocs(self) -> list[Alloc]:
-        return self.evidence.allocs
+        return self.cluster.allocs
 
     @cached_property
     def backlog(self) -> str:
         """How many evaluations wait for a scheduler, and for how long. Empty if none does."""
-        waits = self.evidence.backlog.values()
+        waits = self.cluster.backlog.values()
         if not waits:
             return ""
         return f"{len(waits):,}, the oldest for {waiting_time(max(waits))}"
 
     def forget_records(self) -> None:
         """Release the decoded records. Cached results are retained."""
-        self.evidence = ClusterState(self.snapshot)
+        self.cluster = ClusterState(self.snapshot)
 
     # -- nodes
 
@@ -138,17 +138,17 @@ class ClusterHealth:
     def nodes(self) -> dict[str, NodeHealth]:
         """The health of each node by its ID."""
         running = Counter(alloc.NodeID for alloc in self.allocs if alloc.ClientStatus == "running")
-        return {id: NodeHealth(node.Name, *self._node(node), running[id]) for id, node in self.evidence.nodes.items()}
+        return {id: NodeHealth(node.Name, *self._node(node), running[id]) for id, node in self.cluster.nodes.items()}
 
     def _node(self, node: Node) -> tuple[str, str]:
         if node.is_unresponsive:
-            why = f"unreachable since {clock_time(node.since, self.evidence.now)}"
-            ttl = self.evidence.identity_ttls.get(node.NodePool, 0)
+            why = f"unreachable since {clock_time(node.since, self.cluster.now)}"
+            ttl = self.cluster.identity_ttls.get(node.NodePool, 0)
             if 0 < ttl < SHORT_IDENTITY_TTL:
                 why += f"; perhaps its identity expired (TTL {waiting_time(ttl)})"
             return node.Status, why
         if node.Status == "ready" and node.is_draining:
-            return "draining", describe_drain(self.evidence, node)
+            return "draining", describe_drain(self.cluster, node)
         if node.Status == "ready" and not node.is_ready:
             return "ineligible", "it accepts no new allocations"
         unhealthy = [name for name, driver in node.drivers.items() if driver and driver.Detected and not driver.Healthy]
@@ -160,7 +160,7 @@ class ClusterHealth:
     def jobs(self) -> dict[JobKey, JobHealth]:
         """The health of each job by namespace and ID. Deleted jobs are included while their allocations run."""
         health = self.health_of(read(self.snapshot, "jobs", Job))
-        for key, allocs in self.evidence.allocs_of.items():
+        for key, allocs in self.cluster.allocs_of.items():
             live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
             if key not in health and live:
                 health[key] = deleted_job_health(live)
@@ -170,22 +170,22 @@ class ClusterHealth:
         """Return the health of some jobs. A periodic or parameterized job is judged by its children among them."""
         jobs = {job.key: job for job in some_jobs}
         parents = {key: job for key, job in jobs.items() if not job.Stop and job.is_parent}
-        health = {key: judge(self.evidence, job) for key, job in jobs.items() if key not in parents}
+        health = {key: judge(self.cluster, job) for key, job in jobs.items() if key not in parents}
         runs = defaultdict(list)
         for job in sorted(jobs.values(), key=lambda job: job.CreateIndex):
             if job.ParentID:
                 runs[job.Namespace, job.ParentID].append(job)
         for key, job in sorted(parents.items(), key=lambda item: not item[1].ParentID):  # a run can have runs, too
             children = [(run, health[run.key]) for run in runs[key] if run.key in health]
-            result = parent_health(self.evidence, job, children)
+            result = parent_health(self.cluster, job, children)
             health[key] = result._replace(proof=result.proof or tuple(run.path for run in runs[key][-1:]))
         return {key: result._replace(type=jobs[key].Type, parent=jobs[key].ParentID) for key, result in health.items()}
 
     def has_running_allocation(self, job: Job) -> bool:
         """Whether an allocation of a job runs without a fault. This quickly proves that the job is not down."""
         groups = {group.Name for group in job.TaskGroups or () if group.Count > 0}
-        for alloc in self.evidence.allocs_of.get(job.key, ()):
-            if alloc.is_live and alloc.TaskGroup in groups and live_slot(self.evidence, alloc).works:
+        for alloc in self.cluster.allocs_of.get(job.key, ()):
+            if alloc.is_live and alloc.TaskGroup in groups and live_slot(self.cluster, alloc).works:
                 return True
         return False
 

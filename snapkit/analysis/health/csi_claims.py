@@ -16,18 +16,18 @@ from snapkit.analysis.health.faults import Fault, Kind
 HANDOVER = 15 * SECOND  # the time in which an allocation usually gets the volume of the one that it replaces
 
 
-def blocking_claim(evidence: ClusterState, alloc: Alloc) -> Fault | None:
+def blocking_claim(cluster: ClusterState, alloc: Alloc) -> Fault | None:
     """Return the claim of another allocation on a volume that only one may write to. None if there is none."""
-    if alloc.ClientStatus != "pending" or alloc.CreateTime > evidence.now - HANDOVER or not evidence.csi_volumes:
+    if alloc.ClientStatus != "pending" or alloc.CreateTime > cluster.now - HANDOVER or not cluster.csi_volumes:
         return None
     for request in alloc.group.volumes:
         if request.Type != "csi" or request.ReadOnly:
             continue
         name = _volume_id(request, alloc)
-        volume = evidence.csi_volumes.get((alloc.Namespace, name), CsiVolume())
+        volume = cluster.csi_volumes.get((alloc.Namespace, name), CsiVolume())
         writers = volume.WriteAllocs or {}
         if volume.has_single_writer and writers and alloc.ID not in writers:
-            return _claim(evidence, name, min(writers))
+            return _claim(cluster, name, min(writers))
     return None
 
 
@@ -38,13 +38,13 @@ def _volume_id(request: VolumeRequest, alloc: Alloc) -> str:
     return f"{request.Source}[{alloc.Name.rpartition('[')[2]}"
 
 
-def _claim(evidence: ClusterState, volume: str, holder_id: str) -> Fault:
-    holder = evidence.allocs_by_id.get(holder_id)
+def _claim(cluster: ClusterState, volume: str, holder_id: str) -> Fault:
+    holder = cluster.allocs_by_id.get(holder_id)
     name = f"allocation {holder_id[:8]}"
     if holder is None:
         status = "That allocation no longer exists."
     else:
-        node = evidence.nodes.get(holder.NodeID)
+        node = cluster.nodes.get(holder.NodeID)
         name += f" on {node.Name}" if node is not None else ""
         status = f"Its desired status is {holder.DesiredStatus}, and its node last reported {holder.ClientStatus}."
     summary = f"its CSI volume {volume} is claimed by {name}"

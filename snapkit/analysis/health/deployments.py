@@ -25,9 +25,7 @@ GRACE = MINUTE  # the time after a deadline in which Nomad ends the deployment
 FORGOTTEN = DAY  # the time after which a canary that waits for its promotion needs attention
 
 
-def rollout_health(
-    evidence: ClusterState, job: Job, allocs: Sequence[Alloc], slots: Sequence[Slot]
-) -> JobHealth | None:
+def rollout_health(cluster: ClusterState, job: Job, allocs: Sequence[Alloc], slots: Sequence[Slot]) -> JobHealth | None:
     """Return the health of a job whose current version has an active or unsuccessful deployment.
 
     | situation | example reason |
@@ -39,7 +37,7 @@ def rollout_health(
 
     In all other cases, return None: the slots are more informative.
     """
-    deployment = current_deployment(evidence, job)
+    deployment = current_deployment(cluster, job)
     if deployment is None or deployment.Status == "successful":
         return None
     if any(slot.state in ("waiting", "unknown") for slot in slots):  # an allocation is unplaced or unreachable
@@ -52,22 +50,22 @@ def rollout_health(
     all_work = all(slot.works for slot in slots)
     health = None
     if old:
-        health = _failed_beside_old(evidence, job, deployment, allocs, old[0])
+        health = _failed_beside_old(cluster, job, deployment, allocs, old[0])
     if health is None:
         health = _never_healthy(deployment, new, all_work=all_work)
     if health is None and deployment.is_active:
         progress = _next_step(deployment, new, has_old=bool(old))
-        health = _active_health(evidence, job, deployment, progress, all_work=all_work)
+        health = _active_health(cluster, job, deployment, progress, all_work=all_work)
     if health is None:
         return None
     return health._replace(proof=(f"deployments/{deployment.ID}",))
 
 
 def _failed_beside_old(
-    evidence: ClusterState, job: Job, deployment: Deployment, allocs: Sequence[Alloc], old: Alloc
+    cluster: ClusterState, job: Job, deployment: Deployment, allocs: Sequence[Alloc], old: Alloc
 ) -> JobHealth | None:
     """Return the health of a job whose new version fails while an old allocation runs. None if it does not fail."""
-    failure = _fault_of_new_version(evidence, job, allocs) or _failed_deployment(deployment)
+    failure = _fault_of_new_version(cluster, job, allocs) or _failed_deployment(deployment)
     if failure is None:
         return None
     why, fault = failure
@@ -103,11 +101,11 @@ def _never_healthy(deployment: Deployment, new: Sequence[Alloc], *, all_work: bo
 
 
 def _active_health(
-    evidence: ClusterState, job: Job, deployment: Deployment, progress: str, *, all_work: bool
+    cluster: ClusterState, job: Job, deployment: Deployment, progress: str, *, all_work: bool
 ) -> JobHealth:
     """Return the health of a job whose deployment is under way, and has no failed allocation."""
     fault = Fault(Kind.OTHER, progress, deployment=deployment.ID)
-    if stuck := _stuck(evidence, deployment):
+    if stuck := _stuck(cluster, deployment):
         return JobHealth("degraded", stuck, faults=(fault._replace(summary=stuck),))
     if deployment.Status == "paused":
         return JobHealth("deploying", progress, faults=(fault,))
@@ -116,33 +114,33 @@ def _active_health(
         return JobHealth("deploying", progress, works=None)
     detail = f"Version {job.Version} runs only as a canary until its deployment is promoted."
     fault = fault._replace(kind=Kind.AWAITS_PROMOTION, detail=detail)
-    if 0 < job.SubmitTime < evidence.now - FORGOTTEN:
-        why = f"version {job.Version} has waited {waiting_time(evidence.now - job.SubmitTime)} for manual promotion"
+    if 0 < job.SubmitTime < cluster.now - FORGOTTEN:
+        why = f"version {job.Version} has waited {waiting_time(cluster.now - job.SubmitTime)} for manual promotion"
         return JobHealth("waiting", reason(why, "its canary is healthy"), faults=(fault,))
     return JobHealth("deploying", progress, faults=(fault,), awaits_promotion=all_work)
 
 
-def outdated_version(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
+def outdated_version(cluster: ClusterState, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
     """Return the health of a job that runs an earlier version, although no deployment is under way. None for others.
 
     An update in place gives an allocation the new version, too. The garbage collector deletes a failed deployment.
     """
-    deployment = current_deployment(evidence, job)
+    deployment = current_deployment(cluster, job)
     if job.is_batch or (deployment is not None and deployment.Status == "successful"):
         return None
     live = [alloc for alloc in allocs if alloc.is_live]
     old = [alloc for alloc in live if (job.CreateIndex, 0) <= alloc.version < job.version]
     if job.is_system:  # its scheduler does not update an allocation on an ineligible node
-        old = [alloc for alloc in old if alloc.NodeID in evidence.nodes and evidence.nodes[alloc.NodeID].is_ready]
+        old = [alloc for alloc in old if alloc.NodeID in cluster.nodes and cluster.nodes[alloc.NodeID].is_ready]
     if not old:
         return None
     _, old_version = old[0].version
     proof = (f"allocs/{old[0].ID}",)
-    if found := _fault_of_new_version(evidence, job, allocs):
+    if found := _fault_of_new_version(cluster, job, allocs):
         why, fault = found
         return _beside_old(job, old_version, why, fault)._replace(proof=proof)
     replaced = f"{len(live) - len(old):,} of {len(live):,} replaced"
-    if any(each.Status == "pending" for each in evidence.evals_of.get(job.key, ())):
+    if any(each.Status == "pending" for each in cluster.evals_of.get(job.key, ())):
         return JobHealth("deploying", f"version {job.Version} is deploying: {replaced}", proof, works=None)
     why = f"version {job.Version} is not running" if len(old) == len(live) else f"version {job.Version}: {replaced}"
     detail = f"Version {old_version} runs instead of version {job.Version}, and no deployment is in progress."
@@ -156,7 +154,7 @@ def _is_broken(slot: Slot) -> bool:
     return not slot.works and slot.state != "starting"
 
 
-def _fault_of_new_version(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> tuple[str, Fault] | None:
+def _fault_of_new_version(cluster: ClusterState, job: Job, allocs: Sequence[Alloc]) -> tuple[str, Fault] | None:
     """Return the reason and the fault of a new version. None if no failure is known."""
     version = f"version {job.Version}"
     new = [alloc for alloc in allocs if alloc.version == job.version]
@@ -165,14 +163,14 @@ def _fault_of_new_version(evidence: ClusterState, job: Job, allocs: Sequence[All
         return f"{version} failed: {fault.summary}", fault
     live = [alloc for alloc in new if alloc.is_live]
     for alloc in live:  # a canary is none of the job's slots
-        slot = live_slot(evidence, alloc)
+        slot = live_slot(cluster, alloc)
         if _is_broken(slot):
             return f"{version} fails: {slot.why}", slot.faults[0]
     if unhealthy := [alloc for alloc in live if alloc.was_unhealthy]:
         return f"{version} did not become healthy", _unhealthy(unhealthy[0])
-    evals = evidence.evals_of.get(job.key, ())
+    evals = cluster.evals_of.get(job.key, ())
     for group in job.TaskGroups or ():
-        if evals and evals[0].failed and (unplaced := evidence.placement.fault(job, group, evals[:1])):
+        if evals and evals[0].failed and (unplaced := cluster.placement.fault(job, group, evals[:1])):
             return f"{version} can't start: {unplaced.summary}", unplaced
     return None
 
@@ -223,15 +221,15 @@ def _checks(alloc: Alloc) -> list[str]:
     return checks
 
 
-def _stuck(evidence: ClusterState, deployment: Deployment) -> str:
+def _stuck(cluster: ClusterState, deployment: Deployment) -> str:
     """Describe a missed progress deadline. Return "" if there is none, or the deployment waits for an operator."""
     # The DesiredTotal of a system job can be 0.
     groups = [group for group in deployment.groups if group.HealthyAllocs < max(group.DesiredTotal, 1)]
     deadlines = [deadline for group in groups if (deadline := nanoseconds(group.RequireProgressBy))]
     is_waiting = deployment.Status == "paused" or any(group.DesiredCanaries and not group.Promoted for group in groups)
-    if is_waiting or not deadlines or min(deadlines) > evidence.now - GRACE:
+    if is_waiting or not deadlines or min(deadlines) > cluster.now - GRACE:
         return ""
-    since = clock_time(min(deadlines), evidence.now)
+    since = clock_time(min(deadlines), cluster.now)
     return f"version {deployment.JobVersion} stuck since {since}: {deployment.progress}"
 
 

@@ -89,53 +89,53 @@ class Slot(NamedTuple):
         return self.evals if self.alloc is None else (f"allocs/{self.alloc.ID}",)
 
 
-def slots(evidence: ClusterState, job: Job, group: JobGroup, allocs: Sequence[Alloc]) -> list[Slot]:
+def slots(cluster: ClusterState, job: Job, group: JobGroup, allocs: Sequence[Alloc]) -> list[Slot]:
     """Return a slot for each desired allocation of a task group. `allocs` are the job's allocations."""
     group_allocs = [alloc for alloc in allocs if alloc.TaskGroup == group.Name]
-    result = [live_slot(evidence, alloc) for alloc in group_allocs if alloc.is_live]
+    result = [live_slot(cluster, alloc) for alloc in group_allocs if alloc.is_live]
     if job.is_batch:
-        result += [_completed_slot(evidence, alloc) for alloc in group_allocs if _is_done(job, alloc)]
+        result += [_completed_slot(cluster, alloc) for alloc in group_allocs if _is_done(job, alloc)]
     result.sort(key=lambda slot: slot.rank, reverse=True)
     if job.is_system:
-        result += _missing_on_nodes(evidence, job, group, group_allocs, result)
+        result += _missing_on_nodes(cluster, job, group, group_allocs, result)
     elif len(result) < group.Count:
-        result += _missing(evidence, job, group, group_allocs, group.Count - len(result))
+        result += _missing(cluster, job, group, group_allocs, group.Count - len(result))
     else:
         result = result[: group.Count]  # the best ones. There can be more while Nomad replaces some
     return [slot._replace(group=group.Name) for slot in result]
 
 
-def _missing(evidence: ClusterState, job: Job, group: JobGroup, allocs: Sequence[Alloc], count: int) -> list[Slot]:
+def _missing(cluster: ClusterState, job: Job, group: JobGroup, allocs: Sequence[Alloc], count: int) -> list[Slot]:
     """Return a slot for each missing allocation of a task group, whether it failed or was never placed."""
-    evals = _since_last_start(evidence, job, allocs)
-    unplaced = evidence.placement.fault(job, group, evals)
-    broken = [_broken_slot(evidence, job, alloc, unplaced) for alloc in _broken(job, allocs)[:count]]
-    return broken + [_unplaced_slot(evidence, job, group, evals, unplaced)] * (count - len(broken))
+    evals = _since_last_start(cluster, job, allocs)
+    unplaced = cluster.placement.fault(job, group, evals)
+    broken = [_broken_slot(cluster, job, alloc, unplaced) for alloc in _broken(job, allocs)[:count]]
+    return broken + [_unplaced_slot(cluster, job, group, evals, unplaced)] * (count - len(broken))
 
 
 def _missing_on_nodes(
-    evidence: ClusterState, job: Job, group: JobGroup, allocs: Sequence[Alloc], existing: Sequence[Slot]
+    cluster: ClusterState, job: Job, group: JobGroup, allocs: Sequence[Alloc], existing: Sequence[Slot]
 ) -> list[Slot]:
     """Return a slot for each node on which a system job does not run. `existing`: the slots of the other nodes.
 
     It should run on every feasible node. No record has the number of these nodes.
     """
-    evals = _since_last_start(evidence, job, allocs)
+    evals = _since_last_start(cluster, job, allocs)
     served = {slot.alloc.NodeID for slot in existing if slot.alloc is not None}
     ended = [alloc for alloc in _broken(job, allocs) if alloc.NodeID not in served]
     if existing:
-        ended = [alloc for alloc in ended if not _is_retired(evidence.nodes.get(alloc.NodeID))]
+        ended = [alloc for alloc in ended if not _is_retired(cluster.nodes.get(alloc.NodeID))]
     count = _count_queued(group, evals)
     if count and existing:  # an evaluation can outlast the node that it found no room on
-        unserved = [node for node in evidence.nodes.values() if node.ID not in served and not _is_retired(node)]
+        unserved = [node for node in cluster.nodes.values() if node.ID not in served and not _is_retired(node)]
         count = min(count, sum(is_in_pool(job, node) and is_in_datacenter(job, node) for node in unserved))
     if not existing and not ended:
         count = max(count, 1)  # one slot must report why the job runs nowhere
     if not ended and not count:
         return []
-    unplaced = evidence.placement.fault(job, group, evals)
-    broken = [_broken_slot(evidence, job, alloc, unplaced, names_node=bool(existing)) for alloc in ended]
-    return broken + [_unplaced_slot(evidence, job, group, evals, unplaced)] * count
+    unplaced = cluster.placement.fault(job, group, evals)
+    broken = [_broken_slot(cluster, job, alloc, unplaced, names_node=bool(existing)) for alloc in ended]
+    return broken + [_unplaced_slot(cluster, job, group, evals, unplaced)] * count
 
 
 def _is_retired(node: Node | None) -> bool:
@@ -149,57 +149,57 @@ def _count_queued(group: JobGroup, evals: Sequence[Eval]) -> int:
     return max(counts.get(group.Name, 0), 0)
 
 
-def _since_last_start(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> list[Eval]:
+def _since_last_start(cluster: ClusterState, job: Job, allocs: Sequence[Alloc]) -> list[Eval]:
     """Return the evaluations of a job since its newest allocation, the newest first. Older reasons are outdated."""
     last = max(allocs, key=lambda alloc: alloc.CreateIndex, default=None)
-    decision = evidence.evals.get(last.EvalID) if last is not None else None
+    decision = cluster.evals.get(last.EvalID) if last is not None else None
     oldest = decision.CreateIndex if decision is not None else 0
-    return [each for each in evidence.evals_of.get(job.key, ()) if each.CreateIndex >= oldest]
+    return [each for each in cluster.evals_of.get(job.key, ()) if each.CreateIndex >= oldest]
 
 
 def _unplaced_slot(
-    evidence: ClusterState, job: Job, group: JobGroup, evals: Sequence[Eval], fault: Fault | None
+    cluster: ClusterState, job: Job, group: JobGroup, evals: Sequence[Eval], fault: Fault | None
 ) -> Slot:
     """Return the slot of an unplaced allocation. `fault` has the scheduler's reason, if it recorded one."""
     proof = tuple(f"evals/{each.ID}" for each in evals if each.Status in ("blocked", "failed"))[:1]
-    fault = fault or _why_absent(evidence, job, group)._replace(group=group.Name)
+    fault = fault or _why_absent(cluster, job, group)._replace(group=group.Name)
     return Slot("failed" if fault.kind == Kind.COLLECTED else "waiting", fault.summary, evals=proof, faults=(fault,))
 
 
-def _why_absent(evidence: ClusterState, job: Job, group: JobGroup) -> Fault:
-    if why := _why_not_scheduled(evidence, job):
+def _why_absent(cluster: ClusterState, job: Job, group: JobGroup) -> Fault:
+    if why := _why_not_scheduled(cluster, job):
         return Fault(Kind.UNPLACED, why)
-    if (job.key, group.Name) in evidence.failed_groups:  # the job summary still counts collected allocations
+    if (job.key, group.Name) in cluster.failed_groups:  # the job summary still counts collected allocations
         detail = f'An allocation of task group "{group.Name}" failed, and Nomad has garbage-collected it.'
         return Fault(Kind.COLLECTED, "its allocation failed, and was garbage-collected", detail, has_full_detail=True)
-    earlier = [alloc for alloc in evidence.allocs_of.get(job.key, ()) if alloc.TaskGroup == group.Name]
+    earlier = [alloc for alloc in cluster.allocs_of.get(job.key, ()) if alloc.TaskGroup == group.Name]
     if any(alloc.version == job.version and not alloc.is_live for alloc in earlier):
         return Fault(Kind.UNPLACED, "stopped allocations are not replaced yet")
     return Fault(Kind.UNPLACED, "no allocation placed yet")
 
 
-def _why_not_scheduled(evidence: ClusterState, job: Job) -> str:
+def _why_not_scheduled(cluster: ClusterState, job: Job) -> str:
     """Return why there is no allocation although no placement failed, or "" if the reason is unknown."""
-    if evidence.is_paused:
+    if cluster.is_paused:
         return "the scheduler is paused"
-    deployment = current_deployment(evidence, job)
+    deployment = current_deployment(cluster, job)
     if deployment is not None and deployment.Status == "failed":
         return "its deployment failed, so placements have stopped"
     if deployment is not None and deployment.Status == "paused":
         return reason("its deployment is paused", deployment.progress)
-    evals = evidence.evals_of.get(job.key, ())
+    evals = cluster.evals_of.get(job.key, ())
     processed = next((each for each in evals if each.Status in ("complete", "failed")), None)
     if processed is not None and processed.Status == "failed":
-        key = evidence.key_without_material  # without it, the servers can't sign workload identities
+        key = cluster.key_without_material  # without it, the servers can't sign workload identities
         return reason("its evaluation failed", key and f"perhaps the servers lack the active root key {key[:8]}")
     if any(each.Status == "pending" for each in evals):
         return "its evaluation is pending"
     return ""
 
 
-def current_deployment(evidence: ClusterState, job: Job) -> Deployment | None:
+def current_deployment(cluster: ClusterState, job: Job) -> Deployment | None:
     """Return the latest deployment of a job if it is of the job's current version."""
-    deployment = evidence.deployments.get(job.key)
+    deployment = cluster.deployments.get(job.key)
     if deployment is None or (deployment.JobCreateIndex, deployment.JobVersion) != job.version:
         return None
     return deployment
@@ -213,40 +213,40 @@ def _slot(state: str, alloc: Alloc, kind: Kind, why: str) -> Slot:
     return Slot(state, why, alloc, faults=(located(Fault(kind, why), alloc),))
 
 
-def live_slot(evidence: ClusterState, alloc: Alloc) -> Slot:
+def live_slot(cluster: ClusterState, alloc: Alloc) -> Slot:
     """Return the slot of an allocation that should be running."""
-    node = evidence.nodes.get(alloc.NodeID)
+    node = cluster.nodes.get(alloc.NodeID)
     if node is None:
         return _slot("failed", alloc, Kind.NODE_LOST, "its node no longer exists")
     if node.Status == "disconnected" or alloc.ClientStatus == "unknown":
         contact = f"{node.Name} reconnected, but has not reported it yet"
         if node.is_unresponsive:
-            contact = evidence.describe_outage(node)
+            contact = cluster.describe_outage(node)
         return _slot("unknown", alloc, Kind.NODE_LOST, reason(contact, "it may still run"))
     if node.Status == "down":
-        return _slot("failed", alloc, Kind.NODE_LOST, evidence.describe_outage(node))
+        return _slot("failed", alloc, Kind.NODE_LOST, cluster.describe_outage(node))
     is_running = alloc.ClientStatus == "running"
-    if is_running and alloc.ModifyTime < evidence.now - RECENT and alloc.has_only_running_tasks:
+    if is_running and alloc.ModifyTime < cluster.now - RECENT and alloc.has_only_running_tasks:
         return Slot("running", alloc=alloc)
-    if claim := blocking_claim(evidence, alloc):
+    if claim := blocking_claim(cluster, alloc):
         return Slot("waiting", claim.summary, alloc, faults=(located(claim, alloc),))
     tasks = _due_tasks(alloc)
-    if troubled := _troubled_slot(evidence, alloc, tasks):
+    if troubled := _troubled_slot(cluster, alloc, tasks):
         return troubled
     is_starting = not is_running or any(task.State == "pending" for task in tasks.values())
-    if retry := _retry_slot(evidence, alloc, tasks, is_starting=is_starting):
+    if retry := _retry_slot(cluster, alloc, tasks, is_starting=is_starting):
         return retry
     return Slot("starting", "it is starting", alloc) if is_starting else Slot("running", alloc=alloc)
 
 
-def _troubled_slot(evidence: ClusterState, alloc: Alloc, tasks: Mapping[str, TaskRun]) -> Slot | None:
+def _troubled_slot(cluster: ClusterState, alloc: Alloc, tasks: Mapping[str, TaskRun]) -> Slot | None:
     """Return the slot of a live allocation with a task that crashes or can't start. None for other allocations."""
     problems = []
     for name, task in tasks.items():
-        if problem := task_problem(alloc, name, task, evidence.now, evidence.variable_created):
+        if problem := task_problem(alloc, name, task, cluster.now, cluster.variable_created):
             problems.append(problem)
     if not problems:
-        delay = start_delay(tasks, evidence.now)
+        delay = start_delay(tasks, cluster.now)
         return delay and Slot("waiting", delay.summary, alloc, faults=(located(delay, alloc),))
     hooks = alloc.hooks
     problems.sort(key=lambda problem: (SEVERITY.index(problem.state), problem.fault.task in hooks))
@@ -254,7 +254,7 @@ def _troubled_slot(evidence: ClusterState, alloc: Alloc, tasks: Mapping[str, Tas
     retry = ""
     remarks = [f"Nomad has restarted the task {counted(worst.restarts, 'time')}."] if worst.restarts > 1 else []
     if worst.retry:
-        when = clock_time(worst.retry, evidence.now)
+        when = clock_time(worst.retry, cluster.now)
         retry = f"next restart at {when}"
         remarks.append(f"The next restart is due at {when}.")
     sound = tasks.keys() - hooks.keys() - {problem.fault.task for problem in problems}
@@ -263,13 +263,11 @@ def _troubled_slot(evidence: ClusterState, alloc: Alloc, tasks: Mapping[str, Tas
     return Slot(state, reason(worst.why, retry), alloc, faults=(worst.fault,), remarks=tuple(remarks))
 
 
-def _retry_slot(
-    evidence: ClusterState, alloc: Alloc, tasks: Mapping[str, TaskRun], *, is_starting: bool
-) -> Slot | None:
+def _retry_slot(cluster: ClusterState, alloc: Alloc, tasks: Mapping[str, TaskRun], *, is_starting: bool) -> Slot | None:
     """Return the slot of an allocation that replaces failed ones, and has not yet done better. None for others."""
-    predecessors = evidence.failed_predecessors(alloc)
+    predecessors = cluster.failed_predecessors(alloc)
     if not predecessors:
-        if is_starting and alloc.PreviousAllocation not in evidence.allocs_by_id and alloc.reschedule_count:
+        if is_starting and alloc.PreviousAllocation not in cluster.allocs_by_id and alloc.reschedule_count:
             return _slot("recovering", alloc, Kind.COLLECTED, "it failed, and its replacement is starting")
         return None
     if predecessors[0].version != alloc.version:  # the new version may be the fix
@@ -279,7 +277,7 @@ def _retry_slot(
         task, earlier = tasks.get(fault.task), predecessors[0].tasks.get(fault.task)
         if len(predecessors) < 2 or task is None or earlier is None or task.State != "running":
             return None
-        if not may_crash_again(task, earlier, sum(map(failure_count, predecessors)), evidence.now):
+        if not may_crash_again(task, earlier, sum(map(failure_count, predecessors)), cluster.now):
             return None
     progress = "is starting" if is_starting else "just started"
     slot = _failure_slot("recovering", alloc, fault, _attempts(predecessors))
@@ -302,14 +300,14 @@ def _is_done(job: Job, alloc: Alloc) -> bool:
     return is_complete and alloc.version >= job.version
 
 
-def _completed_slot(evidence: ClusterState, alloc: Alloc) -> Slot:
+def _completed_slot(cluster: ClusterState, alloc: Alloc) -> Slot:
     """Return the slot of a completed batch allocation. The scheduler does not run it again after a drain."""
     if alloc.ClientDescription == TIMED_OUT:
         fault = Fault(Kind.TIMED_OUT, "killed by Nomad: it exceeded max_run_duration", started=True)
         return Slot("failed", fault.summary, alloc, faults=(located(fault, alloc),))
     if not alloc.was_interrupted:
         return Slot("finished", alloc=alloc)
-    cause = stopped_by(evidence, alloc)
+    cause = stopped_by(cluster, alloc)
     stop = f"a {cause} stopped it" if cause else "it was stopped"
     return _slot("failed", alloc, Kind.STOPPED, reason(f"{stop} before it finished", NO_RESCHEDULE))
 
@@ -331,20 +329,20 @@ def _broken(job: Job, allocs: Iterable[Alloc]) -> list[Alloc]:
 
 
 def _broken_slot(
-    evidence: ClusterState, job: Job, alloc: Alloc, unplaced: Fault | None, *, names_node: bool = False
+    cluster: ClusterState, job: Job, alloc: Alloc, unplaced: Fault | None, *, names_node: bool = False
 ) -> Slot:
     """Return the slot of a failed, lost or preempted allocation, with the cause and the next step.
 
     `unplaced`: why no replacement could be placed. `names_node`: whether the reason must name its node.
     """
-    node = evidence.nodes.get(alloc.NodeID)
+    node = cluster.nodes.get(alloc.NodeID)
     node_name = node.Name if names_node and node is not None else ""
     if alloc.DesiredStatus != "evict" and not alloc.is_lost:
-        return _failed_slot(evidence, job, alloc, unplaced, node_name)
+        return _failed_slot(cluster, job, alloc, unplaced, node_name)
     where = f" on {node_name}" if node_name else ""
     unplaced_reason = "" if unplaced is None else unplaced.summary
     if alloc.DesiredStatus == "evict":
-        other = evidence.allocs_by_id.get(alloc.PreemptedByAllocation)
+        other = cluster.allocs_by_id.get(alloc.PreemptedByAllocation)
         by = f"{other.Namespace}/{other.JobID}" if other is not None else "a higher-priority job"
         detail = f"An allocation was preempted by {by}{where}, and has not been replaced."
         fault = Fault(Kind.PREEMPTED, f"preempted by {by}{where}", detail, has_full_detail=True)
@@ -352,26 +350,26 @@ def _broken_slot(
     else:
         fault = Fault(Kind.NODE_LOST, f"its node was lost{where}")
         if node is not None and node.is_unresponsive:
-            fault = Fault(Kind.NODE_LOST, evidence.describe_outage(node))
+            fault = Fault(Kind.NODE_LOST, cluster.describe_outage(node))
             if unplaced_reason == why_ineligible([node]):  # it would only repeat the fault
                 unplaced_reason = "no other node is allowed"
         slot = Slot("failed", fault.summary, alloc)
-        slot = _rescheduled(evidence, alloc, slot) or _with_fact(slot, unplaced_reason)
+        slot = _rescheduled(cluster, alloc, slot) or _with_fact(slot, unplaced_reason)
     return slot._replace(faults=tuple(filter(None, (located(fault, alloc), unplaced))))
 
 
-def _failed_slot(evidence: ClusterState, job: Job, alloc: Alloc, unplaced: Fault | None, node_name: str) -> Slot:
+def _failed_slot(cluster: ClusterState, job: Job, alloc: Alloc, unplaced: Fault | None, node_name: str) -> Slot:
     """Return the slot of an allocation that failed on its node."""
     fault = failure_of(alloc)
-    slot = _failure_slot("failed", alloc, fault, _attempts([alloc, *evidence.failed_predecessors(alloc)]))
+    slot = _failure_slot("failed", alloc, fault, _attempts([alloc, *cluster.failed_predecessors(alloc)]))
     if node_name:
         remarks = *slot.remarks, f"The failed allocation is on node {node_name}."
         slot = slot._replace(why=f"{slot.why} on {node_name}", remarks=remarks)
-    is_blocked = any(each.Status == "blocked" for each in evidence.evals_of.get(job.key, ()))
+    is_blocked = any(each.Status == "blocked" for each in cluster.evals_of.get(job.key, ()))
     if is_blocked and unplaced is not None and alloc.version < job.version:
         why = reason(unplaced.summary, f"an earlier version failed: {slot.why}")
         return slot._replace(why=why, faults=(unplaced, fault), remarks=("Before that, an earlier version failed.",))
-    deployment = current_deployment(evidence, job)
+    deployment = current_deployment(cluster, job)
     if deployment is not None and deployment.Status == "failed" and alloc.DeploymentID == deployment.ID:
         # A failed deployment blocks rescheduling, whatever the reschedule policy allows.
         if "progress deadline" in deployment.StatusDescription:
@@ -379,8 +377,8 @@ def _failed_slot(evidence: ClusterState, job: Job, alloc: Alloc, unplaced: Fault
         return _with_fact(slot, NO_RESCHEDULE, "The deployment has failed, so Nomad does not retry.")
     if unplaced is not None and (is_blocked or alloc.reschedule_failed):
         slot = slot._replace(faults=(fault, unplaced))
-        return _rescheduled(evidence, alloc, slot) or _with_fact(slot, unplaced.summary)
-    if rescheduled := _rescheduled(evidence, alloc, slot):
+        return _rescheduled(cluster, alloc, slot) or _with_fact(slot, unplaced.summary)
+    if rescheduled := _rescheduled(cluster, alloc, slot):
         return rescheduled
     if alloc.reschedule_failed:
         return slot
@@ -400,13 +398,13 @@ def _with_fact(slot: Slot, phrase: str, *sentences: str) -> Slot:
     return slot._replace(why=reason(slot.why, phrase), remarks=(*slot.remarks, *sentences))
 
 
-def _rescheduled(evidence: ClusterState, alloc: Alloc, slot: Slot) -> Slot | None:
+def _rescheduled(cluster: ClusterState, alloc: Alloc, slot: Slot) -> Slot | None:
     """Return a slot with the time at which Nomad will reschedule its allocation. None if that is not planned."""
-    follow_up = evidence.evals.get(alloc.FollowupEvalID)
+    follow_up = cluster.evals.get(alloc.FollowupEvalID)
     if follow_up is None or follow_up.Status != "pending":
         return None
     time = nanoseconds(follow_up.WaitUntil)
-    when = f" at {clock_time(time, evidence.now)}" if time else ""
+    when = f" at {clock_time(time, cluster.now)}" if time else ""
     recovering = slot._replace(state="recovering")
     return _with_fact(recovering, f"will be rescheduled{when}", f"Nomad will reschedule the allocation{when}.")
 

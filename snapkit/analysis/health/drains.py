@@ -21,24 +21,24 @@ from snapkit.analysis.health.reasons import clock_time
 _MIGRATED = ("alloc is being migrated", "alloc not needed as node is tainted")
 
 
-def stopped_by(evidence: ClusterState, alloc: Alloc) -> Literal["drain", "user"] | None:
+def stopped_by(cluster: ClusterState, alloc: Alloc) -> Literal["drain", "user"] | None:
     """Return what stopped an interrupted allocation. None if the snapshot does not show it."""
     if alloc.DesiredDescription not in _MIGRATED:
         return "user"
-    evals = evidence.evals_of.get(alloc.job_key, ())
+    evals = cluster.evals_of.get(alloc.job_key, ())
     triggers = {each.TriggeredBy for each in evals if each.CreateIndex > alloc.CreateIndex}
     by_user, by_drain = "alloc-stop" in triggers, "node-drain" in triggers
     if by_user and not by_drain:
         return "user"
-    node = evidence.nodes.get(alloc.NodeID)
+    node = cluster.nodes.get(alloc.NodeID)
     was_drained = by_drain if node is None else _was_drained_since(node, alloc.CreateTime)
     if was_drained:
         return "drain"
     return "user" if by_user else None
 
 
-def was_moved_by_drain(evidence: ClusterState, alloc: Alloc) -> bool:
-    return stopped_by(evidence, alloc) == "drain"
+def was_moved_by_drain(cluster: ClusterState, alloc: Alloc) -> bool:
+    return stopped_by(cluster, alloc) == "drain"
 
 
 def _was_drained_since(node: Node, time: int) -> bool:
@@ -48,34 +48,34 @@ def _was_drained_since(node: Node, time: int) -> bool:
     return drain is not None and nanoseconds(drain.UpdatedAt) + SECOND > time  # Nomad stores whole seconds
 
 
-def describe_drain(evidence: ClusterState, node: Node) -> str:
+def describe_drain(cluster: ClusterState, node: Node) -> str:
     """Return when the drain of a node ends, and what it waits for."""
     strategy = decoded(node.DrainStrategy, DrainStrategy) or DrainStrategy()
     deadline = nanoseconds(strategy.ForceDeadline)
-    jobs = listed([key_text(job) for job in blocking_jobs(evidence, node)], 2)
+    jobs = listed([key_text(job) for job in blocking_jobs(cluster, node)], 2)
     if deadline > 0:
-        text = f"the drain has a deadline at {clock_time(deadline, evidence.now)}"
+        text = f"the drain has a deadline at {clock_time(deadline, cluster.now)}"
         return f"{text}; a replacement of {jobs} fits on no node" if jobs else text
     if jobs:
         return f"the drain has no deadline, and can't finish: a replacement of {jobs} fits on no node"
     return "the drain has no deadline"
 
 
-def blocking_jobs(evidence: ClusterState, node: Node) -> list[JobKey]:
+def blocking_jobs(cluster: ClusterState, node: Node) -> list[JobKey]:
     """Return the services that stay on a draining node, because an earlier replacement has no node."""
     if not node.is_draining:
         return []
-    stuck = [alloc for alloc in evidence.resources.holders(node) if alloc.is_live and _is_stuck(evidence, alloc)]
+    stuck = [alloc for alloc in cluster.resources.holders(node) if alloc.is_live and _is_stuck(cluster, alloc)]
     return sorted({alloc.job_key for alloc in stuck})
 
 
-def _is_stuck(evidence: ClusterState, alloc: Alloc) -> bool:
+def _is_stuck(cluster: ClusterState, alloc: Alloc) -> bool:
     key = alloc.job_key
-    if not any(each.Status == "blocked" and alloc.TaskGroup in each.failed for each in evidence.evals_of.get(key, ())):
+    if not any(each.Status == "blocked" and alloc.TaskGroup in each.failed for each in cluster.evals_of.get(key, ())):
         return False
     job = alloc.job
     group = job.group(alloc.TaskGroup)
     if job.Type != "service" or group is None:
         return False
-    live = sum(each.is_live and each.TaskGroup == group.Name for each in evidence.allocs_of[key])
+    live = sum(each.is_live and each.TaskGroup == group.Name for each in cluster.allocs_of[key])
     return live <= group.Count - group.migrate.MaxParallel

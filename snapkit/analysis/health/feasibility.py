@@ -35,10 +35,10 @@ class Need(NamedTuple):
 
 
 class Feasibility:
-    """What one task group needs of a node. `evidence` has its volumes."""
+    """What one task group needs of a node. `cluster` has its volumes."""
 
-    def __init__(self, evidence: ClusterState, job: Job, group: JobGroup) -> None:
-        self._evidence = evidence
+    def __init__(self, cluster: ClusterState, job: Job, group: JobGroup) -> None:
+        self._cluster = cluster
         self.job = job
         self.group = group
         self.constraints = constraints_of(job, group)
@@ -55,13 +55,13 @@ class Feasibility:
             if not constraint.fits(node):
                 text = f"the {constraint}" if constraint.driver else str(constraint)
                 yield Need(Check.CONSTRAINT, constraint.attribute, text)
-        host_volumes = self._evidence.placement.host_volumes.get(job.Namespace, {})
+        host_volumes = self._cluster.placement.host_volumes.get(job.Namespace, {})
         for name in lacking(self.group, node, host_volumes):
             yield _equipment(name)
         for request in self.group.volumes:
             if request.Type != "csi":
                 continue
-            volume = self._evidence.csi_volumes.get((job.Namespace, request.first_source))
+            volume = self._cluster.csi_volumes.get((job.Namespace, request.first_source))
             if volume is None:
                 yield _equipment(f"CSI volume {request.Source}")
             elif with_csi_plugins and not node.has_healthy_plugin(volume.PluginID):

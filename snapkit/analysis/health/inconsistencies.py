@@ -20,13 +20,13 @@ _NOMAD_SERVICE = pack("Provider") + pack("nomad")  # in a packed service
 SETTLED = 10 * SECOND  # the time after its last update in which an allocation may still register its services
 
 
-def unscheduled_version(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
+def unscheduled_version(cluster: ClusterState, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
     """Return the health of a job whose current version no scheduler has processed. None for other jobs."""
-    pending = [each for each in evidence.evals_of.get(job.key, ()) if each.ID in evidence.backlog]
+    pending = [each for each in cluster.evals_of.get(job.key, ()) if each.ID in cluster.backlog]
     if not pending or any(alloc.version >= job.version for alloc in allocs):
         return None
     oldest = pending[-1]
-    backlog = f"{counted(len(pending), 'evaluation')} pending for {waiting_time(evidence.backlog[oldest.ID])}"
+    backlog = f"{counted(len(pending), 'evaluation')} pending for {waiting_time(cluster.backlog[oldest.ID])}"
     return JobHealth("waiting", reason(f"version {job.Version} is not scheduled", backlog), (f"evals/{oldest.ID}",))
 
 
@@ -52,18 +52,18 @@ def duplicate_indexes(job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
     return None
 
 
-def missing_registrations(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
+def missing_registrations(cluster: ClusterState, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
     """Return the health of a job with a running allocation that service discovery lacks. None for other jobs."""
-    if evidence.snapshot.salvage is not None:
+    if cluster.snapshot.salvage is not None:
         return None  # the registration may have been in a damaged part
     for group in job.TaskGroups or ():
         if _NOMAD_SERVICE not in bytes(group.Services) and _NOMAD_SERVICE not in bytes(group.Tasks):
             continue
         for alloc in allocs:
             is_running = alloc.TaskGroup == group.Name and alloc.is_live and alloc.ClientStatus == "running"
-            if not is_running or alloc.ID in evidence.registered_allocs or alloc.version != job.version:
+            if not is_running or alloc.ID in cluster.registered_allocs or alloc.version != job.version:
                 continue
-            is_settled = alloc.was_healthy or alloc.ModifyTime < evidence.now - SETTLED
+            is_settled = alloc.was_healthy or alloc.ModifyTime < cluster.now - SETTLED
             if is_settled and (names := _nomad_services(group, alloc)):
                 why = f"allocation {alloc.ID[:8]} runs, but its service {names[0]} is not registered"
                 return JobHealth("degraded", why, (f"allocs/{alloc.ID}",))
@@ -77,17 +77,17 @@ def _nomad_services(group: JobGroup, alloc: Alloc) -> list[str]:
     return [service.Name for service in (*group.services, *of_tasks) if service.Provider == "nomad"]
 
 
-def lost_address(evidence: ClusterState, allocs: Sequence[Alloc]) -> JobHealth | None:
+def lost_address(cluster: ClusterState, allocs: Sequence[Alloc]) -> JobHealth | None:
     """Return the health of a job with a service at an address that its node had at the placement, and has lost."""
     for alloc in allocs:
-        services = evidence.foreign_registrations.get(alloc.ID)
+        services = cluster.foreign_registrations.get(alloc.ID)
         if not services or not alloc.is_live or (shared := alloc.allocated.Shared) is None:
             continue
         assigned = {port.HostIP for port in shared.Ports or () if port.HostIP}
         service = next((each for each in services if each.Address in assigned), None)
         if service is None:
             continue
-        node = evidence.nodes[service.NodeID]
+        node = cluster.nodes[service.NodeID]
         why = f"its service {service.ServiceName} is registered at {service.Address}, which {node.Name} has lost"
         present = list(dict.fromkeys(each.Address for each in node.addresses))
         detail = f"Node {node.Name} now reports {listed(present, 4)}."
@@ -96,8 +96,8 @@ def lost_address(evidence: ClusterState, allocs: Sequence[Alloc]) -> JobHealth |
     return None
 
 
-def outside_pool(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> str:
+def outside_pool(cluster: ClusterState, job: Job, allocs: Sequence[Alloc]) -> str:
     """Name the nodes that run a job and have left its node pool. Nomad can't replace the allocations there."""
-    nodes = (evidence.nodes.get(alloc.NodeID) for alloc in allocs if alloc.is_live)
+    nodes = (cluster.nodes.get(alloc.NodeID) for alloc in allocs if alloc.is_live)
     names = list(dict.fromkeys(node.Name for node in nodes if node is not None and not is_in_pool(job, node)))
     return f"{name_or_count(names, 'node')} left its node pool" if names else ""

@@ -35,26 +35,26 @@ __getattr__ = with_moved_names(__name__)
 MAX_FAULTS = 5  # of a job
 
 
-def judge(evidence: ClusterState, job: Job) -> JobHealth:
+def judge(cluster: ClusterState, job: Job) -> JobHealth:
     """Return the health of a job, based on its allocations."""
-    allocs = evidence.allocs_of.get(job.key, [])
+    allocs = cluster.allocs_of.get(job.key, [])
     groups = [group for group in job.TaskGroups or () if group.Count > 0]
     if job.Stop or not groups:
-        return _turned_off(evidence, job, allocs)
-    job_slots = [slot for group in groups for slot in slots(evidence, job, group, allocs)]
-    health = rollout_health(evidence, job, allocs, job_slots) or _summary(job, job_slots)
+        return _turned_off(cluster, job, allocs)
+    job_slots = [slot for group in groups for slot in slots(cluster, job, group, allocs)]
+    health = rollout_health(cluster, job, allocs, job_slots) or _summary(job, job_slots)
     if health.works:
         health = (
-            unscheduled_version(evidence, job, allocs)
-            or outdated_version(evidence, job, allocs)
+            unscheduled_version(cluster, job, allocs)
+            or outdated_version(cluster, job, allocs)
             or duplicate_indexes(job, allocs)
-            or missing_registrations(evidence, job, allocs)
-            or lost_address(evidence, allocs)
-            or health._replace(why=reason(health.why, outside_pool(evidence, job, allocs)))
+            or missing_registrations(cluster, job, allocs)
+            or lost_address(cluster, allocs)
+            or health._replace(why=reason(health.why, outside_pool(cluster, job, allocs)))
         )
     if health.state in NOT_FINE:
         health = _with_extent(health, job, job_slots)
-    return _masked(evidence, _with_notes(evidence, health, job, job_slots), job)
+    return _masked(cluster, _with_notes(cluster, health, job, job_slots), job)
 
 
 def deleted_job_health(running: Sequence[Alloc]) -> JobHealth:
@@ -62,7 +62,7 @@ def deleted_job_health(running: Sequence[Alloc]) -> JobHealth:
     return JobHealth("stopped", f"the job no longer exists, but {_still_run(running)}", _proof(running))
 
 
-def _turned_off(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> JobHealth:
+def _turned_off(cluster: ClusterState, job: Job, allocs: Sequence[Alloc]) -> JobHealth:
     """Return the health of a job that is stopped, or scaled to 0."""
     state, why = ("stopped", "it was stopped") if job.Stop else ("scaled down", "its count is 0")
     live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
@@ -70,7 +70,7 @@ def _turned_off(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> Jo
     health = JobHealth(state, reason(why, _still_run(live)), (job.path, *_proof(live)), faults=(fault,))
     if not job.Stop:
         return health
-    evals = evidence.evals_of.get(job.key, ())
+    evals = cluster.evals_of.get(job.key, ())
     delayed = [waiting for waiting in evals if waiting.Status == "pending" and nanoseconds(waiting.WaitUntil)]
     if not delayed:
         return health
@@ -79,21 +79,21 @@ def _turned_off(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> Jo
     return health._replace(notes=(note,))
 
 
-def _with_notes(evidence: ClusterState, health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobHealth:
+def _with_notes(cluster: ClusterState, health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobHealth:
     running = [slot.alloc for slot in job_slots if slot.alloc is not None and slot.state == "running"]
-    rollback = rollback_note(evidence, job, evidence.allocs_of.get(job.key, ()))
-    notes = tuple(filter(None, (rollback, restart_note(evidence, running))))
+    rollback = rollback_note(cluster, job, cluster.allocs_of.get(job.key, ()))
+    notes = tuple(filter(None, (rollback, restart_note(cluster, running))))
     if not notes or not health.works:
         return health._replace(notes=notes)
     why = reason(health.why, *(note.summary for note in notes))
     return health._replace(why=why, notes=notes, sentences=health.description)  # a note has its own sentences
 
 
-def _masked(evidence: ClusterState, health: JobHealth, job: Job) -> JobHealth:
+def _masked(cluster: ClusterState, health: JobHealth, job: Job) -> JobHealth:
     """Mask the credentials in the texts of a job's health, and add the job's ID to its faults."""
 
     def mask(text: str) -> str:
-        return text and mask_credentials(text, evidence.snapshot.mask, free_text=True)
+        return text and mask_credentials(text, cluster.snapshot.mask, free_text=True)
 
     def shown(fault: Fault) -> Fault:
         return fault._replace(job=job.ID, summary=mask(fault.summary), detail=mask(fault.detail))

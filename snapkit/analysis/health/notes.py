@@ -17,11 +17,11 @@ REPEATED = 2  # restarts
 _REQUESTERS = {"Template": "its template", "Vault": "a new Vault token", "Identity": "a new identity", "User": "a user"}
 
 
-def restart_note(evidence: ClusterState, allocs: Sequence[Alloc]) -> Fault | None:
+def restart_note(cluster: ClusterState, allocs: Sequence[Alloc]) -> Fault | None:
     """Describe the restarts of the allocation that had most. None unless one of `allocs` had several."""
     notes = []
     for alloc in allocs:
-        predecessors = [each for each in evidence.failed_predecessors(alloc) if each.version == alloc.version]
+        predecessors = [each for each in cluster.failed_predecessors(alloc) if each.version == alloc.version]
         if not (predecessors or alloc.has_restarts):
             continue
         name, task = max(alloc.tasks.items(), key=lambda item: item[1].Restarts, default=("", TaskRun()))
@@ -36,7 +36,7 @@ def restart_note(evidence: ClusterState, allocs: Sequence[Alloc]) -> Fault | Non
     summary = f"restarted {count:,} times"
     detail = f"A task of the job was restarted {count:,} times"
     if last.time:
-        detail += f", last at {clock_time(last.time, evidence.now)}"
+        detail += f", last at {clock_time(last.time, cluster.now)}"
     if last.detail:
         summary += f", last: {last.summary}"
     return last._replace(kind=Kind.RESTARTED, summary=summary, detail=f"{detail}. {last.detail}".strip())
@@ -60,10 +60,10 @@ def _last_restart(task: TaskRun) -> Fault:
     )
 
 
-def rollback_note(evidence: ClusterState, job: Job, allocs: Sequence[Alloc]) -> Fault | None:
+def rollback_note(cluster: ClusterState, job: Job, allocs: Sequence[Alloc]) -> Fault | None:
     """Describe the failed deployment whose `auto_revert` wrote the current version of a job, if there is one."""
     failed = job.CreateIndex, job.Version - 1
-    deployment = evidence.rollbacks.get((job.key, failed))
+    deployment = cluster.rollbacks.get((job.key, failed))
     if deployment is None:
         return None
     summary = f"version {deployment.JobVersion} failed and was rolled back"

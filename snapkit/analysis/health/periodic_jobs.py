@@ -44,16 +44,16 @@ LAST_RUNS = {
 }
 
 
-def parent_health(evidence: ClusterState, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
+def parent_health(cluster: ClusterState, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
     """Return the health of a parent job. `children` has each child job with its health, oldest first."""
     if job.TaskGroups and not any(group.Count > 0 for group in job.TaskGroups):
         why = "its count is 0, so runs start nothing"
         return JobHealth("scaled down", why, (job.path,), faults=(Fault(Kind.STOPPED, why, job=job.ID),))
     runs = [health for _, health in children]
     if job.is_parameterized:  # if it has a schedule, too, the schedule applies to its runs
-        health = _stuck_run(children, evidence.now) or _parameterized_health(runs)
+        health = _stuck_run(children, cluster.now) or _parameterized_health(runs)
     else:
-        health = _periodic_health(evidence, job, children)
+        health = _periodic_health(cluster, job, children)
     if health.faults:
         return health
     # A run that is starting, or that somebody stopped, does not show whether the job works.
@@ -66,8 +66,8 @@ def parent_health(evidence: ClusterState, job: Job, children: Sequence[tuple[Job
     return health._replace(faults=last.faults, missing=last.missing)
 
 
-def _periodic_health(evidence: ClusterState, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
-    now = evidence.now
+def _periodic_health(cluster: ClusterState, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
+    now = cluster.now
     runs = [health for _, health in children]
     schedule = job.schedule
     if not schedule.Enabled:
@@ -89,7 +89,7 @@ def _periodic_health(evidence: ClusterState, job: Job, children: Sequence[tuple[
     if stuck := _stuck_run(children, now):
         outlook = SKIPS_LAUNCHES if schedule.ProhibitOverlap else upcoming
         return stuck._replace(why=reason(stuck.why, outlook), sentences=(*stuck.sentences, as_sentence(outlook)))
-    if hung := _hung_run(evidence, schedule, children):
+    if hung := _hung_run(cluster, schedule, children):
         return hung
     ended = [(run, health) for run, health in children if health.state in ("finished", "failed")]
     if last.state in ACTIVE and ended:
@@ -103,9 +103,7 @@ def _periodic_health(evidence: ClusterState, job: Job, children: Sequence[tuple[
     return JobHealth("scheduled", reason(upcoming, LAST_RUNS.get(last.state, f"the last run is {last.state}")))
 
 
-def _hung_run(
-    evidence: ClusterState, schedule: Periodic, children: Sequence[tuple[Job, JobHealth]]
-) -> JobHealth | None:
+def _hung_run(cluster: ClusterState, schedule: Periodic, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth | None:
     """Return the health of a periodic job with a run that does not end. None for other jobs.
 
     Such a run has outlasted two launch times, and has taken twice as long as any run that finished.
@@ -114,21 +112,21 @@ def _hung_run(
     if run is None:
         return None
     first = next_run(schedule, run.SubmitTime)
-    if not first or not 0 < next_run(schedule, first) <= evidence.now:
+    if not first or not 0 < next_run(schedule, first) <= cluster.now:
         return None
-    age = evidence.now - run.SubmitTime
+    age = cluster.now - run.SubmitTime
     for other, health in children:
-        end = max((alloc.ModifyTime for alloc in evidence.allocs_of.get(other.key, ())), default=0)
+        end = max((alloc.ModifyTime for alloc in cluster.allocs_of.get(other.key, ())), default=0)
         if health.state == "finished" and age < 2 * (end - other.SubmitTime):
             return None
     why = f"a run has not ended after {waiting_time(age)}"
-    detail = f"The run {run.ID} was launched at {clock_time(run.SubmitTime, evidence.now)}, and has not ended."
+    detail = f"The run {run.ID} was launched at {clock_time(run.SubmitTime, cluster.now)}, and has not ended."
     if schedule.ProhibitOverlap:
         why = reason(why, SKIPS_LAUNCHES)
-        since = clock_time(first, evidence.now)
+        since = clock_time(first, cluster.now)
         detail += f" Because of prohibit_overlap, Nomad has skipped every launch since {since}."
     fault = Fault(Kind.HUNG_RUN, why, detail, job=run.ID, started=True, has_full_detail=True)
-    for alloc in evidence.allocs_of.get(run.key, ()):
+    for alloc in cluster.allocs_of.get(run.key, ()):
         if alloc.is_live:
             fault = fault._replace(group=alloc.TaskGroup, alloc=alloc.ID)
     return JobHealth("degraded", why, (run.path,), faults=(fault,))

@@ -58,9 +58,9 @@ class Obstacle(NamedTuple):
 class StartCheck:
     """Checks the jobs of a snapshot against its own nodes, or against `nodes`. Each node counts, whatever its state."""
 
-    def __init__(self, evidence: ClusterState, nodes: Iterable[Node] | None = None) -> None:
-        self._evidence = evidence
-        self._nodes = list(evidence.nodes.values() if nodes is None else nodes)
+    def __init__(self, cluster: ClusterState, nodes: Iterable[Node] | None = None) -> None:
+        self._cluster = cluster
+        self._nodes = list(cluster.nodes.values() if nodes is None else nodes)
         self._node_ids = {node.ID for node in self._nodes}
         self._classes = NodeClasses(self._nodes)
         # Many task groups need the same.
@@ -72,10 +72,10 @@ class StartCheck:
         """Return the version with which Nomad replaces an allocation: until canaries are promoted, the old one."""
         if not group.update.Canary:
             return job, group
-        deployment = self._evidence.deployments.get(job.key)
+        deployment = self._cluster.deployments.get(job.key)
         if deployment and deployment.JobVersion == job.Version and deployment.is_promoted(group.Name):
             return job, group
-        allocs = self._evidence.allocs_of.get(job.key, ())
+        allocs = self._cluster.allocs_of.get(job.key, ())
         live = [alloc for alloc in allocs if alloc.is_live and alloc.TaskGroup == group.Name]
         if not live:
             return job, group
@@ -87,7 +87,7 @@ class StartCheck:
         """Return the nodes that could take one allocation of a task group if they were empty."""
         key = _demand_key(job, group)
         if key not in self._fitting:
-            self._fitting[key] = list(filter(_Demand(self._evidence, job, group).fits, self._nodes))
+            self._fitting[key] = list(filter(_Demand(self._cluster, job, group).fits, self._nodes))
         return self._fitting[key]
 
     def obstacles(self, job: Job, group: JobGroup, count: int, likely: Sequence[Node] = ()) -> list[Obstacle]:
@@ -100,13 +100,13 @@ class StartCheck:
         key = _demand_key(job, group), wanted
         likely = [node for node in likely if node.ID in self._node_ids]
         if key not in self._placements:
-            self._placements[key] = self._placement(_Demand(self._evidence, job, group), wanted, likely)
+            self._placements[key] = self._placement(_Demand(self._cluster, job, group), wanted, likely)
         found = dict.fromkeys([self._placements[key], *self._variables(job, group)])
         return [self._masked(each) for each in found if each is not None]
 
     def _masked(self, obstacle: Obstacle) -> Obstacle:
         if obstacle not in self._shown:
-            mask = self._evidence.snapshot.mask
+            mask = self._cluster.snapshot.mask
             reason, need = (mask_credentials(text, mask, free_text=True) for text in (obstacle.reason, obstacle.need))
             self._shown[obstacle] = Obstacle(obstacle.kind, reason, need)
         return self._shown[obstacle]
@@ -157,7 +157,7 @@ class StartCheck:
     @cached_property
     def _policies(self) -> dict[tuple[str, str], list[Buffer | None]] | None:
         """The policies by the namespace and job that they are attached to. None if ACLs are disabled."""
-        policies = workload_policies(self._evidence.snapshot)
+        policies = workload_policies(self._cluster.snapshot)
         if policies is None:
             return None
         by_job: dict[tuple[str, str], list[Buffer | None]] = {}
@@ -193,7 +193,7 @@ class StartCheck:
                 continue
             for read in certain_reads(job, group.Name, task):
                 name = read.path if read.namespace == job.Namespace else f"{read.path}@{read.namespace}"
-                is_missing = self._evidence.variable_created(*read.key) is None
+                is_missing = self._cluster.variable_created(*read.key) is None
                 if is_missing and read.kind == "required" and not _has_possible_writer(task, tasks):
                     reason = f"its variable {name} does not exist"
                     yield Obstacle(ObstacleKind.NO_VARIABLE, reason, f"the variable {name}")
@@ -233,9 +233,9 @@ def _demand_key(job: Job, group: JobGroup) -> bytes:
 class _Demand:
     """What one allocation of a task group needs of an empty node."""
 
-    def __init__(self, evidence: ClusterState, job: Job, group: JobGroup) -> None:
-        self.feasibility = Feasibility(evidence, job, group)
-        self._sizes = {name: amount for name, amount in evidence.resources.ask(group).items() if name in UNITS}
+    def __init__(self, cluster: ClusterState, job: Job, group: JobGroup) -> None:
+        self.feasibility = Feasibility(cluster, job, group)
+        self._sizes = {name: amount for name, amount in cluster.resources.ask(group).items() if name in UNITS}
         static_ports = [port for network in group.networks for port in network.ReservedPorts or ()]
         self._ports = [port for port in static_ports if not port.IgnoreCollision]
         self.distinct = [each for each in self.feasibility.constraints if each.distinct_limit]

@@ -74,26 +74,26 @@ def risk_headline(count: int) -> str:
 
 @gc_paused()
 def jobs_at_risk(
-    cluster: ClusterHealth, jobs: Sequence[Job] | None = None, *, nodes: Sequence[Node] | None = None
+    workload: ClusterHealth, jobs: Sequence[Job] | None = None, *, nodes: Sequence[Node] | None = None
 ) -> list[JobAtRisk]:
     """Return the jobs that work and have an obstacle, by name.
 
     `jobs` selects some, with the runs of parent jobs. `nodes` are those on which they could start; by default, all.
     """
-    if not _is_faithful(cluster.snapshot):
+    if not _is_faithful(workload.snapshot):
         return []
     if jobs is None:
-        jobs = read(cluster.snapshot, "jobs", Job)
-    check = StartCheck(cluster.evidence, nodes)
+        jobs = read(workload.snapshot, "jobs", Job)
+    check = StartCheck(workload.cluster, nodes)
     runs = defaultdict(list)
     for job in jobs:
         runs[job.Namespace, job.ParentID].append(job)
     found = []
     for job in filter(_starts_again, jobs):
-        obstacles = list(_obstacles(check, cluster.evidence, job))
+        obstacles = list(_obstacles(check, workload.cluster, job))
         if not obstacles:
             continue
-        is_failing = job.is_parent and cluster.health_of([job, *runs[job.key]])[job.key].state in NOT_FINE
+        is_failing = job.is_parent and workload.health_of([job, *runs[job.key]])[job.key].state in NOT_FINE
         if not is_failing:
             found.append(JobAtRisk(job.key, obstacles))
     return sorted(found, key=lambda each: each.key)
@@ -111,30 +111,30 @@ def _starts_again(job: Job) -> bool:
     return job.is_parent or not job.is_batch
 
 
-def _obstacles(check: StartCheck, evidence: ClusterState, job: Job) -> Iterator[tuple[str, Obstacle]]:
+def _obstacles(check: StartCheck, cluster: ClusterState, job: Job) -> Iterator[tuple[str, Obstacle]]:
     find = _of_next_run if job.is_parent else _of_running_group
     for group in job.TaskGroups or ():
         if group.Count > 0:
-            for obstacle in find(check, evidence, job, group):
+            for obstacle in find(check, cluster, job, group):
                 yield group.Name, obstacle
 
 
-def _of_next_run(check: StartCheck, evidence: ClusterState, job: Job, group: JobGroup) -> list[Obstacle]:
+def _of_next_run(check: StartCheck, cluster: ClusterState, job: Job, group: JobGroup) -> list[Obstacle]:
     obstacles = check.obstacles(job, group, 1)  # the allocations of a run can take turns
-    if not obstacles or any(is_in_pool(job, node) and is_in_datacenter(job, node) for node in evidence.nodes.values()):
+    if not obstacles or any(is_in_pool(job, node) and is_in_datacenter(job, node) for node in cluster.nodes.values()):
         return obstacles
     # An autoscaler can keep a pool empty between runs.
     return [each for each in obstacles if each.kind != ObstacleKind.NO_NODE]
 
 
-def _of_running_group(check: StartCheck, evidence: ClusterState, job: Job, group: JobGroup) -> list[Obstacle]:
-    allocs = [alloc for alloc in evidence.allocs_of.get(job.key, ()) if alloc.TaskGroup == group.Name]
+def _of_running_group(check: StartCheck, cluster: ClusterState, job: Job, group: JobGroup) -> list[Obstacle]:
+    allocs = [alloc for alloc in cluster.allocs_of.get(job.key, ()) if alloc.TaskGroup == group.Name]
     running = [alloc for alloc in allocs if alloc.is_live and alloc.ClientStatus == "running"]
-    nodes = [evidence.nodes[alloc.NodeID] for alloc in running if alloc.NodeID in evidence.nodes]
+    nodes = [cluster.nodes[alloc.NodeID] for alloc in running if alloc.NodeID in cluster.nodes]
     if not nodes:
         return []
     job, group = check.version_to_start(job, group)
     obstacles = check.obstacles(job, group, min(len(nodes), group.Count), likely=nodes)
-    if obstacles and any(live_slot(evidence, alloc).works for alloc in running):
+    if obstacles and any(live_slot(cluster, alloc).works for alloc in running):
         return obstacles
     return []

@@ -72,7 +72,7 @@ def _investigate(outage: Outage, fault: Fault) -> NextStep:
         return _permission_step(outage, read)
     if outage.stalled is not None:
         return _events_step(outage, outage.stalled.alloc)
-    if fault.alloc in outage.evidence.allocs_by_id:
+    if fault.alloc in outage.cluster.allocs_by_id:
         # A slow start can be that of a prestart task, which has logs.
         is_of_process = fault.kind == Kind.SLOW_START or not facts_of(fault.kind).is_before_start
         if fault.started and is_of_process:
@@ -122,7 +122,7 @@ def _stopped_run(outage: Outage) -> NextStep:
 
 def _logs_command(outage: Outage, fault: Fault) -> tuple[str, ...]:
     """Return the command that prints the logs of a fault. Nomad needs a task's name if the group has several."""
-    alloc = outage.evidence.allocs_by_id[fault.alloc]
+    alloc = outage.cluster.allocs_by_id[fault.alloc]
     main_tasks = list(alloc.main_tasks)
     tasks = [fault.task] if fault.task else main_tasks[:1]
     return "nomad", "alloc", "logs", "-stderr", _namespace(outage), "--", alloc.ID, *tasks
@@ -144,7 +144,7 @@ def _undo(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep:
 
 
 def _undo_departure(outage: Outage, action: Action) -> NextStep:
-    node = outage.evidence.nodes.get(action.key[0]) if action.key else None
+    node = outage.cluster.nodes.get(action.key[0]) if action.key else None
     if node is None:
         return _status_step(outage)
     if node.is_unresponsive or node.is_ready:

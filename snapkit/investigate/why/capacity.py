@@ -46,7 +46,7 @@ class Capacity:
     def __init__(self, outage: Outage, job: Job) -> None:
         self._outage = outage
         self._job = job
-        self._resources = outage.evidence.resources
+        self._resources = outage.cluster.resources
         self._holders: dict[str, list[Reservation]] = {}
         self._held_by_group: dict[object, Counter[str]] = {}
 
@@ -112,10 +112,10 @@ class Capacity:
 
     def _guilt(self, taker: Taker) -> tuple[bool, bool, int]:
         """Return the sort key of a taker: whether it preempted the job, whether it came in time, and its amount."""
-        evidence = self._outage.evidence
+        cluster = self._outage.cluster
         has_preempted = False
-        for alloc in evidence.allocs_of.get(self._job.key, ()):
-            if other := evidence.allocs_by_id.get(alloc.PreemptedByAllocation):
+        for alloc in cluster.allocs_of.get(self._job.key, ()):
+            if other := cluster.allocs_by_id.get(alloc.PreemptedByAllocation):
                 has_preempted |= (other.Namespace, job_of_run(other.JobID)) == taker.job
         return has_preempted, not self._outage.is_late(taker.action), taker.amount
 

@@ -127,10 +127,10 @@ def _differences(outage: Outage, failure: Attempt) -> list[SuspectChange]:
 
 
 def _placement(outage: Outage) -> Iterator[SuspectChange]:
-    now, evidence = outage.now, outage.evidence
+    now, cluster = outage.now, outage.cluster
     job = now.subject or outage.spec
-    is_queued = any(each.ID in evidence.backlog for each in evidence.evals_of.get(job.key, ()))
-    if not now.works and evidence.is_paused and (is_queued or now.unplaced):
+    is_queued = any(each.ID in cluster.backlog for each in cluster.evals_of.get(job.key, ()))
+    if not now.works and cluster.is_paused and (is_queued or now.unplaced):
         action = outage.switched("PauseEvalBroker", to=True)
         if action is not None:
             link = f"Job {outage.name} waits for the scheduler."

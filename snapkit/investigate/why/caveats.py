@@ -54,7 +54,7 @@ def caveats(outage: Outage, suspects: Sequence[SuspectChange], *, is_diagnosed: 
 
 
 def _has_masked_values(outage: Outage, suspect: SuspectChange) -> bool:
-    action, mask = suspect.action, outage.evidence.snapshot.mask
+    action, mask = suspect.action, outage.cluster.snapshot.mask
     is_hidden = any(change.is_hidden(mask) for change in action.changes if change.path in suspect.fields)
     if (action.table, action.action) == ("variables", Verb.CHANGED):
         is_hidden = all(outage.series.variables.items(each) is not None for each in (action.before, action.after))
@@ -63,19 +63,19 @@ def _has_masked_values(outage: Outage, suspect: SuspectChange) -> bool:
 
 def _replaced_without_servers(outage: Outage) -> Iterator[str]:
     """Yield a note if a job that works lost an allocation while the servers were away."""
-    allocs = outage.evidence.allocs_of.get(outage.key, ()) if outage.now.works else ()
+    allocs = outage.cluster.allocs_of.get(outage.key, ()) if outage.now.works else ()
     faults = [failure_of(alloc) for alloc in allocs if alloc.ClientStatus == "failed"]
     if times := [fault.time for fault in faults if fault.lacked_servers]:
-        when = clock_time(max(times), outage.evidence.now)
+        when = clock_time(max(times), outage.cluster.now)
         yield f"A template failed at {when}, while the servers were unreachable. Nomad replaced the failed allocation."
 
 
 def _blocked_drains(outage: Outage) -> Iterator[str]:
     for node_id in sorted(set(outage.now.allocs.values())):
-        node = outage.evidence.nodes.get(node_id)
-        if node is not None and outage.key in blocking_jobs(outage.evidence, node):
+        node = outage.cluster.nodes.get(node_id)
+        if node is not None and outage.key in blocking_jobs(outage.cluster, node):
             yield f"Job {outage.name} still runs on node {node.Name}, which is draining."
-            yield sentence(describe_drain(outage.evidence, node))
+            yield sentence(describe_drain(outage.cluster, node))
 
 
 def _history_notes(outage: Outage) -> Iterator[str]:

@@ -57,13 +57,13 @@ def _at(time: int) -> str:
 def _lost_address(outage: Outage) -> Iterator[Diagnosis]:
     faults = [fault for fault in outage.now.health.faults if fault.kind == Kind.LOST_ADDRESS]
     for fault in faults[:1]:
-        alloc = outage.evidence.allocs_by_id[fault.alloc]
+        alloc = outage.cluster.allocs_by_id[fault.alloc]
         yield Diagnosis(fault.summary, Rank.PROVEN, _replacement_step(outage, alloc, "register the present address"))
 
 
 def _replacement_step(outage: Outage, alloc: Alloc, purpose: str) -> NextStep | None:
     """Return the step that replaces an allocation. None if something suggests that no replacement would start."""
-    node = outage.evidence.nodes.get(alloc.NodeID)
+    node = outage.cluster.nodes.get(alloc.NodeID)
     is_current = alloc.is_live and alloc.version == outage.spec.version
     if outage.spec.Type != "service" or not is_current or node is None or not node.is_ready:
         return None
@@ -75,9 +75,9 @@ def _replacement_step(outage: Outage, alloc: Alloc, purpose: str) -> NextStep | 
 
 def _is_held_back(outage: Outage) -> bool:
     """Whether a new allocation would not be placed, or would not start."""
-    deployment = current_deployment(outage.evidence, outage.spec)
+    deployment = current_deployment(outage.cluster, outage.spec)
     is_halted = deployment is not None and deployment.Status in ("failed", "paused")
-    return is_halted or outage.evidence.is_paused or bool(start_obstacle(outage, outage.spec))
+    return is_halted or outage.cluster.is_paused or bool(start_obstacle(outage, outage.spec))
 
 
 def _absent_servers(outage: Outage) -> Iterator[Diagnosis]:
@@ -110,8 +110,8 @@ def _expired_tokens(outage: Outage) -> Iterator[Diagnosis]:
 def _restarted_node(outage: Outage) -> Iterator[Diagnosis]:
     """Yield the restart of a node, if an allocation from before it has failed ever since."""
     first = outage.failures[0] if outage.failures else Attempt()
-    alloc = outage.evidence.allocs_by_id.get(first.alloc)
-    node = outage.evidence.nodes.get(first.node)
+    alloc = outage.cluster.allocs_by_id.get(first.alloc)
+    node = outage.cluster.nodes.get(first.node)
     if alloc is None or node is None:
         return
     times = set(_restarts(outage, node.ID))
@@ -138,7 +138,7 @@ def _restarted_node(outage: Outage) -> Iterator[Diagnosis]:
 def _restarts(outage: Outage, node_id: str) -> Iterator[int]:
     """Yield when a node started without the processes of its tasks. Any allocation on it can have the event."""
     marker = pack(_NOT_RESTORED)
-    for alloc in outage.evidence.allocs:
+    for alloc in outage.cluster.allocs:
         if alloc.NodeID == node_id and marker in bytes(alloc.TaskStates):
             for task in alloc.tasks.values():
                 yield from (event.Time for event in task.Events or () if event.Type == _NOT_RESTORED)

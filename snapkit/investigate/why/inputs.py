@@ -103,10 +103,10 @@ class InputComparison:
 
     @cached_property
     def _policies(self) -> dict[tuple[str, ...], Buffer | None] | None:
-        return workload_policies(self._outage.evidence.snapshot)
+        return workload_policies(self._outage.cluster.snapshot)
 
     def _record(self, key: tuple[str, ...]) -> Buffer | None:
-        return self._outage.evidence.snapshot.records("variables").get(key)
+        return self._outage.cluster.snapshot.records("variables").get(key)
 
     def _can_get(self, job: Job, read: Read) -> bool:
         is_allowed = self._policies is None or may_read(job, read, self._policies.values())

@@ -77,7 +77,7 @@ def _inspection_step(job: Job, text: str) -> NextStep:
 
 def _scaling(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep | None:
     """Return the step for a count of 0. Unlike a revert, a scaling keeps the later releases."""
-    deployment = changed.evidence.deployments.get(job.key)
+    deployment = changed.cluster.deployments.get(job.key)
     is_refused = job.Type != "service" or (deployment is not None and deployment.is_active)
     before = edits[0].before
     if is_refused or job.Stop or before is None or changed.failures:
@@ -110,7 +110,7 @@ def _would_run(changed: Outage, version: Job) -> bool:
 
 
 def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep:
-    versions = stored_versions(changed.evidence.snapshot, [job.key])[job.key]
+    versions = stored_versions(changed.cluster.snapshot, [job.key])[job.key]
     causes = [edit.after.Version for edit in edits if edit.after is not None]
     revert = choose_revert(versions, causes, _worked(changed, job))
     if revert.version is None:
@@ -153,7 +153,7 @@ def _was_rescheduling(changed: Outage, edits: Sequence[JobEdit], version: int) -
     stop = edits[0]
     if stop.action.action != Verb.STOPPED or stop.before is None or stop.before.Version != version:
         return False
-    for evaluation in changed.evidence.evals_of.get(stop.before.key, ()):
+    for evaluation in changed.cluster.evals_of.get(stop.before.key, ()):
         is_retry = (evaluation.TriggeredBy, evaluation.Status) == ("alloc-failure", "pending")
         if is_retry and evaluation.CreateIndex > stop.before.JobModifyIndex:
             return True

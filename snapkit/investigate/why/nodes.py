@@ -70,7 +70,7 @@ class NodeHistory:
 
     def __init__(self, series: SnapshotSeries) -> None:
         self._series = series
-        self.current = series.latest.evidence.nodes
+        self.current = series.latest.cluster.nodes
 
     @cached_property
     def removed(self) -> dict[str, Node]:

@@ -79,36 +79,36 @@ class Observation:
         return {fault.kind for fault in self.health.faults}
 
 
-def observe(cluster: ClusterHealth, key: JobKey) -> Observation:
+def observe(workload: ClusterHealth, key: JobKey) -> Observation:
     """Return what a snapshot shows of a job."""
-    return observe_jobs(cluster, [key])[key]
+    return observe_jobs(workload, [key])[key]
 
 
-def observe_jobs(cluster: ClusterHealth, keys: Collection[JobKey]) -> dict[JobKey, Observation]:
+def observe_jobs(workload: ClusterHealth, keys: Collection[JobKey]) -> dict[JobKey, Observation]:
     """Return what a snapshot shows of several jobs. Each table is read once."""
-    families = _families(cluster.snapshot, keys)
-    versions = _versions(cluster.snapshot, keys)
-    return {key: _observation(cluster, key, families[key], versions[key]) for key in keys}
+    families = _families(workload.snapshot, keys)
+    versions = _versions(workload.snapshot, keys)
+    return {key: _observation(workload, key, families[key], versions[key]) for key in keys}
 
 
-def _observation(cluster: ClusterHealth, key: JobKey, family: Sequence[Job], versions: Sequence[Job]) -> Observation:
-    snapshot, evidence = cluster.snapshot, cluster.evidence
-    seen = Observation(snapshot.meta.source, snapshot.meta.index or 0, evidence.now)
+def _observation(workload: ClusterHealth, key: JobKey, family: Sequence[Job], versions: Sequence[Job]) -> Observation:
+    snapshot, cluster = workload.snapshot, workload.cluster
+    seen = Observation(snapshot.meta.source, snapshot.meta.index or 0, cluster.now)
     seen.spec = next((job for job in family if job.key == key), None)
     if seen.spec is None:
         return seen
-    health = cluster.health_of(family)
+    health = workload.health_of(family)
     seen.family = family
     seen.health = health[key]
     seen.versions = {version.JobModifyIndex: version.Stable for version in (seen.spec, *versions)}
     runs = [job for job in family if not job.is_parent]
     for run in runs:
-        for alloc in evidence.allocs_of.get(run.key, ()):
-            _add_alloc(evidence, seen, run, alloc, health[run.key])
+        for alloc in cluster.allocs_of.get(run.key, ()):
+            _add_alloc(cluster, seen, run, alloc, health[run.key])
     seen.subject = _subject(runs, seen.health)
     if seen.subject is not None and not seen.subject.Stop:
-        seen.unplaced = _unplaced(evidence, seen.subject)
-        evals = evidence.evals_of.get(seen.subject.key, ())
+        seen.unplaced = _unplaced(cluster, seen.subject)
+        evals = cluster.evals_of.get(seen.subject.key, ())
         seen.found_no_node = not seen.works and any(each.failed for each in evals)
         seen.stops = [each.CreateTime for each in evals if each.TriggeredBy == "alloc-stop"]
     return seen
@@ -154,35 +154,35 @@ def _versions(snapshot: Snapshot, keys: Collection[JobKey]) -> dict[JobKey, list
     return versions
 
 
-def _unplaced(evidence: ClusterState, job: Job) -> dict[str, int]:
+def _unplaced(cluster: ClusterState, job: Job) -> dict[str, int]:
     """Return how many allocations of each task group have no node."""
-    allocs = evidence.allocs_of.get(job.key, [])
-    blocked = [each for each in evidence.evals_of.get(job.key, ()) if each.Status == "blocked"]
+    allocs = cluster.allocs_of.get(job.key, [])
+    blocked = [each for each in cluster.evals_of.get(job.key, ()) if each.Status == "blocked"]
     unplaced = {}
     for group in job.TaskGroups or ():
-        group_slots = slots(evidence, job, group, allocs) if group.Count > 0 else []
+        group_slots = slots(cluster, job, group, allocs) if group.Count > 0 else []
         missing = 0
         for slot in group_slots:
             if slot.alloc is None:
                 missing += slot.state != "failed"  # it had a node, and was garbage-collected
             elif not slot.works:
-                node = evidence.nodes.get(slot.alloc.NodeID)
-                missing += node is None or node.is_unresponsive or _was_displaced(evidence, slot.alloc)
+                node = cluster.nodes.get(slot.alloc.NodeID)
+                missing += node is None or node.is_unresponsive or _was_displaced(cluster, slot.alloc)
         if missing or any(group.Name in each.failed for each in blocked):
             unplaced[group.Name] = max(missing, 1)
     return unplaced
 
 
-def _was_displaced(evidence: ClusterState, alloc: Alloc) -> bool:
-    return alloc.is_lost or alloc.DesiredStatus == "evict" or was_moved_by_drain(evidence, alloc)
+def _was_displaced(cluster: ClusterState, alloc: Alloc) -> bool:
+    return alloc.is_lost or alloc.DesiredStatus == "evict" or was_moved_by_drain(cluster, alloc)
 
 
 # -- attempts
 
 
-def _add_alloc(evidence: ClusterState, seen: Observation, job: Job, alloc: Alloc, health: JobHealth) -> None:
+def _add_alloc(cluster: ClusterState, seen: Observation, job: Job, alloc: Alloc, health: JobHealth) -> None:
     """Add what an allocation shows. `job` is the job or run that it belongs to."""
-    awaits_replacement = _was_displaced(evidence, alloc) and not health.works and not alloc.NextAllocation
+    awaits_replacement = _was_displaced(cluster, alloc) and not health.works and not alloc.NextAllocation
     if alloc.is_live or _has_finished(alloc) or awaits_replacement:
         seen.allocs[alloc.ID] = alloc.NodeID
     seen.messages.update(_template_messages(alloc))

@@ -33,7 +33,7 @@ class Outage:
         self.key = key
         self.name = job_name(key)
         self.dependents = dependents  # the jobs whose outages led to this one, because they need the job
-        self.evidence = series.latest.evidence
+        self.cluster = series.latest.cluster
         self.observations = series.observations(key)
         self.now = self.observations[-1]
         specs = [seen.spec for seen in self.observations if seen.spec is not None]
@@ -47,7 +47,7 @@ class Outage:
     @cached_property
     def record(self) -> bytes:
         """The packed specification of the job in the last snapshot; empty if it is gone."""
-        return bytes(self.evidence.snapshot.records("jobs").get(self.key, b""))
+        return bytes(self.cluster.snapshot.records("jobs").get(self.key, b""))
 
     @property
     def is_new(self) -> bool:
@@ -152,7 +152,7 @@ class Outage:
         for seen in self.observations:
             stable.update(version for version, is_stable in seen.versions.items() if is_stable)
         # The deployment of one group marks the whole job as stable. That of another group can fail afterwards.
-        latest = self.evidence.deployments.get(self.key)
+        latest = self.cluster.deployments.get(self.key)
         current = self.spec.CreateIndex, self.spec.Version
         if latest is not None and latest.Status == "failed" and (latest.JobCreateIndex, latest.JobVersion) == current:
             stable.discard(self.spec.JobModifyIndex)

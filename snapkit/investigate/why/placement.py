@@ -166,7 +166,7 @@ class PlacementComparison:
 
     @cached_property
     def _running(self) -> int:
-        allocs = self._outage.evidence.allocs_of.get(self._job.key, ())
+        allocs = self._outage.cluster.allocs_of.get(self._job.key, ())
         return sum(alloc.is_live and alloc.TaskGroup == self._group.Name for alloc in allocs)
 
     @cached_property
@@ -184,7 +184,7 @@ class PlacementComparison:
             f"If fewer allocations are enough, lower the count of job {self._name}:",
             self._outage.command("scale", self._group.Name, str(running)),
         )
-        deployment = self._outage.evidence.deployments.get(self._job.key)
+        deployment = self._outage.cluster.deployments.get(self._job.key)
         if deployment is not None and deployment.is_active:  # Nomad refuses to scale then
             step = None
         return [SuspectChange(edit.action, Rank.PROVEN, [], _placement_paths(edit), step).because(reason)]

@@ -104,7 +104,7 @@ class ProviderComparison:
             if edit is not None and edit.version > outage.passed_version:
                 link = f"Job {outage.name} mounts volume {request.Source} since {version_name(edit.action)}."
                 yield SuspectChange(edit.action, Rank.FITS, [link], paths_in(edit.action.changes, "Volumes"))
-            volume = outage.evidence.csi_volumes.get(key)
+            volume = outage.cluster.csi_volumes.get(key)
             if volume is None:
                 deletions = [action for action in outage.actions("csi_volumes", key) if action.action == Verb.DELETED]
                 for action in deletions[-1:]:
@@ -116,8 +116,8 @@ class ProviderComparison:
     def _plugin_outages(self, plugin: str, volume: str) -> Iterator[SuspectChange]:
         """Yield the causes of the outages of a CSI plugin's jobs, unless these still run where the job needs them."""
         outage = self._outage
-        own_nodes = [node for node in outage.evidence.nodes.values() if node.ID in outage.nodes]
-        nodes = own_nodes or outage.evidence.nodes.values()
+        own_nodes = [node for node in outage.cluster.nodes.values() if node.ID in outage.nodes]
+        nodes = own_nodes or outage.cluster.nodes.values()
         is_on_a_node = any(node.is_ready and node.has_healthy_plugin(plugin) for node in nodes)
         for key in self._jobs(partial(_runs_plugin, plugin)):
             runs_in_part = observe(outage.series.latest, key).has_healthy_allocation
@@ -132,12 +132,12 @@ class ProviderComparison:
         """Yield the versions with which other jobs began to write to a volume that has a single writer."""
         outage = self._outage
         for request in group.volumes:
-            volume = outage.evidence.csi_volumes.get((outage.spec.Namespace, request.first_source), CsiVolume())
+            volume = outage.cluster.csi_volumes.get((outage.spec.Namespace, request.first_source), CsiVolume())
             if request.Type == "csi" and not request.ReadOnly and volume.has_single_writer:
                 yield from self._claims(volume, request.Source)
 
     def _claims(self, volume: CsiVolume, source: str) -> Iterator[SuspectChange]:
-        writers = filter(None, map(self._outage.evidence.allocs_by_id.get, volume.WriteAllocs or ()))
+        writers = filter(None, map(self._outage.cluster.allocs_by_id.get, volume.WriteAllocs or ()))
         step = claims_step(self._outage.spec.Namespace, source)
         for job in sorted({alloc.job_key for alloc in writers} - {self._outage.key}):
             for edit in self._outage.series.edits(job):

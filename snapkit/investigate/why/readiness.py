@@ -13,7 +13,7 @@ from snapkit.investigate.why.scheduler_checks import Obstacles
 
 def start_obstacle(outage: Outage, job: Job) -> str:
     """Return the reason why a version would certainly not start, or ""."""
-    check = StartCheck(outage.evidence)
+    check = StartCheck(outage.cluster)
     for group in job.TaskGroups or ():
         if group.Count > 0 and (obstacles := check.obstacles(job, group, group.Count)):
             return obstacles[0].reason
@@ -22,7 +22,7 @@ def start_obstacle(outage: Outage, job: Job) -> str:
 
 def missing_node(outage: Outage, job: Job) -> str:
     """Return a sentence if a task group of a version fits on no node, else "". Starting it could preempt other jobs."""
-    nodes = [node for node in outage.evidence.nodes.values() if node.is_ready]
+    nodes = [node for node in outage.cluster.nodes.values() if node.is_ready]
     # As for any new version, its own allocations that are still stopping don't count.
     restarted = msgspec.structs.replace(job, Version=-1)
     for group in job.TaskGroups or ():
@@ -36,7 +36,7 @@ def missing_node(outage: Outage, job: Job) -> str:
 
 def missing_variable(outage: Outage, job: Job) -> str:
     """Return a sentence if a version needs a variable that does not exist, else ""."""
-    existing = outage.evidence.snapshot.records("variables")
+    existing = outage.cluster.snapshot.records("variables")
     for reading in variables_read(job):
         if reading.kind == "required" and reading.key not in existing:
             return f"Job {outage.name} needs variable {reading.path}, which is missing."

@@ -99,7 +99,7 @@ def _variable_step(outage: Outage, suspects: Sequence[SuspectChange], source: Sn
     if not _can_decrypt(outage, source, action.key):
         text = f"{file} has the earlier value of {name}, but not the root key that decrypts it."
         return NextStep(f"{text} `snapkit recover` needs a copy of server/keystore as --keystore.")
-    if action.key in outage.evidence.snapshot.records("variables"):
+    if action.key in outage.cluster.snapshot.records("variables"):
         readers = _other_readers(outage, action)
         text = f"If {name} was changed by mistake, recover it from {file}."
         affected = "No other running job refers to the variable, so the recovery should affect no other job."
@@ -123,7 +123,7 @@ def _can_decrypt(outage: Outage, source: Snapshot, key: tuple[str, ...]) -> bool
 
 def _deleted_variables(outage: Outage, source: Snapshot, keys: Sequence[tuple[str, ...]]) -> list[str]:
     """Return the paths of those of some variables that are gone, and that a snapshot can bring back."""
-    existing = outage.evidence.snapshot.records("variables")
+    existing = outage.cluster.snapshot.records("variables")
     deleted = [key for key in dict.fromkeys(keys) if key not in existing and _can_decrypt(outage, source, key)]
     return [_path("variables", key) for key in deleted]
 
@@ -131,7 +131,7 @@ def _deleted_variables(outage: Outage, source: Snapshot, keys: Sequence[tuple[st
 def _other_readers(outage: Outage, variable: Action) -> list[str]:
     """Return the other jobs that read a variable."""
     readers = []
-    for job in read(outage.evidence.snapshot, "jobs", Job):
+    for job in read(outage.cluster.snapshot, "jobs", Job):
         if job.key == outage.owner or job.ParentID or job.Stop:
             continue
         if any(reading.covers(variable.key) for reading in variables_read(job)):
@@ -193,7 +193,7 @@ def _doubt(outage: Outage, since: int, cause: JobEdit) -> str:
 def _has_lost_writes(outage: Outage, since: int) -> bool:
     """Whether a release or a scaling that may have been good left only its evaluation. A purge deletes the version."""
     known = {edit.version for edit in outage.edits} | {failure.version for failure in outage.failures}
-    for evaluation in outage.evidence.evals_of.get(outage.key, ()):
+    for evaluation in outage.cluster.evals_of.get(outage.key, ()):
         # `nomad job eval` has the same trigger as a registration, but writes no version.
         is_release = evaluation.TriggeredBy == "job-register" and evaluation.JobModifyIndex == evaluation.CreateIndex
         is_write = is_release or evaluation.TriggeredBy == "job-scaling"
@@ -206,7 +206,7 @@ def _deleted_needs(outage: Outage, source: Snapshot, job: Job) -> list[str]:
     """Return the paths of the namespace and the variables without which a job can't start, if they are gone too."""
     paths = []
     namespace = (job.Namespace,)
-    if namespace in source.records("namespaces") and namespace not in outage.evidence.snapshot.records("namespaces"):
+    if namespace in source.records("namespaces") and namespace not in outage.cluster.snapshot.records("namespaces"):
         paths.append(_path("namespaces", namespace))
     required = [reading.key for reading in variables_read(job) if reading.kind == "required"]
     return [*paths, *_deleted_variables(outage, source, required)]

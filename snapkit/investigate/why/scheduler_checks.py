@@ -30,7 +30,7 @@ class Obstacles:
     """The checks for one task group. `job` is the job or run that lacks a node."""
 
     def __init__(self, outage: Outage, job: Job, group: JobGroup) -> None:
-        self._evidence = outage.evidence
+        self._cluster = outage.cluster
         self._job = job
         self._group = group
         self.capacity = Capacity(outage, job)
@@ -43,7 +43,7 @@ class Obstacles:
     def of(self, job: Job, node: Node) -> Iterator[Obstacle]:
         """Yield the obstacles of a node for a version of the job. Those that are quick to check come first."""
         group = self.group_in(job)
-        feasibility = Feasibility(self._evidence, job, group)
+        feasibility = Feasibility(self._cluster, job, group)
         for need in feasibility.unmet(node):
             yield Obstacle(need.check, need.name)
         for constraint in feasibility.constraints:
@@ -54,7 +54,7 @@ class Obstacles:
 
     def need(self, obstacle: Obstacle, node: Node) -> str:
         """Describe what the job needs, such as `a node with meta.rack=r1` or `1,000 MB of memory`."""
-        for need in Feasibility(self._evidence, self._job, self._group).unmet(node):
+        for need in Feasibility(self._cluster, self._job, self._group).unmet(node):
             if obstacle == (need.check, need.name):
                 preposition = "in" if need.is_scope else "with"
                 return f"a node {preposition} {need.text}"
@@ -62,7 +62,7 @@ class Obstacles:
             return f"another node that its {obstacle.name} constraint allows"
         if obstacle.name not in UNITS:
             return obstacle.name
-        amount = self._evidence.resources.ask(self._group, node)[obstacle.name]
+        amount = self._cluster.resources.ask(self._group, node)[obstacle.name]
         unit = CORES if obstacle.name == CORES else f"{UNITS[obstacle.name]} of {obstacle.name}"
         return f"{amount:,} {unit}"
 
@@ -70,8 +70,8 @@ class Obstacles:
     def occupied(self) -> list[Node]:
         """The node of each live allocation of the task group's current version."""
         nodes = []
-        for alloc in self._evidence.allocs_of.get(self._job.key, ()):
-            node = self._evidence.nodes.get(alloc.NodeID)
+        for alloc in self._cluster.allocs_of.get(self._job.key, ()):
+            node = self._cluster.nodes.get(alloc.NodeID)
             is_current = alloc.is_live and alloc.TaskGroup == self._group.Name and alloc.version == self._job.version
             if is_current and node is not None and not node.is_unresponsive:
                 nodes.append(node)
@@ -92,7 +92,7 @@ class Obstacles:
         """Return the IDs of the nodes that `distinct_hosts` excludes. On the job, it applies across task groups."""
         hosts = {node.ID for node in self.occupied}
         if constraint in (decoded(self._job.Constraints, list[Constraint]) or ()):
-            for alloc in self._evidence.allocs_of.get(self._job.key, ()):
+            for alloc in self._cluster.allocs_of.get(self._job.key, ()):
                 if alloc.is_live and alloc.TaskGroup != self._group.Name:
                     hosts.add(alloc.NodeID)
         return hosts

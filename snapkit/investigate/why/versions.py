@@ -36,7 +36,7 @@ class VersionComparison:
     def __init__(self, outage: Outage, failure: Attempt) -> None:
         self._outage = outage
         self._failure = failure
-        self._routine = RoutineFields(outage.edits, outage.evidence.snapshot)
+        self._routine = RoutineFields(outage.edits, outage.cluster.snapshot)
 
     def suspects(self) -> list[SuspectChange]:
         """Return the versions that the evidence does not rule out. Routine releases share one row."""

@@ -29,10 +29,10 @@ def jobs_that_ran(evidence: Sequence[Snapshot]) -> dict[JobKey, set[str]]:
     """Return the service and system jobs that worked in any of these states, each with the task groups that did."""
     ran: dict[JobKey, set[str]] = {}
     for state in evidence:
-        cluster = ClusterHealth(state)
+        cluster = ClusterHealth(state).cluster
         for job in _long_running(state):
-            for alloc in cluster.evidence.allocs_of.get(job.key, ()):
-                if alloc.is_live and alloc.ClientStatus == "running" and live_slot(cluster.evidence, alloc).works:
+            for alloc in cluster.allocs_of.get(job.key, ()):
+                if alloc.is_live and alloc.ClientStatus == "running" and live_slot(cluster, alloc).works:
                     ran.setdefault(job.key, set()).add(alloc.TaskGroup)
     return ran
 
@@ -42,9 +42,9 @@ def down_jobs(ran: Mapping[JobKey, set[str]], live: ClusterHealth) -> list[DownJ
     down = []
     for job in _long_running(live.snapshot):
         wanted = {group.Name for group in job.TaskGroups or () if group.Count > 0} & ran.get(job.key, set())
-        allocs = [alloc for alloc in live.evidence.allocs_of.get(job.key, ()) if alloc.is_live]
+        allocs = [alloc for alloc in live.cluster.allocs_of.get(job.key, ()) if alloc.is_live]
         running = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
-        slots = [(alloc.TaskGroup, live_slot(live.evidence, alloc)) for alloc in running]
+        slots = [(alloc.TaskGroup, live_slot(live.cluster, alloc)) for alloc in running]
         serving = {group for group, slot in slots if slot.may_serve or slot.state == "starting"}
         if wanted - serving:
             down.append(DownJob("/".join(job.key), live.health_of([job])[job.key].why))
@@ -53,9 +53,9 @@ def down_jobs(ran: Mapping[JobKey, set[str]], live: ClusterHealth) -> list[DownJ
 
 def restart_obstacles(live: ClusterHealth) -> dict[JobKey, str]:
     """Return why each job that works now would not start again."""
-    usable = [node for node in live.evidence.nodes.values() if node.is_ready]
+    usable = [node for node in live.cluster.nodes.values() if node.is_ready]
     obstacles = {}
-    if len(usable) < len(live.evidence.nodes):
+    if len(usable) < len(live.cluster.nodes):
         for job in jobs_at_risk(live, nodes=usable):
             obstacles[job.key] = f"{job.reason} (only nodes that are ready and eligible count)"
     return obstacles | {job.key: job.reason for job in jobs_at_risk(live)}

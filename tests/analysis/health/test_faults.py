@@ -189,8 +189,8 @@ def test_health_and_the_tables_count_a_poststart_task_as_the_release_does(tables
     }
     stopping = alloc(AllocatedResources=resources, DesiredStatus="stop")
     with snapkit.open(samples.archive({"nodes": [BIG_NODE], "allocs": [stopping]} | tables)) as snapshot:
-        evidence = ClusterHealth(snapshot).evidence
-        assert evidence.resources.free(evidence.nodes["n1"], MEMORY) == free
+        cluster = ClusterHealth(snapshot).cluster
+        assert cluster.resources.free(cluster.nodes["n1"], MEMORY) == free
         assert list(snapshot.node_resources.FreeMemoryMB) == [free]
 
 
@@ -249,8 +249,8 @@ def test_free_memory_is_neither_reserved_nor_held_by_a_stopping_allocation():
     stopping = alloc(AllocatedResources=resources, DesiredStatus="stop")
     ended = alloc(1, AllocatedResources=resources, ClientStatus="complete")
     with snapkit.open(samples.archive({"nodes": [node], "allocs": [stopping, ended]})) as snapshot:
-        evidence = ClusterHealth(snapshot).evidence
-        assert evidence.resources.free(evidence.nodes["n1"], MEMORY) == 700
+        cluster = ClusterHealth(snapshot).cluster
+        assert cluster.resources.free(cluster.nodes["n1"], MEMORY) == 700
 
 
 def pending_for_volume(writers=("a1",), mode="single-node-writer", age=MINUTE, volume="data", **request):
