@@ -56,7 +56,7 @@ def triage(
             if not json_:
                 health = ClusterHealth(newest)
                 headline = cluster_headline(health.jobs.values(), health.nodes.values())
-                jobs = [f"{headline} (as of {newest.meta.source})."]
+                jobs = [f"Health of the jobs that exist in {newest.meta.source}: {headline}."]
                 down = [key for key, job in ranked(health.jobs) if job.state in NOT_FINE and not job.parent]
                 jobs += [f"For the cause of an outage: {why_command(key, files)}" for key in down[:1]]
     if json_:
@@ -67,7 +67,7 @@ def triage(
             )
     else:
         print_prose(report.to_text(details=all_, hint="add --all"))
-        echo("", *jobs, f"For job health, run `snapkit {shlex.quote(newest.meta.source)}`.")
+        echo("", *jobs, f"For the health of each job, run `snapkit {shlex.quote(newest.meta.source)}`.")
         if report.lacks_authors:
             echo("Some authors are unknown. A server's Raft log records the token of most actions: add --log DIR.")
         if report.lines and not reveal:

@@ -64,11 +64,20 @@ def is_typo(known: str, name: str) -> bool:
 
 def changed_tenfold(was: str, now: str) -> bool:
     """Whether two strings differ only in their numbers, and one of these grew or shrank tenfold or became 0."""
+    return bool(tenfold_direction(was, now))
+
+
+def tenfold_direction(was: str, now: str) -> str:
+    """Return `rose` or `fell` for a tenfold change, and else "". To name a 0 would give away a masked value."""
     number = r"\d+(?:\.\d+)?"
     if len(was) > 200 or re.sub(number, "#", was) != re.sub(number, "#", now):
-        return False
+        return ""
     pairs = zip(map(float, re.findall(number, was)), map(float, re.findall(number, now)), strict=True)
-    return any(a != b and (not min(a, b) or max(a, b) / min(a, b) >= 10) for a, b in pairs)
+    for old, new in pairs:
+        smaller, larger = sorted((old, new))
+        if old != new and (not smaller or larger / smaller >= 10):
+            return "rose" if new > old else "fell"
+    return ""
 
 
 def without_numbers(name: str) -> str:

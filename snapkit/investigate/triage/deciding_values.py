@@ -75,14 +75,12 @@ class DecidingValues:
         return [f"A task has the {program}." for program in programs]
 
     def _initial_values(self, table: str, record: bytes) -> Iterator[str]:
-        """Yield the fields of a new object as `Description: for tests`."""
+        """Yield the simple, unmasked fields of a new object as `Description: for tests`."""
         for change in changes_of(table, EMPTY_MAP, record):
             if change.path in ("ID", "Name"):
                 continue
             _, value = change.values(self._mask)
-            if change.is_hidden(self._mask) or isinstance(value, dict | list):
-                yield f"{field_label(change.path)} is set"
-            else:
+            if not change.is_hidden(self._mask) and not isinstance(value, dict | list):
                 yield f"{field_label(change.path)}: {shorten(str(value), MAX_LENGTH)}"
 
     def _binding(self, action: Action) -> Iterator[str]:

@@ -20,7 +20,7 @@ INDICATORS: Mapping[str, str] = {
     "driver": "A task uses the driver {value}, which is new in this cluster.",
     "host-driver": "A task uses the driver {value}, which is new in this cluster and is not a container runtime.",
     "image": "A task uses an image that is new in this cluster: {value}",
-    "host": "A new host appears in {field}: {value}",
+    "host": "The value of {field} refers to a new host: {value}",
     "lookalike-domain": "A host in {field} resembles a known domain: {value}",
     "company-in-domain": "A host in {field} contains the name of a known domain: {value}",
     "artifact-host": "A task downloads an artifact from a new host: {value}",
@@ -72,13 +72,13 @@ INDICATORS: Mapping[str, str] = {
     "account-changed": "The account number in {field} was replaced.",
     "setting-reverted": "{field} was reverted to an earlier value.",
     "similar-value": "The new value of {field} is easily mistaken for the old one.",
-    "tenfold": "A number in {field} changed by a factor of 10 or more, or to or from zero.",
+    "tenfold": "A number in {field} {value} by a factor of 10 or more.",
     "differs-from-source": "The submitted job file still has the old value of {field}.",
     "differs-from-peers": "Other jobs have the old value of {field}.",
     "item-changed": "The change to the variable is more than a password rotation.",
     "similar-item": "The new value of {field} resembles the old one.",
     "variable-reverted": "The variable was reverted to earlier values.",
-    "variable-in-use": "The name or a template of job {value} still refers to the variable's path.",
+    "variable-in-use": "Job {value} still exists, and may read the variable.",
     "rewritten": "The object was written again with the same content.",
     "recreated": "The object was deleted and created again.",
     # Permissions, tokens and nodes.
@@ -100,7 +100,7 @@ INDICATORS: Mapping[str, str] = {
     "bulk-deletion": "The token was deleted together with other tokens that never expire.",
     "no-successor": "No remaining token has the name of the deleted one.",
     "still-ineligible": "The node is still ineligible in the last snapshot.",
-    "selector-changed": "A job refers to {field} of nodes, for example in a constraint.",
+    "selector-changed": "Job {value} refers to the node setting {field}.",
 }
 #: Indicators of compromise. They are reported however common they are in the cluster.
 HARD_EVIDENCE = frozenset({"cryptominer", "reverse-shell"})
@@ -128,7 +128,7 @@ class Indicator:
         """Return the sentence for an object of a table."""
         template = INDICATORS[self.id]
         if mask is not None and not self.value.public:
-            template = template.replace(": {value}", ". The value is masked.")
+            template = template.replace(": {value}", " (masked).")
         label = f'item "{self.path}"' if table == "variables" else field_label(self.path)
         value = replace(self.value, words="{}").shown(mask, limit=MAX_LENGTH)
         return template.format(field=mask_credentials(label, mask), value=value)

@@ -22,10 +22,10 @@ from snapkit.analysis.records.changed_fields import split_path, task_settings
 from snapkit.analysis.records.packed import Key, index_of, job_of, json_of, number
 from snapkit.investigate.triage.action_index import ClusterActions, is_first_version
 from snapkit.investigate.triage.changed_values import (
-    changed_tenfold,
     is_lookalike,
     is_other_account,
     is_tuning,
+    tenfold_direction,
     without_numbers,
 )
 from snapkit.investigate.triage.indicators import Indicator, public
@@ -87,7 +87,7 @@ class JobIndicators:
         for change in changes:
             yield from (Indicator(id_, change.path) for id_ in _field_indicators(change))
             if change.is_text and not change.is_ordinary and not self._is_routine(action, change):
-                yield from (Indicator(id_, change.path) for id_ in self._string_indicators(action, change, is_release))
+                yield from self._string_indicators(action, change, is_release)
         for change in unusual:
             yield Indicator("setting-changed", change.path)
             if change.field in (f"{TASKS}.Config.command", f"{TASKS}.Config.entrypoint"):
@@ -100,19 +100,19 @@ class JobIndicators:
             usual = self._usual_authors[action]
             yield Indicator("unusual-author", value=public(self._cluster.distinct_names.get(usual) or usual[:8]))
 
-    def _string_indicators(self, action: Action, change: ChangedSetting, is_release: bool) -> Iterator[str]:
-        """Yield the IDs of the indicators of a changed string. `is_release`: the version deploys a new release."""
+    def _string_indicators(self, action: Action, change: ChangedSetting, is_release: bool) -> Iterator[Indicator]:
+        """Yield the indicators of a changed string. `is_release`: the version deploys a new release."""
         path, _, key, was, now = change
         if (action, path) in self._reverts and not is_release and not is_tuning(key, was, now):
-            yield "setting-reverted"
+            yield Indicator("setting-reverted", path)
         if is_lookalike(was, now):
-            yield "similar-value"
-        if changed_tenfold(was, now) and action not in self._rolled_back:
-            yield "tenfold"
+            yield Indicator("similar-value", path)
+        if (direction := tenfold_direction(was, now)) and action not in self._rolled_back:
+            yield Indicator("tenfold", path, public(direction))
         if self._contradicts_job_file(action, was, now):
-            yield "differs-from-source"
+            yield Indicator("differs-from-source", path)
         if change.field == f"{TASKS}.Env" and self._others_keep_old_value(action.key, key, was, now):
-            yield "differs-from-peers"
+            yield Indicator("differs-from-peers", path)
 
     # -- other versions of the same job
 

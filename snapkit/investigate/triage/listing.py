@@ -56,7 +56,7 @@ class ListWriter:
                 routine.append(action)
             else:
                 unusual.append(action)
-        lines += map(self._object_line, self._ranked(_by_object(unusual)))
+        lines += self._ranked(_by_object(unusual))
         return Listing(tuple(lines), tuple(map(self._object_line, _by_object(routine))))
 
     def with_follow_ups(
@@ -85,7 +85,7 @@ class ListWriter:
                 rows.append(FollowUp(trail[actions[0]], line))
             yield replace(finding, follow_ups=tuple(rows))
 
-    def _ranked(self, objects: Sequence[Sequence[Action]]) -> list[Sequence[Action]]:
+    def _ranked(self, objects: Sequence[Sequence[Action]]) -> Iterator[Line]:
         """Order the objects that no rule matches, so that a limit on the lines cuts automation and releases first."""
         objects_with: Counter[Hashable] = Counter()
         for actions in objects:
@@ -98,7 +98,9 @@ class ListWriter:
             is_release = all(map(_is_release, actions))
             return is_release, is_automation, not actions[0].changes_permissions, not has_indicator, commonness
 
-        return sorted(objects, key=rank)
+        ranked = sorted(((rank(actions), actions) for actions in objects), key=lambda pair: pair[0])
+        for (is_release, is_automation, *_), actions in ranked:
+            yield self._object_line(actions)._replace(is_commonplace=is_release or is_automation)
 
     def _finding_line(self, number: int, finding: TriageFinding) -> Line:
         first = finding.actions[0]

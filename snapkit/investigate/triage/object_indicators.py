@@ -15,7 +15,7 @@ from snapkit.analysis.actions import Action, resembles
 from snapkit.analysis.records.packed import Key, index_of, json_of
 from snapkit.investigate.triage.acl_records import as_role, as_token
 from snapkit.investigate.triage.action_index import ClusterActions
-from snapkit.investigate.triage.changed_values import changed_tenfold, is_other_account, is_tuning, without_numbers
+from snapkit.investigate.triage.changed_values import is_other_account, is_tuning, tenfold_direction, without_numbers
 from snapkit.investigate.triage.indicators import Indicator, public
 from snapkit.investigate.triage.logins import Logins, TokenProfile, token_profile
 from snapkit.investigate.triage.permissions import (
@@ -195,8 +195,8 @@ class ObjectIndicators:
             if is_other_account(name, was[name], now[name]):
                 yield Indicator("account-changed", name)
             is_number = _NUMBER.fullmatch(now[name]) and not _PASSWORD.search(name)
-            if is_number and changed_tenfold(was[name], now[name]):
-                yield Indicator("tenfold", name)
+            if is_number and (direction := tenfold_direction(was[name], now[name])):
+                yield Indicator("tenfold", name, public(direction))
         is_only_tuning = all(is_tuning(name, was[name], now[name]) for name in changed)
         if action in self._reverts and not is_only_tuning:
             yield Indicator("variable-reverted")
@@ -246,14 +246,14 @@ class ObjectIndicators:
         if action.action == Verb.CHANGED:
             was, now = (json_of("nodes", record).get("Meta") or {} for record in (action.before, action.after))
             for name in sorted(name for name in {*was, *now} if was.get(name) != now.get(name)):
-                if name in self._referenced_meta_keys:
-                    yield Indicator("selector-changed", f"Meta.{name}")
+                if job := self._jobs_by_meta_key.get(name):
+                    yield Indicator("selector-changed", f"Meta.{name}", public(key_text(job)))
 
     @cached_property
-    def _referenced_meta_keys(self) -> set[str]:
-        """The node metadata keys that jobs in the last snapshot interpolate, for example in a constraint."""
-        jobs = self._cluster.snapshots[-1].records("jobs").values()
-        return {text(key) for job in jobs for key in _META_REFERENCE.findall(bytes(job))}
+    def _jobs_by_meta_key(self) -> Mapping[str, Key]:
+        """A job in the last snapshot for each node metadata key that jobs interpolate, for example in a constraint."""
+        jobs = self._cluster.remaining("jobs").items()
+        return {text(name): key for key, job in jobs for name in _META_REFERENCE.findall(bytes(job))}
 
 
 def _expires(token: bytes | None) -> bool:

@@ -127,7 +127,7 @@ def _scope(cluster: ClusterActions) -> str:
     first, *later = (snapshot.meta.source for snapshot in cluster.snapshots)
     scope = f"from {first} to {later[-1]}" if later else f"in {first}"
     if cluster.log is not None:
-        scope += f", and in the Raft log up to index {cluster.log.last:,}"
+        scope += f" and in the Raft log up to index {cluster.log.last:,}"
     return scope
 
 

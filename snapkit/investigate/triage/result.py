@@ -62,9 +62,9 @@ class Triage(Report):
             title = first.named_title or first.title
             return plain_line(f"Start with finding {self._first_to_review} ({first.severity}{age}): {title}.")
         if any(finding.is_history for finding in self.finding_list):
-            return "The exposed tokens no longer work. Rules miss some attacks, so read the list."
+            return "The exposed tokens no longer work. The rules can miss an attack, so review the changes."
         if self.lines:
-            return "No rule gave a warning. Rules miss some attacks, so read the list."
+            return "No security rule gave a warning. The rules can miss an attack, so review the changes."
         if self.routine_lines:
             return "Only routine actions were found."
         if len(self.snapshots) > 1:
@@ -74,7 +74,8 @@ class Triage(Report):
     @property
     def heading(self) -> tuple[str, ...]:
         """The sentences above the findings. Unlike `answer`, they repeat no title."""
-        sentences = [plain_line(f"Triage reports {self.summary} {self.scope or f'in {self.source}'}.")]
+        scope = self.scope or f"in {self.source}"
+        sentences = [plain_line(f"Triage looked for suspicious changes {scope}, and reports {self.summary}.")]
         if self._first_to_review is None:
             sentences.append(self.answer)
         elif self._first_to_review > 1:

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.display.text import capitalized, counted
+from snapkit._internal.display.text import counted
 from snapkit.analysis.actions import Action
 from snapkit.investigate.triage.findings import TriageContent, TriageFinding
 from snapkit.investigate.triage.lines import Entry, Line, Trail, count_kinds, indented
@@ -16,6 +16,9 @@ MAX_FINDINGS = 60
 MAX_OTHER_OBJECTS = 80
 ALWAYS_LISTED = 10  # the first of each part
 MAX_EXPLAINED = 10  # errors
+_PERMISSIONS = "Other changes to permissions:"
+_OTHERS = "Other changes:"
+_COMMONPLACE = "Releases, and changes that many objects had:"
 
 
 def as_text(triage: TriageContent, *, details: bool, hint: str) -> str:
@@ -119,12 +122,10 @@ class _Text:
         lines = [line for line in self._triage.lines if line.number is None]
         lines = [line for line in lines if not self._printed.issuperset(line.actions)]
         shown, left_out = _fitting(lines, len(lines) if self._details else MAX_OTHER_OBJECTS)
-        permissions = [line for line in shown if line.actions[0].changes_permissions]
-        others = [line for line in shown if not line.actions[0].changes_permissions]
-        for subject, part in (("permission changes", permissions), ("actions", others)):
-            if part:
+        for heading in (_PERMISSIONS, _OTHERS, _COMMONPLACE):
+            if part := [line for line in shown if _heading(line) == heading]:
                 yield ""
-                yield f"{f'Other {subject}' if self._printed else capitalized(subject)} that are not routine:"
+                yield heading
                 yield from indented(self._in_time_order(part))
         if left_out:
             yield ""
@@ -151,6 +152,12 @@ class _Text:
         for line in lines:
             if left_out := sum(action not in self._printed for action in line.actions):
                 yield f"Not listed: {counted(left_out, 'more action')} on {line.place}{self._hint}."
+
+
+def _heading(line: Line) -> str:
+    if line.actions[0].changes_permissions:
+        return _PERMISSIONS
+    return _COMMONPLACE if line.is_commonplace else _OTHERS
 
 
 def _fitting(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]:

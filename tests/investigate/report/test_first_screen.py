@@ -430,9 +430,9 @@ def test_an_outage_has_its_causes_and_the_commands_of_why():
     assert re.search("Cause: policy checkout-db was changed .* shared/reporting/.* search: ", text)
     assert 'Trigger: node a was drained · 07:19:44 · with token "Bootstrap Token"' in text
     assert "Job analytics reserved the memory" in text
-    assert "catalog Stopped · 07:20:03 · token not recorded" in text
+    assert "catalog Stopped · 07:20:03 · author unknown" in text
     assert snapkit.why("checkout", *OUTAGE).command in text
-    assert "catalog was stopped 07:20:03 · token not recorded This change can explain the trouble of storefront" in text
+    assert "catalog was stopped 07:20:03 · author unknown This change can explain the trouble of storefront" in text
     assert "no longer needed" not in text
 
 

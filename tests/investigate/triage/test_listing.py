@@ -181,7 +181,7 @@ def test_only_the_domain_of_a_url_in_a_job_is_unmasked(name, value, shown):
 
 def test_a_host_in_a_variable_stays_masked():
     text = triage(variable(url="https://db.example.com"), variable(url="https://evil.example.net")).to_text()
-    assert 'A new host appears in item "url". The value is masked.' in text
+    assert 'item "url" refers to a new host (masked).' in text
     assert "example.net" not in text
 
 
@@ -200,7 +200,7 @@ def test_a_host_in_a_variable_stays_masked():
             ([], token("new")),
             'Start with finding 1 (warning): Token "new" is a new management token that never expires.',
         ),
-        (([], job()), "No rule gave a warning. Rules miss some attacks, so read the list."),
+        (([], job()), "No security rule gave a warning. The rules can miss an attack, so review the changes."),
         (([], []), "No user action was found after the first snapshot."),
     ],
 )

@@ -4,7 +4,7 @@ import pytest
 
 import snapkit
 from snapkit.investigate.triage.indicators import INDICATORS, Indicator, public
-from tests.investigate.triage.builders import gone, job, node, put, snapshots, template, token, variable
+from tests.investigate.triage.builders import env, gone, job, node, put, snapshots, template, token, variable
 from tests.investigate.triage.test_rules import MINER
 
 
@@ -50,6 +50,12 @@ def test_other_actions_are_in_time_order_after_those_on_permissions():
     text = snapkit.triage(*snapshots([], steps), rules=[]).to_text(details=False)
     expected = ['Token "late"', "Job default/a", "Job default/b", "Version 1 of job default/a"]
     assert sorted(expected, key=text.index) == expected
+
+
+@pytest.mark.parametrize(("was", "now", "direction"), [("30", "3", "fell"), ("30", "0", "fell"), ("3", "30", "rose")])
+def test_a_tenfold_change_has_its_direction(was, now, direction):
+    [finding] = snapkit.triage(*snapshots(env(KEEP=was), env(KEEP=now))).finding_list
+    assert f"Env.KEEP {direction} by" in finding.what
 
 
 def test_a_deleted_variable_names_the_job_that_reads_it():
