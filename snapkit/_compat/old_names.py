@@ -86,7 +86,7 @@ NAMES = {
     "snapkit.runbooks.lost_token:ANY_MANAGEMENT": "snapkit.runbooks.leak_step:ANY_MANAGEMENT",
     "snapkit.runbooks.lost_token:MAX_BACKUPS": "snapkit.runbooks.access_step:MAX_BACKUPS",
     "snapkit.runbooks.restore_steps:FOLLOW_THE_LIST": "snapkit.runbooks.repair_steps:FOLLOW_THE_LIST",
-    "snapkit.runbooks.restore_steps:begin_entry": "snapkit.runbooks.restore_run:begin_entry",
+    "snapkit.runbooks.restore_steps:begin_entry": "snapkit.runbooks.upload_step:begin_entry",
     "snapkit.runbooks.restore_steps:clients_table": "snapkit.runbooks.repair_steps:clients_table",
     "snapkit.state.access.who": "snapkit.analysis.access.who",
     "snapkit.state.changes.changes": "snapkit.diff.result",

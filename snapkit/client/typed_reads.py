@@ -32,6 +32,11 @@ def parse_response(client: Client, path: str, value: object, kind: type[T]) -> T
         raise ServerError(message, client.address, PROXY_ADVICE, 200) from error
 
 
+def incomplete_response(client: Client, path: str, missing: str) -> ServerError:
+    """Return the error for a response that lacks something, such as `the ID of a binding rule`."""
+    return ServerError(f"The server's response for {path} lacks {missing}.", client.address, PROXY_ADVICE, 200)
+
+
 def get_as(client: Client, path: str, kind: type[T], **query: Parameter) -> T:
     """Return the response to a GET request as a type, such as `list[Token]`."""
     return parse_response(client, path, client.get(path, **query).value, kind)

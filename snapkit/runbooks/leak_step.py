@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 
 from snapkit._internal.display.dates import format_time
+from snapkit._internal.model import acl
+from snapkit._internal.model.decoding import read
 from snapkit._internal.parameters import as_text, is_number_of
 from snapkit.analysis.access.rotation import delete_command
 from snapkit.analysis.records.packed import index_of
@@ -22,7 +24,7 @@ from snapkit.runbooks.lock_out.work_files import (
 )
 from snapkit.runbooks.runbook import step
 from snapkit.runbooks.summary import Goal
-from snapkit.runbooks.tokens import Token, token_records
+from snapkit.runbooks.tokens import Token
 from snapkit.runbooks.verdict import Code, Detail, Verdict
 from snapkit.snapshot import Snapshot, open_snapshot
 
@@ -152,7 +154,7 @@ class LeakStep(AccessStep):
 
 def _find_token(snapshot: Snapshot, leaked: object) -> Token:
     """Return the token with a name or an accessor ID. papermill turns a short ID such as `06338844` into a number."""
-    tokens = [Token.of(record) for record in token_records(snapshot)]
+    tokens = [Token.of(record) for record in read(snapshot, "acl_tokens", acl.Token)]
     as_numbers = [token for token in tokens if is_number_of(leaked, token.accessor[:SHORT_ID])]
     if len(as_numbers) == 1:
         return as_numbers[0]

@@ -5,8 +5,7 @@ from __future__ import annotations
 from snapkit._internal.model.servers import AutopilotHealth, Member, RaftConfiguration, RaftServer, ServerHealth
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
-from snapkit.client.typed_reads import get_as, parse_response
-from snapkit.runbooks.structs import incomplete_response
+from snapkit.client.typed_reads import get_as, incomplete_response, parse_response
 
 
 def gossip_members(client: Client) -> list[Member]:

@@ -7,8 +7,7 @@ from typing import Any
 
 from snapkit._internal.model.acl import Token
 from snapkit.client.client import Client
-from snapkit.client.typed_reads import get_as, parse_response
-from snapkit.runbooks.structs import incomplete_response
+from snapkit.client.typed_reads import get_as, incomplete_response, parse_response
 
 TOKENS_PATH = "/v1/acl/tokens"
 OWN_TOKEN_PATH = "/v1/acl/token/self"

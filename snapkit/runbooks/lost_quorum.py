@@ -20,7 +20,7 @@ from snapkit._internal.procedures.procedure import UNKNOWN_SERVER_DIRECTORY
 from snapkit.checks import verify
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, NoLeaderWarning, PermissionDeniedError, ServerError, TLSError
-from snapkit.client.typed_reads import get_as
+from snapkit.client.typed_reads import get_as, incomplete_response
 from snapkit.client.upload_result import grew_from
 from snapkit.errors import SnapshotError
 from snapkit.restore.data_directory.peers import write_peers
@@ -29,7 +29,6 @@ from snapkit.restore.planning.preflight_inputs import region_servers
 from snapkit.runbooks.backup_comparison import BackupComparison, compare_with_backups
 from snapkit.runbooks.live_servers import gossip_members, raft_servers
 from snapkit.runbooks.runbook import Runbook, step
-from snapkit.runbooks.structs import incomplete_response
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.timeline import CONFIRMED
 from snapkit.runbooks.verdict import Code, Detail, StepFailedError, Table, Verdict

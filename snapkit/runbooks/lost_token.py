@@ -18,11 +18,7 @@ from snapkit.runbooks.live_tokens import own_accessor, put_token
 from snapkit.runbooks.lock_out.check_step import SAVE_BACKUP
 from snapkit.runbooks.lock_out.leftovers import accepted_tokens
 from snapkit.runbooks.lock_out.steps import LIST, REVOKE
-from snapkit.runbooks.lock_out.work_files import (
-    EVIDENCE_FILE,
-    refuse_other_cluster,
-    token_file_lock,
-)
+from snapkit.runbooks.lock_out.work_files import EVIDENCE_FILE, refuse_other_cluster, token_file_lock
 from snapkit.runbooks.runbook import step
 from snapkit.runbooks.tokens import has_management_rights
 from snapkit.runbooks.verdict import Code, Verdict

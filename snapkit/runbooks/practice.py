@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from snapkit._internal.bundled import shared
+from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import Job
 from snapkit.errors import SnapshotError
-from snapkit.runbooks.structs import records_as
 from snapkit.snapshot import Snapshot
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ def sample() -> Path:
 
 def objects_to_delete(snapshot: Snapshot, keystore: Path | None) -> list[tuple[str, ...]]:
     """Choose a service job and a decryptable variable to delete, from one namespace if possible."""
-    running = [job for job in records_as(snapshot, "jobs", Job) if job.Type == "service" and job.Status == "running"]
+    running = [job for job in read(snapshot, "jobs", Job) if job.Type == "service" and job.Status == "running"]
     chosen = sorted(("jobs", *job.key) for job in running)[-1:]
     variables: list[tuple[str, ...]] = []
     with suppress(SnapshotError):  # no key

@@ -26,14 +26,14 @@ from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.saved_data import restart_warning, waiting_for_data
 from snapkit.runbooks.job_report import JobReport
 from snapkit.runbooks.plan_details import outcome_details
-from snapkit.runbooks.restore_run import REPLACE, RestoreRun, tasks_of
 from snapkit.runbooks.runbook import step
+from snapkit.runbooks.upload_step import REPLACE, UploadStep, tasks_of
 from snapkit.runbooks.verdict import Detail, Table, Verdict, numbered
 
 FOLLOW_THE_LIST = "Follow the steps below, in their order."
 
 
-class RepairSteps(RestoreRun):
+class RepairSteps(UploadStep):
     """The part of `RestoreSteps` that gets the jobs running after the upload."""
 
     @step("Wait for the clients", after=REPLACE, writes=True)

@@ -43,10 +43,10 @@ from snapkit.restore.sticky.script import StickyScript
 from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.practice import delete, objects_to_delete
-from snapkit.runbooks.restore_run import REPLACE, begin_entry
 from snapkit.runbooks.restore_steps import AFTER_REPLACE, RestoreSteps, deleted_objects, effects_table, newest_journal
 from snapkit.runbooks.runbook import step
 from snapkit.runbooks.summary import Goal
+from snapkit.runbooks.upload_step import REPLACE, begin_entry
 from snapkit.runbooks.verdict import Verdict
 from snapkit.snapshot import Snapshot
 

@@ -22,8 +22,8 @@ from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.impact import Effect
 from snapkit.runbooks.live_servers import health_reports
 from snapkit.runbooks.repair_steps import RepairSteps
-from snapkit.runbooks.restore_run import REPLACE
 from snapkit.runbooks.runbook import step
+from snapkit.runbooks.upload_step import REPLACE
 from snapkit.runbooks.verdict import Table, Verdict
 from snapkit.snapshot import Snapshot
 

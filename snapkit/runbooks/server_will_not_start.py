@@ -17,6 +17,7 @@ from snapkit._internal.bundled import shared
 from snapkit._internal.display.server_status import RaftPeer, ServerStatus
 from snapkit._internal.display.text import counted
 from snapkit._internal.files import read_errors
+from snapkit._internal.model.decoding import read
 from snapkit._internal.model.variables import Variable
 from snapkit._internal.nomad_releases import KNOWN_SERIES
 from snapkit._internal.parameters import as_list, as_path, as_text
@@ -39,7 +40,6 @@ from snapkit.runbooks.backup_comparison import BackupComparison, compare_with_ba
 from snapkit.runbooks.live_servers import gossip_members, health_reports
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.screen import clear_cell, show
-from snapkit.runbooks.structs import records_as
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.verdict import Detail, Table, Verdict, numbered
 from snapkit.snapshot import open_snapshot
@@ -306,7 +306,7 @@ class ServerWillNotStart(Runbook):
         with open_snapshot(self._rescued) as state:
             self.cluster_id = state.meta.cluster_id or ""
             keyring = keyring_of(state, self._keystore)
-            variables = records_as(state, "variables", Variable)
+            variables = read(state, "variables", Variable)
             locked = sum(keyring.material(each.KeyID) in ("missing", "damaged") for each in variables)
             content = f"{counted(len(state.records('jobs')), 'job')} and {counted(len(variables), 'variable')}"
         text = f"`{self._rescued}` has the state at entry {result.index:,}, with {content}. {result.loss}"

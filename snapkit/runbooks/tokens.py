@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from snapkit._internal.model import acl
+from snapkit._internal.model.decoding import read_intact
 from snapkit._internal.time_units import unix_nanoseconds
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
-from snapkit.runbooks.structs import records_as
 from snapkit.snapshot import Snapshot
 
 
@@ -47,14 +47,10 @@ def has_management_rights(client: Client) -> bool:
     return True
 
 
-def token_records(snapshot: Snapshot) -> list[acl.Token]:
-    """Return the tokens of a snapshot, with their secrets."""
-    return records_as(snapshot, "acl_tokens", acl.Token)
-
-
 def management_tokens(snapshot: Snapshot, now: datetime) -> list[Token]:
     """Return the management tokens that have not expired: first those that never do, and the oldest first."""
-    management = [record for record in token_records(snapshot) if record.is_management and record.SecretID]
+    records = read_intact(snapshot, "acl_tokens", acl.Token)
+    management = [record for record in records if record.is_management and record.SecretID]
     valid = [record for record in management if not record.is_expired(unix_nanoseconds(now))]
     valid.sort(key=lambda record: (record.expires_at, record.CreateIndex))
     return [Token.of(record) for record in valid]

@@ -7,12 +7,14 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
+from snapkit._internal.model import acl
+from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import JobKey
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError
 from snapkit.client.typed_reads import list_allocations
 from snapkit.restore.messages import nomad_command
-from snapkit.runbooks.tokens import Token, token_records
+from snapkit.runbooks.tokens import Token
 from snapkit.snapshot import Snapshot
 
 _LISTS = {"jobs": "/v1/jobs", "variables": "/v1/vars", "nodes": "/v1/nodes", "namespaces": "/v1/namespaces"}
@@ -83,7 +85,8 @@ class OldAllocations(NamedTuple):
 
 def old_tokens(state: Snapshot, index: int) -> set[Token]:
     """Return the tokens that were created before a Raft index."""
-    return {Token.of(record) for record in token_records(state) if record.SecretID and record.CreateIndex < index}
+    records = read(state, "acl_tokens", acl.Token)
+    return {Token.of(record) for record in records if record.SecretID and record.CreateIndex < index}
 
 
 def accepted_tokens(client: Client, tokens: Iterable[Token]) -> list[Token]:

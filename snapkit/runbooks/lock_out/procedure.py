@@ -23,6 +23,7 @@ from snapkit.analysis.access.lock_out_tokens import run_of, token_name
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.client.polling import poll
+from snapkit.client.typed_reads import incomplete_response
 from snapkit.errors import SnapshotError
 from snapkit.restore.planning.lock_outs import RECORD_FILE
 from snapkit.runbooks.live_tokens import TOKENS_PATH, live_tokens, put_token
@@ -35,7 +36,6 @@ from snapkit.runbooks.lock_out.work_files import (
     token_file_lock,
     write_record,
 )
-from snapkit.runbooks.structs import incomplete_response
 from snapkit.runbooks.tokens import has_management_rights
 
 MAX_ROUNDS = 5

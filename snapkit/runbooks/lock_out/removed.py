@@ -9,12 +9,12 @@ from typing import Any, NamedTuple
 
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.model.acl import BindingRule, Policy, Role, Token
+from snapkit._internal.model.decoding import decode_record
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.lock_out_tokens import run_of
 from snapkit.analysis.records.packed import Key, index_of, json_of
 from snapkit.investigate.triage.acl_grants import describe_grant
 from snapkit.runbooks.lock_out.reduction import is_way_in, reduced
-from snapkit.runbooks.structs import record_as
 from snapkit.snapshot import Snapshot
 
 TOKENS = "acl_tokens"
@@ -40,17 +40,17 @@ class AclObject:
     @cached_property
     def token(self) -> Token:
         assert self.table == TOKENS
-        return record_as(TOKENS, self.fields, Token)
+        return decode_record(self.record, TOKENS, Token)
 
     @cached_property
     def rule(self) -> BindingRule:
         assert self.table == RULES
-        return record_as(RULES, self.fields, BindingRule)
+        return decode_record(self.record, RULES, BindingRule)
 
     @cached_property
     def policy(self) -> Policy:
         assert self.table == POLICIES
-        return record_as(POLICIES, self.fields, Policy)
+        return decode_record(self.record, POLICIES, Policy)
 
     @property
     def place(self) -> tuple[str, Key]:
@@ -89,12 +89,8 @@ class AclObject:
     def roles(self) -> list[str]:
         """The names of a token's roles. A recovered role has a new ID, and Nomad ignores a link to a deleted one."""
         records = self.state.records(ROLES)
-        names = []
-        for link in self.token.Roles or ():
-            if (link.ID,) in records:
-                fields = json_of(ROLES, bytes(records[link.ID,]))
-                names.append(record_as(ROLES, fields, Role).Name)
-        return sorted(names)
+        keys = [(link.ID,) for link in self.token.Roles or ()]
+        return sorted(decode_record(records[key], ROLES, Role).Name for key in keys if key in records)
 
     @cached_property
     def content(self) -> tuple[object, ...]:

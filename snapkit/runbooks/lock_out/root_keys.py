@@ -9,11 +9,11 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from snapkit._internal.display.text import key_text
+from snapkit._internal.model.decoding import read
 from snapkit._internal.model.variables import RootKey
 from snapkit._internal.schema.codec import pick, text_field
 from snapkit.client.client import Client
 from snapkit.client.typed_reads import find_as
-from snapkit.runbooks.structs import records_as
 from snapkit.snapshot import Snapshot
 
 #: The nonce and the tag of AES-GCM have 28 bytes, and a variable without items is `null` or `{}`.
@@ -53,7 +53,7 @@ def old_keys(live: Snapshot, index: int) -> OldKeys:
     """Return the uses of the keys that were created before a Raft index."""
     keys = {}
     for table in ("root_key_meta", "root_keys"):  # Nomad 1.9 replaced the first by the second.
-        for key in records_as(live, table, RootKey):
+        for key in read(live, table, RootKey):
             if key.CreateIndex < index:
                 keys[key.KeyID] = key
     found = OldKeys(

@@ -17,6 +17,7 @@ from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, listed
 from snapkit._internal.manual import manual_page
 from snapkit._internal.model import acl
+from snapkit._internal.model.decoding import read
 from snapkit._internal.parameters import as_flag, as_text
 from snapkit.analysis.access.lock_out_tokens import run_of
 from snapkit.archive.age_encryption import IdentityMissingError
@@ -42,7 +43,6 @@ from snapkit.runbooks.next_runbook import with_next_runbook
 from snapkit.runbooks.practice import sample
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.screen import clear_cell, show
-from snapkit.runbooks.structs import records_as
 from snapkit.runbooks.tokens import Token
 from snapkit.runbooks.verdict import Code, Table, Verdict
 
@@ -250,7 +250,7 @@ class LockOutSteps(Runbook):
         with suppress(SnapshotError):  # The check reports a bad baseline. It must not delay the lock-out.
             if backup := self._baseline():
                 with self.open_backup(backup) as baseline:
-                    clean_policies = records_as(baseline, POLICIES, acl.Policy)
+                    clean_policies = read(baseline, POLICIES, acl.Policy)
         grants = list(consequences.surviving_grants(policies, clean_policies or ()))
         tables = [
             consequences.consequences_table(token_count, ways, self._token_file),

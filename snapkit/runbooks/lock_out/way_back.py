@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from snapkit._internal.display.text import listed
 from snapkit._internal.model.acl import Policy, Role
+from snapkit._internal.model.decoding import read
 from snapkit._internal.time_units import unix_nanoseconds
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.lock_out_tokens import run_of
@@ -33,7 +34,6 @@ from snapkit.runbooks.lock_out.removed import (
 )
 from snapkit.runbooks.lock_out.situation import Situation
 from snapkit.runbooks.lock_out.work_files import LockOutRecord
-from snapkit.runbooks.structs import records_as
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import job_of_run
 
@@ -301,7 +301,7 @@ def _order(item: Item) -> tuple[int, bool, str]:
 
 
 def _roles_of(state: Snapshot) -> dict[str, list[str]]:
-    return {role.Name: sorted(role.policy_names) for role in records_as(state, ROLES, Role)}
+    return {role.Name: sorted(role.policy_names) for role in read(state, ROLES, Role)}
 
 
 def _may_serve(policy: Policy, old: OldAllocations) -> bool:

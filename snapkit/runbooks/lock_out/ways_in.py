@@ -8,10 +8,9 @@ from urllib.parse import quote
 from snapkit._internal.model.acl import BindingRule, Policy
 from snapkit._internal.model.servers import AgentSelf
 from snapkit.client.client import Client
-from snapkit.client.typed_reads import find_as, get_as, parse_response
+from snapkit.client.typed_reads import find_as, get_as, incomplete_response, parse_response
 from snapkit.runbooks.live_servers import gossip_members
 from snapkit.runbooks.lock_out.reduction import is_way_in, policy_body, reduced
-from snapkit.runbooks.structs import incomplete_response
 
 _RULES_PATH = "/v1/acl/binding-rules"
 _POLICIES_PATH = "/v1/acl/policies"

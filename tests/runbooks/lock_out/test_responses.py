@@ -4,6 +4,7 @@ import pytest
 
 import snapkit
 from snapkit._internal.model.acl import AttachedTasks, Policy, Role
+from snapkit._internal.model.decoding import read
 from snapkit._internal.schema.codec import pack
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.runbooks.live_tokens import live_tokens, own_accessor, put_token
@@ -14,7 +15,6 @@ from snapkit.runbooks.lock_out.root_keys import old_keys, prepublished_keys
 from snapkit.runbooks.lock_out.way_back import _may_serve
 from snapkit.runbooks.lock_out.ways_in import ways_in
 from snapkit.runbooks.lock_out.work_files import read_record
-from snapkit.runbooks.structs import records_as
 from snapkit.runbooks.verdict import StepFailedError
 from tests.restore.restoring import THURSDAY
 from tests.runbooks.lock_out.responder import READS_NODES, answer_with, before_lock_out, obey, token_names
@@ -46,7 +46,7 @@ def test_an_incomplete_allocation_is_neither_rescheduled_nor_taken_for_ended(fie
 
 
 @pytest.mark.parametrize(
-    ("read", "path", "value"),
+    ("request_with", "path", "value"),
     [
         (live_tokens, "/v1/acl/tokens", [{"Name": "intruder"}]),
         (live_tokens, "/v1/acl/tokens", [{"AccessorID": 1}]),
@@ -61,9 +61,9 @@ def test_an_incomplete_allocation_is_neither_rescheduled_nor_taken_for_ended(fie
         (allocations, "/v1/allocations", [ALLOCATION | {"CreateIndex": "5"}]),
     ],
 )
-def test_a_wrong_type_or_a_missing_id_is_a_cluster_error(read, path, value):
+def test_a_wrong_type_or_a_missing_id_is_a_cluster_error(request_with, path, value):
     with pytest.raises(ClusterError) as raised:
-        read(responding({path: value}))
+        request_with(responding({path: value}))
     assert "s3cret" not in str(raised.value)
 
 
@@ -87,7 +87,7 @@ def test_a_reduced_policy_keeps_the_unknown_fields_of_its_workload():
 
 def test_nil_and_invalid_text_in_a_record_stop_nothing():
     with snapkit.open(samples.archive({"acl_roles": [{"ID": "r", "Policies": [None, {"Name": "p"}]}]})) as state:
-        (role,) = records_as(state, "acl_roles", Role)
+        (role,) = read(state, "acl_roles", Role)
         assert role.policy_names == {"p"}
         record = pack({"Name": "?"}).replace(b"?", b"\xff")
         assert AclObject(TOKENS, ("a",), record, state).name == "\ufffd"

@@ -6,10 +6,12 @@ import stat
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+import msgspec
 import pytest
 
 import snapkit
 from snapkit import Client
+from snapkit._internal.schema.codec import pack
 from snapkit.runbooks import runbook
 from snapkit.runbooks.lock_out.removed import AclObject
 from tests.conftest import ROOT
@@ -171,14 +173,15 @@ def test_a_token_that_has_lost_a_policy_and_the_leaked_one_need_acceptance(incid
 def test_only_tokens_with_less_than_a_day_left_are_omitted(incident, monkeypatch):
     now = datetime.now(UTC)
     expiry = {"Bootstrap Token": now + timedelta(hours=23), "break glass": now + timedelta(hours=25)}
-    stored = AclObject.fields.func
+    stored = AclObject.token.func
 
     def with_expiry(self):
-        fields = stored(self)
-        time = expiry.get(fields.get("Name"))
-        return {**fields, "ExpirationTime": time.isoformat()} if time else fields
+        token = stored(self)
+        if time := expiry.get(token.Name):
+            token.ExpirationTime = msgspec.Raw(pack(time.isoformat()))
+        return token
 
-    monkeypatch.setattr(AclObject, "fields", property(with_expiry))
+    monkeypatch.setattr(AclObject, "token", property(with_expiry))
     incident.save_baseline()
     incident.lock_out()
     monkeypatch.setattr(runbook, "ask", lambda _: "")

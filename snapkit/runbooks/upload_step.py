@@ -1,4 +1,4 @@
-"""What the steps of restore-cluster and undo-restore share: the journal, the tokens, and the expected state."""
+"""The upload in restore-cluster and undo-restore, with its journal, its tokens, and the expected state."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def tasks_of(findings: Table) -> list[str]:
     return [f"{message} {advice}".strip() for _, _, message, advice in findings.rows]
 
 
-class RestoreRun(Runbook):
+class UploadStep(Runbook):
     """The part of `RestoreSteps` that uploads the state, and reopens the restore for each later step."""
 
     journal: Path | None = None  #: The journal of the restore, once there is one
