@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from snapkit._internal.display.text import counted, joined, listed, told_apart
+from snapkit._internal.display.details import on_lines
+from snapkit._internal.display.text import counted, joined, told_apart
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import (
     ACL_TABLES,
@@ -13,6 +14,7 @@ from snapkit.analysis.actions import (
     ActionFormatter,
     ActionTimes,
     author_phrase,
+    mask_of,
     names_of_tokens,
     object_name,
 )
@@ -20,7 +22,10 @@ from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.actions.objects import USER_TABLES
 from snapkit.analysis.actions.summaries import is_by_nomad
 from snapkit.analysis.actions.times import time_phrase
+from snapkit.analysis.records.field_labels import change_lines
 from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.diff.changed_object import ChangedObject
+from snapkit.diff.managed import main_paths, permission_lines
 from snapkit.diff.result import Changes
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import RUN
@@ -60,6 +65,7 @@ class ActionScreen:
         self._changes = changes
         self._ends = snapshots[0], snapshots[-1]
         self._tokens = told_apart(names_of_tokens(snapshots, log))
+        self._mask = mask_of(snapshots, changes.revealed)
         self._times = ActionTimes(snapshots)
         formatter = ActionFormatter(snapshots, self._tokens, changes.revealed)
         self._texts = {action: formatter.format(action) for action in actions}
@@ -78,7 +84,7 @@ class ActionScreen:
     def verdict(self) -> Iterator[str]:
         """Yield how many changes were made, and by whom."""
         by_nomad = sum(map(is_by_nomad, self.between))
-        unclear = sum(action.is_unclear and not is_by_nomad(action) for action in self.between)
+        unclear = sum(map(_is_uncertain, self.between))
         by_users = len(self.between) - by_nomad - unclear
         period = f"between {self._changes.a.source} and {self._changes.b.source}"
         zone = " Times are UTC." if self._texts else ""
@@ -90,7 +96,7 @@ class ActionScreen:
             yield f"No changes by users were found {period}.{zone}"
         noun = "more change" if by_users else "change"
         if unclear:
-            yield f"{counted(unclear, noun)} may have been made by a user or by Nomad itself."
+            yield f'For {counted(unclear, noun)}, marked "uncertain", no record proves that a user was the cause.'
         if by_nomad:
             yield f"Nomad itself made {counted(by_nomad, noun)}."
         if self.between and not self._changes.managed_objects:
@@ -103,7 +109,9 @@ class ActionScreen:
         sections: dict[str, list[str]] = {heading: [] for heading in (*_HEADINGS.values(), _OTHERS)}
         for action, window in zip(actions, self._times.windows(actions), strict=True):
             lines = sections[_HEADINGS.get(action.table, _OTHERS)]
-            lines += str(self._texts[action]).splitlines()
+            text = self._texts[action]
+            mark = " (uncertain)" if _is_uncertain(action) else ""
+            lines += on_lines(text.sentence + mark, text.details).splitlines()
             lines.append(f"  {time_phrase(*window)}, {author_phrase(action, self._tokens)}")
         for heading, lines in sections.items():
             if lines:
@@ -116,7 +124,7 @@ class ActionScreen:
         acted_on = {(action.table, action.key): action for action in self.between}
         altered = {(action.table, action.key): action for action in self.between if _alters_object(action)}
         undone = [action for place, action in altered.items() if place not in different]
-        unexplained = [self._changes.title_of(item) for place, item in different.items() if place not in acted_on]
+        unexplained = [item for place, item in different.items() if place not in acted_on]
         if len(undone) > len(different) > 0 and not unexplained:  # as after a recovery
             names = self._names([acted_on[place] for place in different])
             yield f"After all these changes, the two snapshots differ only in {names}."
@@ -126,18 +134,38 @@ class ActionScreen:
             if transient := [action for action in undone if not any(self._presence(action))]:
                 first, last = (snapshot.meta.source for snapshot in self._ends)
                 yield f"Neither {first} nor {last} has {self._names(transient, 'or')}."
-        if unexplained:
-            yield f"No recorded action explains why the snapshots differ in {listed(unexplained, MAX_NAMES)}."
+        for item in unexplained[:MAX_NAMES]:
+            yield from self._difference(item).splitlines()
+        if len(unexplained) > MAX_NAMES:
+            more = counted(len(unexplained) - MAX_NAMES, "more object")
+            yield f"No action is recorded for the differences in {more}."
+
+    def _difference(self, item: ChangedObject) -> str:
+        """Describe how an object without an action differs."""
+        table = item.kind.table
+        name = object_name(Action(Verb.CHANGED, table, item.key, (0, 0), after=bytes(item.last)), self._tokens)
+        first, last = (snapshot.meta.source for snapshot in self._ends)
+        if item.change != "changed":
+            return on_lines(
+                f"Only {last if item.change == 'added' else first} has {name}, and no action is recorded.", ()
+            )
+        paths = main_paths(item)
+        fields = [change for change in item.fields if change.path in paths]
+        lines = change_lines(fields, self._mask)
+        if [change.path for change in fields] == ["Status"]:
+            return on_lines(f"Nomad changed the status of {name}, whose settings are the same.", lines)
+        lines += permission_lines(item, self._mask)
+        return on_lines(f"The snapshots also differ in {name}, for which no action is recorded.", lines)
 
     def totals(self) -> str:
         """Return the number of all objects that differ."""
         counts = list(self._changes._counts().items())
         if not counts:
             return "There are no differences, apart from any routine updates such as heartbeats."
-        (change, count), *others = counts
-        first = f"{counted(count, 'object')} {'was' if count == 1 else 'were'} {change}"
-        parts = [first, *(f"{count:,} {change}" for change, count in others)]
-        return f"Including Nomad's own records, such as allocations, {joined(parts)}."
+        total = len(self._changes)
+        differ = f"{counted(total, 'object')} {'differs' if total == 1 else 'differ'}"
+        parts = joined([f"{count:,} {change}" for change, count in counts])
+        return f"Counting the allocations and other records that Nomad writes itself, {differ}: {parts}."
 
     def _presence(self, action: Action) -> list[bool]:
         return [action.key in snapshot.records(action.table) for snapshot in self._ends]
@@ -147,6 +175,10 @@ class ActionScreen:
         if len(actions) > MAX_NAMES:
             names.append(counted(len(actions) - MAX_NAMES, "other object"))
         return joined(names, conjunction)
+
+
+def _is_uncertain(action: Action) -> bool:
+    return action.is_unclear and not is_by_nomad(action)
 
 
 def _alters_object(action: Action) -> bool:

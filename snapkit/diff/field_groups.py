@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import groupby
 from typing import Any
 
@@ -16,19 +16,22 @@ MIN_FIELDS = 3  # of a group. A heading for fewer would separate a removed argum
 Field = Mapping[Any, Any]  # a row of `ActionTable.changes()`
 
 
-def field_groups(fields: Iterable[Field]) -> Iterator[tuple[str, list[Field]]]:
-    """Yield a path and the fields below it, with relative paths. The path is empty for fields that stand alone."""
+def field_groups(fields: Iterable[Field], label: Callable[[str], str] = str) -> Iterator[tuple[str, list[Field]]]:
+    """Yield a path and the fields below it, with relative paths. The path is empty for fields that stand alone.
+
+    `label` returns the text for a whole path.
+    """
     for (path, _), consecutive in groupby(fields, key=_group_of):
         members = list(consecutive)
         if path and len(members) >= MIN_FIELDS:
-            yield path, [{**field, "Path": field["Path"].removeprefix(f"{path}.")} for field in members]
+            yield label(path), [{**field, "Path": field["Path"].removeprefix(f"{path}.")} for field in members]
         else:
-            yield "", members
+            yield "", [{**field, "Path": label(field["Path"])} for field in members]
 
 
-def grouped_lines(fields: Iterable[Field]) -> Iterator[str]:
+def grouped_lines(fields: Iterable[Field], label: Callable[[str], str] = str) -> Iterator[str]:
     """Yield changed fields as the lines of a diff."""
-    for path, members in field_groups(fields):
+    for path, members in field_groups(fields, label):
         indent = ""
         if path:
             indent = "  "
@@ -37,10 +40,10 @@ def grouped_lines(fields: Iterable[Field]) -> Iterator[str]:
             yield from (indent + line for line in field_lines(field))
 
 
-def grouped_html(fields: Iterable[Field]) -> str:
+def grouped_html(fields: Iterable[Field], label: Callable[[str], str] = str) -> str:
     """Return changed fields as HTML."""
     parts = []
-    for path, members in field_groups(fields):
+    for path, members in field_groups(fields, label):
         html = "".join(map(field_html, members))
         if path:
             html = f'<div>{escaped(path)}:</div><div style="margin-left:16px">{html}</div>'

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from itertools import groupby
 from typing import Any
 
@@ -32,6 +32,7 @@ from snapkit.analysis.actions import (
     mask_of,
     names_of_tokens,
 )
+from snapkit.analysis.actions.display import has_several_tasks
 from snapkit.analysis.actions.jobs import SCHEDULED
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.listing import with_descriptions
@@ -41,6 +42,7 @@ from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.actions.times import time_phrase
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
+from snapkit.analysis.records.field_labels import field_label
 from snapkit.analysis.records.names import names_in
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import Key
@@ -155,7 +157,7 @@ class ActionTable:
                 origin += f" ({between})"
             lines = [plain_line(text.sentence)]
             lines += [plain_line(f"    {line}") for line in (origin, *text.insights, *text.notes)]
-            lines += grouped_lines(self.changes(position))
+            lines += grouped_lines(self.changes(position), _labels(action))
             blocks.append("".join(f"{line}\n" for line in lines))
         return "\n".join(blocks)
 
@@ -165,7 +167,8 @@ class ActionTable:
         rows = []
         for position, ((when, token, _), text) in enumerate(zip(self.lines, self._texts, strict=True)):
             files = f"<div><small>{escaped(_between(*self.files(position)))}</small></div>"
-            details = details_html((*text.insights, *text.notes)) + grouped_html(self.changes(position))
+            details = details_html((*text.insights, *text.notes))
+            details += grouped_html(self.changes(position), _labels(self._actions[position]))
             rows.append([escaped(when), escaped(token), f"{escaped(text.sentence)}{files}{details}"])
         return table(rows, ("When (UTC)", "Token", "What"))
 
@@ -197,6 +200,13 @@ class ActionTable:
         if action.was_overwritten:
             return None
         return object_json(action.after or action.before, BY_TABLE[action.table], self._mask)
+
+
+def _labels(action: Action) -> Callable[[str], str]:
+    """Return the function that names the changed fields of an action. The items of a variable are no fields."""
+    if action.table == "variables":
+        return str
+    return partial(field_label, name_tasks=action.table == "jobs" and has_several_tasks(action.after))
 
 
 def _between(earlier: str, later: str) -> str:

@@ -140,7 +140,7 @@ def test_secrets_are_masked_by_default() -> None:
     assert "shop/web:1." not in differs("--all", monday, TUESDAY) + differs("--json", monday, TUESDAY)
     assert "Env.IMAGE: shop/web:1.4.2 → shop/web:1.5.0" in differs("--all", "--reveal", monday, TUESDAY)
     assert "shop/web:1." not in differs(monday, TUESDAY)
-    assert "Env.IMAGE shop/web:1.4.2 → shop/web:1.5.0" in " ".join(differs("--reveal", monday, TUESDAY).split())
+    assert ": shop/web:1.4.2 → shop/web:1.5.0" in " ".join(differs("--reveal", monday, TUESDAY).split())
 
 
 def test_diff_writes_an_html_page(tmp_path: Path) -> None:
@@ -163,7 +163,7 @@ def test_diff_compares_with_a_live_cluster(monkeypatch: pytest.MonkeyPatch) -> N
         text = differs("--all", TUESDAY, "--live")
         assert f"+++ {cluster.address}" in text
         assert "+ jobs default/metrics-agent" in text
-        assert output_of("diff", WEDNESDAY, "--live", "--stale").splitlines()[-1].startswith("no differences")
+        assert "no differences" in output_of("diff", WEDNESDAY, "--live", "--stale").splitlines()[-1]
 
 
 def test_a_separate_process_has_the_same_exit_status() -> None:
@@ -194,7 +194,7 @@ def test_json_and_html_have_the_actions_in_between() -> None:
     assert ["default", "metrics-agent"] in [action["Key"] for action in document["actions"]]
     assert document["objects"] == json.loads(run("diff", TUESDAY, THURSDAY, "--json").out)["objects"]
     assert f"Only the actions also use {WEDNESDAY}" in " ".join(ran.err.split())
-    assert "created token svc-backup" in run("diff", TUESDAY, WEDNESDAY, THURSDAY, "--format", "html").out
+    assert "svc-backup&quot; was created" in run("diff", TUESDAY, WEDNESDAY, THURSDAY, "--format", "html").out
 
 
 @pytest.mark.essential

@@ -26,7 +26,8 @@ def test_the_text_shows_times_authors_and_changes() -> None:
     assert first == "This log contains entries 1 to 207, from 2026-12-17 06:53:37 to 2026-12-17 06:56:01 UTC."
     shown = [" ".join(line.split()) for line in table]
     assert "2026-12-17 06:54:15 157 svc-backup changed policy anonymous" in shown
-    assert "2026-12-17 06:53:57 110 Bootstrap Token scaled shop/web, group cache to 5 (warm caches)" in shown
+    assert '2026-12-17 06:53:57 110 Bootstrap Token scaled group "cache" of job shop/web to 5' in shown
+    assert 'Message: "warm caches"' in shown
     assert count == "52 writes"
     assert "not of access" in last
 

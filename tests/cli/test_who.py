@@ -50,7 +50,7 @@ def test_json_equals_the_result_of_the_library() -> None:
 
 
 def test_who_lists_everybody() -> None:
-    found = lines(output_of("who", WEDNESDAY))
+    found = lines(output_of("who", WEDNESDAY, columns=300))
     assert found[0] == ["Kind", "ID", "Name", "Through", "May", "Valid"], "no column without anything in it"
     assert " ".join(found[1]) == (
         "anonymous Anonymous Token anonymous "
@@ -138,7 +138,7 @@ def test_changed_rights_exit_with_1() -> None:
 
 def test_a_narrowed_path_is_only_a_loss() -> None:
     ran = run("who", path_of("nightly/outage/friday"), "--against", path_of("nightly/outage/monday"))
-    assert "the variables shared/*, except shared/reporting/*" in ran.out
+    assert "narrowed from shared/* to only shared/reporting/*" in ran.out
     assert "Now allowed" not in ran.out
 
 

@@ -84,7 +84,9 @@ def test_a_raft_log_adds_exact_times_and_authors(with_snapshots: bool) -> None:
 def test_unknown_names_are_errors_with_suggestions() -> None:
     with pytest.raises(NotInSnapshotError, match=r"Did you mean jobs/shop/web\?"):
         snapkit.history("jobs/shop/wob", *WEEK)
-    with pytest.raises(NotInSnapshotError, match=r"no table 'shop'.* Did you mean jobs/shop/web"):
+    with pytest.raises(
+        NotInSnapshotError, match=r"'shop/web' does not begin with the table.* Did you mean jobs/shop/web"
+    ):
         snapkit.history("shop/web", *WEEK)
     with pytest.raises(SnapshotError, match="needs a snapshot or a log"):
         snapkit.history("jobs/shop/web")

@@ -298,7 +298,7 @@ def test_a_served_snapshot_is_saved_unchanged(series, tmp_path):
 def test_nothing_after_a_period_is_counted_in_it(series):
     first, second = series.snapshots[:2]
     heading = series.run("diff", *series.files[:2], *series.log_option).out.partition("\n\n")[0]
-    counts = re.findall(r"(\d+) (?:more )?changes? (?:between|may)", heading)
+    counts = re.findall(r"(\d+) (?:more )?changes?(?: between|, marked)", heading)
     assert counts or heading.startswith("No changes")
     actions = snapkit.actions(first, second, log=series.log)
     indexes = actions["Index"].fillna(second.meta.index)

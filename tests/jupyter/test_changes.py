@@ -335,7 +335,7 @@ def test_only_objects_that_can_come_back_have_the_button(changes: Changes) -> No
 def test_no_button_leads_to_an_object_that_no_snapshot_has(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     files = copied(tmp_path, "monday", "friday")
-    what = "purged job default/metrics-agent: neither of these two snapshots has it"
+    what = "Job default/metrics-agent was purged. | The job is in neither of the two snapshots around the purge."
     browser = snapkit.browse(*files)
     assert isinstance(browser, ChangesBrowser)
     choose(browser, What=what)
@@ -351,12 +351,14 @@ def test_no_button_leads_to_an_object_that_no_snapshot_has(tmp_path: Path, monke
 
 def test_another_snapshot_of_the_folder_names_what_was_deleted(tmp_path: Path) -> None:
     files = copied(tmp_path, "tuesday", "thursday")
-    unnamed = "deleted a token that no snapshot holds: perhaps Nomad itself, because it had expired"
+    unnamed = (
+        "A token that no snapshot holds was deleted. | Perhaps the token had expired, and Nomad itself deleted it."
+    )
     assert unnamed in snapkit.browse(*files).grid.frame["What"].tolist()
     copied(tmp_path, "wednesday")
     told = snapkit.browse(*files).grid.frame["What"].tolist()
     assert unnamed not in told
-    assert "deleted token svc-backup" in told
+    assert 'Token "svc-backup" was deleted.' in told
 
 
 def test_a_deleted_job_can_be_brought_back_into_the_live_cluster() -> None:

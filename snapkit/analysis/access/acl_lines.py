@@ -93,7 +93,8 @@ def _allowed(policy: bytes | None, mask: Mask) -> list[str]:
     if not permissions:
         return ["The policy allows nothing."]
     lines = [grant.line("Allowed", mask) for grant in permissions.gained]
-    return lines + [f"Explicitly denied: {denial.objects(mask)}" for denial in permissions.denials]
+    lines += [f"Explicitly denied: {denial.objects(mask)}" for denial in permissions.denials]
+    return lines + permissions.caveats()
 
 
 def _holder_lines(table: str, before: bytes | None, after: bytes, name: str, roles: Mapping[str, str]) -> Iterator[str]:

@@ -50,13 +50,28 @@ class Grant:
 
     def line(self, heading: str, mask: Mask) -> str:
         """Return a line with the namespace first: `Now allowed in namespace shop: read logs`."""
-        what = joined_phrases(activities(self.scope, self.capabilities, self._objects()))
-        if level := level_of(self.scope, self.capabilities):
-            what = f"{level} access ({what})"
+        what = self._what(self._objects())
         limits = f"{self._except()}{self._previously()}"
         if self.scope == "namespace":
             return mask_credentials(f"{heading}{self._where()}{limits}: {what}", mask)
         return mask_credentials(f"{heading}{self._where()}: {what}{limits}", mask)
+
+    def narrowing(self, mask: Mask) -> str:
+        """Return the line of a loss with exceptions, without a negation that the reader would have to resolve."""
+        if self.scope == "variable":
+            what = f"{self._what('variables')} in {objects_named('namespace', self.name)}"
+            was = "all variables" if self.path == "*" else self.path
+            now = self._names(self.exceptions)
+        else:
+            what = self._what(f"{self.scope.replace('_', ' ')}s")
+            was = objects_named(self.scope, self.name)
+            now = joined([objects_named(self.scope, target.name) for target in self.exceptions])
+        return mask_credentials(f"Access narrowed from {was} to only {now}: {what}", mask)
+
+    def _what(self, objects: str) -> str:
+        what = joined_phrases(activities(self.scope, self.capabilities, objects))
+        level = level_of(self.scope, self.capabilities)
+        return f"{level} access ({what})" if level else what
 
     def _objects(self) -> str:
         pattern = self.path if self.scope == "variable" else self.name

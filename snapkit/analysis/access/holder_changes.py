@@ -40,7 +40,7 @@ def holder_changes(
         if holder is None or not (details or has_rows):
             continue
         if subject.kind != "policy":
-            details = [*details, *_causes(sides, old, new)]
+            details = [*details, *_causes(subject.kind, sides, old, new)]
         changes.append(HolderChange(_sentence(holder, old is None, new is None, tokens), details, has_rows))
     return changes
 
@@ -71,7 +71,9 @@ def _details(
         return
     if was_management:
         yield "No longer allowed: management access"
-        yield from (grant.line("Still allowed", mask) for grant in compare_acls(Acl(), now).gained)
+        remaining = compare_acls(Acl(), now)
+        yield from (grant.line("Still allowed", mask) for grant in remaining.gained)
+        yield from remaining.caveats()
         return
     unknown = [row for row in rows if row.scope in ("policy", "role")]
     for row in unknown:
@@ -101,17 +103,18 @@ def _covered_names(sides: Sequence[Access], rows: Sequence[RightChange], change:
         yield f"A wildcard rule also covers the new {objects}." if exists else f"The cluster no longer has {objects}."
 
 
-def _causes(sides: Sequence[Access], old: Holder | None, new: Holder | None) -> Iterator[str]:
+def _causes(kind: str, sides: Sequence[Access], old: Holder | None, new: Holder | None) -> Iterator[str]:
     """Yield the policies that a subject gained or lost, and those whose rules changed."""
     was, now = (_rules_of(side, holder) for side, holder in zip(sides, (old, new), strict=True))
+    holder = "The anonymous token" if kind == ANONYMOUS else f"The {kind}"
     groups = {
-        "gained": now.keys() - was.keys(),
-        "lost": was.keys() - now.keys(),
-        "changed": {name for name in was.keys() & now.keys() if was[name] != now[name]},
+        f"{holder} {'has' if old is None else 'gained'} {{}}.": now.keys() - was.keys(),
+        f"{holder} {'had' if new is None else 'lost'} {{}}.": was.keys() - now.keys(),
+        "The rules of {} changed.": {name for name in was.keys() & now.keys() if was[name] != now[name]},
     }
-    for verb, names in groups.items():
+    for sentence, names in groups.items():
         if names:
-            yield f"{'Policies' if len(names) > 1 else 'Policy'} {verb}: {', '.join(sorted(names))}"
+            yield sentence.format(f"{'policies' if len(names) > 1 else 'policy'} {joined(sorted(names))}")
 
 
 def _rules_of(access: Access, holder: Holder | None) -> dict[str, object]:

@@ -7,7 +7,7 @@ comparison therefore divides all possible names into areas, each with one decidi
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import NamedTuple
@@ -16,10 +16,12 @@ from snapkit._internal.schema.codec import pick, text_field
 from snapkit._internal.schema.credentials import Mask, mask_credentials
 from snapkit.analysis.access.acl import Acl, Grants, matches, split_name
 from snapkit.analysis.access.grant import Grant, Target, objects_named
-from snapkit.analysis.access.overlaps import overlap, widest
+from snapkit.analysis.access.overlaps import Budget, PatternIndex, TooComplexError, overlap, widest
 from snapkit.analysis.access.rules import DENY, parse_rules
 from snapkit.analysis.access.scopes import EQUIVALENT
 from snapkit.errors import SnapshotError
+
+_COST_OF_OVERLAP = 20  # in comparisons of two patterns
 
 
 class Denial(NamedTuple):
@@ -43,17 +45,19 @@ class PermissionChange:
     gained: tuple[Grant, ...] = ()
     lost: tuple[Grant, ...] = ()
     denials: tuple[Denial, ...] = ()
+    too_complex: tuple[str, ...] = ()  # the scopes whose rules differ, and whose gains and losses are unknown
 
     def __bool__(self) -> bool:
-        return bool(self.gained or self.lost or self.denials)
+        return bool(self.gained or self.lost or self.denials or self.too_complex)
 
     def lines(self, mask: Mask) -> list[str]:
         """Return lines for below the name of a policy: `No longer allowed in namespace shop: read logs`."""
         lines = [grant.line("Now allowed", mask) for grant in self.gained]
-        lines += [grant.line("No longer allowed", mask) for grant in self.lost]
+        for grant in self.lost:
+            lines.append(grant.narrowing(mask) if grant.exceptions else grant.line("No longer allowed", mask))
         for denial in self.denials:
             lines.append(f"{'Now' if denial.is_added else 'No longer'} explicitly denied: {denial.objects(mask)}")
-        return lines
+        return lines + self.caveats()
 
     def sentences(self, subject: str, mask: Mask) -> list[str]:
         """Return whole sentences: `Policy ops no longer allows reading logs in namespace shop.`"""
@@ -62,7 +66,12 @@ class PermissionChange:
         for denial in self.denials:
             when = "now" if denial.is_added else "no longer"
             sentences.append(f"{subject} {when} explicitly denies access to {denial.objects(mask)}.")
-        return sentences
+        return sentences + self.caveats()
+
+    def caveats(self) -> list[str]:
+        """Return a sentence for each scope that is too complex."""
+        nouns = (scope.replace("_", " ") for scope in self.too_complex)
+        return [f"The {noun} rules overlap in too many ways to work out what they allow." for noun in nouns]
 
 
 def compare_acls(before: Acl, after: Acl) -> PermissionChange:
@@ -73,17 +82,22 @@ def compare_acls(before: Acl, after: Acl) -> PermissionChange:
     gained: list[Grant] = []
     lost: list[Grant] = []
     denials: list[Denial] = []
+    too_complex = []
     for scope, old in before.grants.items():
         new = after.grants[scope]
         if old.by_name == new.by_name:
             continue
-        areas = [_Area(pattern, _decide(old, pattern), _decide(new, pattern)) for pattern in _patterns(old, new)]
-        gains = list(_grants(scope, areas, is_lost=False))
-        losses = list(_grants(scope, areas, is_lost=True))
+        try:
+            comparison = _Comparison(scope, old, new)
+            gains = list(comparison.grants(is_lost=False))
+            losses = list(comparison.grants(is_lost=True))
+        except TooComplexError:
+            too_complex.append(scope)
+            continue
         gained += gains
         lost += losses
-        denials += _denials(scope, old, new, [*gains, *losses])
-    return PermissionChange(tuple(gained), tuple(lost), tuple(denials))
+        denials += comparison.denials([*gains, *losses])
+    return PermissionChange(tuple(gained), tuple(lost), tuple(denials), tuple(too_complex))
 
 
 def compare_policies(before: bytes | None, after: bytes | None) -> PermissionChange | None:
@@ -121,29 +135,85 @@ class _Area(NamedTuple):
     after: _Decision
 
     def overrides(self, other: _Area) -> bool:
-        """Whether some names of another area's pattern have the rules of this one."""
-        is_as_specific = self.before.rank <= other.before.rank and self.after.rank <= other.after.rank
-        return is_as_specific and bool(overlap(self.pattern, other.pattern))
+        """Whether this area's rules decide where the two patterns overlap."""
+        return self.before.rank <= other.before.rank and self.after.rank <= other.after.rank
+
+    def changed(self, is_lost: bool) -> frozenset[str]:
+        was, now = self.before.allowed, self.after.allowed
+        return was - now if is_lost else now - was
 
 
-def _patterns(old: Grants, new: Grants) -> list[str]:
-    """Return the names of all rules, and the overlaps in which one rule took over from another."""
-    patterns = {*old.by_name, *new.by_name}
-    for ours, theirs in ((old, new), (new, old)):
-        globs = [rule for rule in theirs.by_name if "*" in rule]
-        for rule in ours.by_name.keys() - theirs.by_name.keys():
-            for glob in globs:
-                patterns.update(overlap(rule, glob))
-    return sorted(patterns)
+class _Side:
+    """The rules of one scope, before or after the change."""
+
+    def __init__(self, grants: Grants, budget: Budget) -> None:
+        self.rules = grants.by_name
+        self.globs = PatternIndex([rule for rule in self.rules if "*" in rule], budget)
+        self.denied = {rule for rule, listed in self.rules.items() if listed == {DENY}}
+        self._ranks = {rule: rank for rank, rule in enumerate(grants.closest_first)}
+
+    def decide(self, pattern: str) -> _Decision:
+        """Return the most specific of the rules that include a whole pattern."""
+        rules = [pattern] if "*" not in pattern and pattern in self.rules else self.globs.including(pattern)
+        if not rules:
+            return _Decision(len(self.rules), frozenset(), frozenset())
+        rule = min(rules, key=self._ranks.__getitem__)
+        listed = frozenset(self.rules[rule] - {DENY})
+        return _Decision(self._ranks[rule], listed, _with_equivalents(listed))
 
 
-def _decide(grants: Grants, pattern: str) -> _Decision:
-    """Return the decision for a pattern. Read as a name, it matches exactly the rules that include all of it."""
-    rule = pattern if "*" not in pattern and pattern in grants.by_name else grants.closest(pattern)
-    if rule is None:
-        return _Decision(len(grants.by_name), frozenset(), frozenset())
-    listed = frozenset(grants.by_name[rule] - {DENY})
-    return _Decision(grants.closest_first.index(rule), listed, _with_equivalents(listed))
+class _Comparison:
+    """Compares the rules of one scope. Any step can raise TooComplexError."""
+
+    def __init__(self, scope: str, old: Grants, new: Grants) -> None:
+        self._scope = scope
+        self._budget = Budget()
+        self._old, self._new = _Side(old, self._budget), _Side(new, self._budget)
+        patterns = sorted(self._patterns(), key=lambda each: (len(each.replace("*", "")), each))  # wide ones first
+        self._areas = {each: _Area(each, self._old.decide(each), self._new.decide(each)) for each in patterns}
+        self._index = PatternIndex(patterns, self._budget)
+
+    def _patterns(self) -> set[str]:
+        """Return the names of all rules, and the overlaps in which one rule took over from another."""
+        patterns = {*self._old.rules, *self._new.rules}
+        for ours, theirs in ((self._old, self._new), (self._new, self._old)):
+            for rule in ours.rules.keys() - theirs.rules.keys():
+                for glob in theirs.globs.overlapping(rule):
+                    common = overlap(rule, glob)
+                    self._budget.spend(_COST_OF_OVERLAP * len(common))
+                    patterns.update(common)
+        return patterns
+
+    def grants(self, *, is_lost: bool) -> Iterator[Grant]:
+        """Yield the gains or the losses."""
+        # The capabilities and the spared patterns of the grants so far, by pattern.
+        described: dict[str, list[tuple[set[str], set[str]]]] = defaultdict(list)
+        for pattern, area in self._areas.items():
+            changed = area.changed(is_lost)
+            if not changed:
+                continue
+            capabilities = set(changed - _implied(changed, area.before.listed if is_lost else area.after.listed))
+            neighbours = self._index.overlapping(pattern)
+            for neighbour in neighbours:
+                for group, spared in described[neighbour]:
+                    if matches(neighbour, pattern) and spared.isdisjoint(neighbours):
+                        capabilities -= group
+            overriding = [self._areas[each] for each in neighbours if self._areas[each].overrides(area)]
+            for (exceptions, unchanged), group in _by_limits(capabilities, overriding, is_lost).items():
+                limits = self._targets(exceptions), self._targets(unchanged)
+                yield Grant(self._scope, *split_name(pattern), frozenset(group), *limits, is_lost)
+                described[pattern].append((group, {*exceptions, *unchanged}))
+
+    def _targets(self, patterns: Sequence[str]) -> tuple[Target, ...]:
+        return tuple(Target(*split_name(pattern)) for pattern in widest(patterns, self._budget))
+
+    def denials(self, grants: Sequence[Grant]) -> Iterator[Denial]:
+        """Yield the added and removed `deny` rules whose names are not part of a gain or a loss."""
+        exceptions = {target for grant in grants for target in grant.exceptions}
+        for rule in sorted(self._old.denied ^ self._new.denied):
+            area, target = self._areas[rule], Target(*split_name(rule))
+            if area.before.allowed == area.after.allowed and target not in exceptions:
+                yield Denial(self._scope, target, is_added=rule in self._new.denied)
 
 
 @lru_cache(maxsize=1_000)
@@ -155,30 +225,7 @@ def _with_equivalents(capabilities: frozenset[str]) -> frozenset[str]:
     return frozenset(allowed)
 
 
-def _grants(scope: str, areas: Sequence[_Area], *, is_lost: bool) -> Iterator[Grant]:
-    """Yield the gains or the losses in a scope."""
-    changed = {}
-    for area in areas:
-        was, now = area.before.allowed, area.after.allowed
-        changed[area.pattern] = was - now if is_lost else now - was
-    globs: list[tuple[str, set[str], list[str]]] = []  # the pattern, capabilities and spared patterns of earlier grants
-    for area in sorted(areas, key=lambda each: (len(each.pattern.replace("*", "")), each.pattern)):  # wide ones first
-        capabilities = set(changed[area.pattern])
-        for glob, described, spared in globs:
-            if matches(glob, area.pattern) and not any(overlap(each, area.pattern) for each in spared):
-                capabilities -= described
-        is_glob = "*" in area.pattern
-        differing = [each for each in areas if not changed[each.pattern] >= capabilities] if is_glob else []
-        overriding = [each for each in differing if each.overrides(area)]
-        listed = area.before.listed if is_lost else area.after.listed
-        implied = _implied(changed[area.pattern], listed)
-        for (exceptions, unchanged), group in _by_limits(capabilities - implied, overriding, is_lost).items():
-            name, path = split_name(area.pattern)
-            yield Grant(scope, name, path, frozenset(group), _targets(exceptions), _targets(unchanged), is_lost)
-            if is_glob:
-                globs.append((area.pattern, group, [*exceptions, *unchanged]))
-
-
+@lru_cache(maxsize=1_000)
 def _implied(changed: frozenset[str], listed: frozenset[str]) -> set[str]:
     """Return the changed capabilities that go without saying, as `purge-job` does beside `submit-job`."""
     named = changed & listed
@@ -200,16 +247,3 @@ def _by_limits(
                 unchanged.append(area.pattern)
         groups[tuple(exceptions), tuple(unchanged)].add(capability)
     return groups
-
-
-def _targets(patterns: Iterable[str]) -> tuple[Target, ...]:
-    return tuple(Target(*split_name(pattern)) for pattern in widest(patterns))
-
-
-def _denials(scope: str, old: Grants, new: Grants, grants: Sequence[Grant]) -> Iterator[Denial]:
-    """Yield the added and removed `deny` rules whose names are not part of a gain or a loss."""
-    was, now = ({rule for rule, listed in side.by_name.items() if listed == {DENY}} for side in (old, new))
-    for rule in sorted(was ^ now):
-        target = Target(*split_name(rule))
-        if not any(grant.applies_to(*target) or target in grant.exceptions for grant in grants):
-            yield Denial(scope, target, is_added=rule in now)

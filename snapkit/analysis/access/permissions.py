@@ -231,7 +231,7 @@ def _describe(acl: Acl) -> tuple[str, str]:
     everything = compare_acls(Acl(), acl)
     phrases = [grant.describe(None) for grant in everything.gained]  # The rules were masked when they were read.
     phrases += [f"not access {denial.objects(None)}" for denial in everything.denials]
-    return "; ".join(summarize_acl(acl)), "; ".join(phrases)
+    return "; ".join(summarize_acl(acl)), "; ".join(phrases + everything.caveats())
 
 
 def _through(sources: Sequence[str]) -> str:

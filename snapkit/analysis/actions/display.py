@@ -18,10 +18,11 @@ from snapkit._internal.shortening import shorten_middle
 from snapkit.analysis.access.acl_lines import COVERED_FIELDS, acl_lines, policy_notes
 from snapkit.analysis.actions.details import DESCRIBED, mask_of, rewrites_same_permissions
 from snapkit.analysis.actions.objects import Action
-from snapkit.analysis.actions.sentences import action_clause, object_name, range_of_versions
+from snapkit.analysis.actions.sentences import action_clause, object_name
 from snapkit.analysis.actions.variable_items import ItemChange, Resemblance, VariableItems, resemblance
 from snapkit.analysis.records.changed_fields import MAX_PART_LENGTH, task_settings
 from snapkit.analysis.records.field_labels import change_lines, field_label
+from snapkit.analysis.records.packed import index_of
 from snapkit.snapshot import Snapshot
 
 _WITH_CHANGES = (*DESCRIBED, Verb.RESTORED, Verb.WROTE)
@@ -89,8 +90,10 @@ class ActionFormatter:
 
     def _notes(self, action: Action) -> Iterator[str]:
         if action.lost_versions:
-            versions = range_of_versions(action)
-            yield f"Only the last of {versions} is still recorded, so any of them may have made each change."
+            last = index_of(action.after, "Version")
+            first = last - action.lost_versions
+            lost = f"version {first}" if action.lost_versions == 1 else f"versions {first} to {last - 1}"
+            yield f"No snapshot has {lost}, so these are the differences between versions {first - 1} and {last}."
         if action.action == Verb.REGISTERED and action.same_version is not None:
             yield f"Version {action.version} has the same content as version {action.same_version}."
         if action.note:
@@ -112,7 +115,7 @@ class ActionFormatter:
             fields = [change for change in fields if not change.path.startswith(("Payload", "Meta"))]
             inputs += self._inputs_of_run(action)
         fields.sort(key=lambda change: change.path not in first)
-        name_tasks = bool(fields) and action.table == "jobs" and _has_several_tasks(action.after)
+        name_tasks = bool(fields) and action.table == "jobs" and has_several_tasks(action.after)
         lines = change_lines(fields, self._mask, name_tasks=name_tasks)
         return replace(text, changes=(*text.changes, *inputs, *lines), has_masked_values=is_masked)
 
@@ -136,7 +139,7 @@ class ActionFormatter:
         """Return what a new job runs, if secrets are revealed."""
         if self._mask is not None:
             return ()
-        name_tasks = _has_several_tasks(job)
+        name_tasks = has_several_tasks(job)
         settings = task_settings(job, None)
         return tuple(f"{field_label(path, name_tasks=name_tasks)}: {_one_line(value)}" for path, value in settings)
 
@@ -192,7 +195,7 @@ def _one_line(value: object) -> str:
     return shorten_middle(" ".join(str(value).split()), MAX_PART_LENGTH)
 
 
-def _has_several_tasks(job: bytes | None) -> bool:
+def has_several_tasks(job: bytes | None) -> bool:
     parent = job or NIL
     for name in ("TaskGroups", "Tasks"):
         packed = bytes(split_map(parent).get(name, NIL)) if is_map(parent[0]) else NIL

@@ -108,7 +108,9 @@ def _change(key: Key, old: bytes, new: bytes, between: tuple[int, int]) -> Actio
     change = Action(Verb.CHANGED, "nodes", key, between, before=pack(was), after=pack(now))
     if not change.changes:
         return None
-    return replace(change, is_unclear=not any(map(is_configured, change.changes)))
+    if any(map(is_configured, change.changes)):
+        return change
+    return replace(change, is_unclear=True, note="The client detects these values, so they can change without a user.")
 
 
 def _events(period: Period, key: Key, node: bytes, drains: Mapping[Any, ActorReference]) -> Iterator[Action]:

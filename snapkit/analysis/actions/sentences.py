@@ -47,7 +47,7 @@ def action_clause(action: Action, tokens: Mapping[str, str]) -> str:
     if action.action == Verb.REGISTERED and action.version:
         return f"version {action.version} of {name} was registered"
     if action.action == Verb.SCALED and action.group:
-        return _scaling(action, f"group {action.group} of {name}")
+        return _scaling(action, f'group "{action.group}" of {name}')
     if action.action == Verb.ROLLED_BACK:
         target = "an older version" if action.same_version is None else f"version {action.same_version}"
         return f"{name} was automatically reverted to {target}"

@@ -75,7 +75,7 @@ def _display_name(row: LogWrite, authors: Authors) -> str:
     name = f"{kind_of(write.table)} {name}".strip()
     if row.type == "ScalingEventRegisterRequestType":
         group, count = requested_scaling(write.request)
-        return f"group {group} of {name}" if count is None else f"group {group} of {name} to {count}"
+        return f'group "{group}" of {name}' if count is None else f'group "{group}" of {name} to {count}'
     return name if write.version is None else f"version {write.version} of {name}"
 
 

@@ -1,4 +1,4 @@
-"""Displays changed fields, one on each line: `count of group front: 3 → 4`.
+"""Displays changed fields, one on each line: `count of group "front": 3 → 4`.
 
 The summaries in `changed_fields.py` can't be reworded, because users' triage rules match them.
 """
@@ -33,8 +33,8 @@ _ITEM = re.compile(
 _FIELDS = {
     ("", "Stop"): "job stopped",
     ("group", "Count"): "count",
-    ("port", "To"): '"to"',
-    ("static port", "To"): '"to"',
+    ("port", "To"): "target",
+    ("static port", "To"): "target",
     ("static port", "Value"): "",
     ("template", "EmbeddedTmpl"): "content",
     ("driver", "Healthy"): "health",
@@ -63,13 +63,13 @@ def kind_of(table: str) -> str:
 
 
 def field_label(path: str, *, name_tasks: bool = False) -> str:
-    """Return `count of group front` for `TaskGroups["front"].Count`. `name_tasks` adds the task and the group."""
+    """Return `count of group "front"` for `TaskGroups["front"].Count`. `name_tasks` adds the task and the group."""
     label, group, task = _field(path)
     if not name_tasks or not group:
         return label
     if not task:
-        return f"{label} in group {group}"
-    return f"{label} in task {task}" if task == group else f"{label} in task {task} of group {group}"
+        return f'{label} in group "{group}"'
+    return f'{label} in task "{task}"' if task == group else f'{label} in task "{task}" of group "{group}"'
 
 
 def change_lines(changes: Iterable[FieldChange], mask: Mask, *, name_tasks: bool = False) -> list[str]:
@@ -117,7 +117,7 @@ def _field(path: str) -> _Field:
 def _item_name(noun: str, name: str) -> str:
     if noun == "check" and name.startswith('service: "'):  # Nomad's name for a check without one
         return "the check"
-    return f'{noun} "{name}"' if " " in name else f"{noun} {name}"
+    return f"{noun} {name}" if noun in ("attribute", "driver") else f'{noun} "{name}"'
 
 
 def _unquoted(name: str) -> str:
@@ -168,7 +168,9 @@ def _values(change: FieldChange, mask: Mask) -> tuple[str, str] | None:
     """Return the earlier and the later value as text. None if they are secret, or do not fit on a line."""
     if change.is_hidden(mask):
         return None
-    was, now = (_text(value, change.kind.kind == "duration") for value in change.values(mask))
+    values = change.values(mask)
+    is_prose = any(isinstance(value, str) and " " in value for value in values) or change.path == "Description"
+    was, now = (_text(value, change.kind.kind == "duration", is_quoted=is_prose) for value in values)
     if was is None or now is None:
         return None
     repository = f"{was.rpartition(':')[0]}:"
@@ -178,7 +180,7 @@ def _values(change: FieldChange, mask: Mask) -> tuple[str, str] | None:
     return was, now
 
 
-def _text(value: Any, is_duration: bool = False) -> str | None:
+def _text(value: Any, is_duration: bool = False, *, is_quoted: bool = False) -> str | None:
     """Return a value for one line, or None if it is a block or has several lines."""
     if value in (None, "", []):
         return "none"
@@ -195,4 +197,4 @@ def _text(value: Any, is_duration: bool = False) -> str | None:
     text = str(value)
     if "\n" in text:
         return None
-    return f'"{text}"' if " " in text and '"' not in text else text
+    return f'"{text}"' if (is_quoted or " " in text) and '"' not in text else text

@@ -128,6 +128,16 @@ def test_many_wildcards_do_not_multiply():
     assert all(matches(first, each) and matches(second, each) for each in patterns)
 
 
+def test_only_rules_that_overlap_are_too_complex(monkeypatch):
+    monkeypatch.setattr("snapkit.analysis.access.overlaps.MAX_COMPARISONS", 2_000)
+    prefixes, suffixes = (acl("".join(namespace(form % n, "read") for n in range(100))) for form in ("a%d-*", "*-b%d"))
+    assert len(compare_acls(Acl(), prefixes).gained) == 100
+    change = compare_acls(prefixes, suffixes)
+    assert change.too_complex == ("namespace",)
+    assert change, "it must not pass for no change"
+    assert change.lines(None) == change.caveats()
+
+
 BLOCKS = st.builds(
     namespace,
     st.sampled_from(("*", "prod-*", "*-eu", "prod-eu", "shop")),
@@ -167,7 +177,7 @@ def test_each_direction_agrees_with_rights_changes(common, removed, added):
             assert listed & {*" ".join(EQUIVALENT[capability]).split()}
     lines = change.lines(None)
     assert sum(line.startswith("Now allowed") for line in lines) == len(change.gained)
-    assert sum(line.startswith("No longer allowed") for line in lines) == len(change.lost)
+    assert sum(line.startswith(("No longer allowed", "Access narrowed")) for line in lines) == len(change.lost)
 
 
 @pytest.mark.essential

@@ -668,11 +668,13 @@ def test_who_could_lists_login_methods_too(open_: Open) -> None:
             ("yes", 'anyone who logs in with this auth method: policy deploy: namespace "shop": submit-job'),
             (
                 "unknown",
-                "anyone who logs in with this auth method: the name of the role depends on the login (team-${value.team})",
+                "anyone who logs in with this auth method: "
+                "the name of the role depends on the login (team-${value.team})",
             ),
             (
                 "yes",
-                "anyone who logs in with this auth method and matches the selector root in list.groups: a management token",
+                "anyone who logs in with this auth method and matches the selector root in list.groups: "
+                "a management token",
             ),
         ]
         assert set(logins.Valid) == {"yes"}

@@ -48,7 +48,7 @@ def test_a_restart_and_a_signal_are_listed_once():
         "restarted alloc site.g[0]: ID d7fc9bdd, task t",
         "signalled alloc site.g[1]: ID eea07900, task t, SIGCONT",
     ]
-    assert "restarted alloc" in output_of("timeline", *series.files, "--job", "site")
+    assert "was restarted." in output_of("timeline", *series.files, "--job", "site")
 
 
 def test_a_template_is_no_user():

@@ -59,18 +59,18 @@ def test_the_text_that_rules_match_is_frozen():
 
 #: The displayed line -> two versions of a job, and the frozen text.
 FIELDS = {
-    "count of group front: 3 → 4": (group(Count=3), group(Count=4), "front Count 3 → 4"),
+    'count of group "front": 3 → 4': (group(Count=3), group(Count=4), "front Count 3 → 4"),
     "Periodic.Enabled: true → false": (
         {"Periodic": {"Enabled": True}},
         {"Periodic": {"Enabled": False}},
         "Enabled True → False",
     ),
-    "constraint value of group front: a → b": (
+    'constraint value of group "front": a → b': (
         group(Constraints=[{"RTarget": "a"}]),
         group(Constraints=[{"RTarget": "b"}]),
         "RTarget a → b",
     ),
-    '"to" of port http: 80 → 81': (port(80), port(81), "port http To 80 → 81"),
+    'target of port "http": 80 → 81': (port(80), port(81), "port http To 80 → 81"),
     "args changed": (
         task(Config={"args": ["-c", "a"]}),
         task(Config={"args": ["-c", "b", "c"]}),
@@ -78,7 +78,7 @@ FIELDS = {
     ),
     "Datacenters: dc2 added": ({"Datacenters": ["dc1"]}, {"Datacenters": ["dc1", "dc2"]}, "Datacenters dc2 added"),
     "Env.PASSWORD added": (task(Env=None), task(Env={"PASSWORD": "hunter2"}), "Env changed"),
-    "image in task app of group front: 1 → 2": (two_tasks("web:1"), two_tasks("web:2"), "image 1 → 2"),
+    'image in task "app" of group "front": 1 → 2': (two_tasks("web:1"), two_tasks("web:2"), "image 1 → 2"),
 }
 
 

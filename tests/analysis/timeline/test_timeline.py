@@ -831,9 +831,10 @@ def test_messages_can_be_limited_to_the_last_events():
     assert limited["Message"].dropna().tolist() == complete["Message"].tail(5).tolist()
     assert limited.tail(5).equals(complete.tail(5))
     assert limited["Summary"].iloc[:-5].isna().all()
-    assert limited.drop(columns=["Message", "Summary"]).equals(complete.drop(columns=["Message", "Summary"]))
+    texts = ["Message", "Summary", "Description"]
+    assert limited.drop(columns=texts).equals(complete.drop(columns=texts))
 
 
 def test_the_columns_of_actions_come_last():
     columns = timeline(archive({}, 5, "")).columns
-    assert list(columns[-5:]) == ["KeyText", "Action", "Summary", "Author", "Object"]
+    assert list(columns[-7:]) == ["KeyText", "Action", "Summary", "Author", "Object", "Description", "Name"]
