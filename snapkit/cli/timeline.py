@@ -206,13 +206,17 @@ def _show(events: pd.DataFrame, limit: int) -> None:
 
 def _what(event: Mapping[Any, Any]) -> str:
     """Return the message of an event. For an action, return what the list of actions says, on several lines."""
-    from snapkit.snapshot.ids import RUN
+    from snapkit.snapshot.ids import RUN, UUID
 
     if not isinstance(event["Description"], str):
         return cell(str(event["Message"]))
     lines = [event["Description"], f"  Author: {cell(event['Author'])}"]
     if RUN.search(str(event["Job"])):  # The action names only the parent job.
         lines.append(f"  Run: {cell(event['Job'])}")
+    if event["Kind"].endswith(".deleted") and event["Message"] != event["Description"]:
+        lines.append(f"  Evidence: {cell(event['Message'])}")  # It has the range of Raft indexes.
+    elif event["Key"] and UUID.fullmatch(str(event["Key"][-1])):
+        lines.append(f"  ID: {event['Key'][-1][:8]}")
     return "\n".join(lines)
 
 

@@ -59,7 +59,7 @@ def test_a_dry_run_exits_with_1_if_a_live_object_differs(friday: ServedCluster) 
     ran = run("recover", "--dry-run", THURSDAY, "jobs", "shop", "web")
     assert (ran.status, ran.err) == (1, "")
     assert "! jobs shop/web: differs. Add --overwrite to replace it" in ran.out
-    assert "count of group front: 2 → 4" in ran.out
+    assert 'count of group "front": 2 → 4' in ran.out
     text = failed(run("recover", "--confirm", friday.address, THURSDAY, "jobs", "shop", "web"))
     assert "The live object differs in" in text
     assert "replace it with --overwrite" in text
@@ -185,7 +185,7 @@ def test_to_writes_files_for_the_nomad_command(tmp_path: Path) -> None:
         "# To compare the submitted job file with the registered job: "
         f"nomad job plan -namespace=payments {folder}/payments_payments.submitted.hcl",
         "# Note on jobs payments/payments: The .submitted.hcl file is outdated: it is from version 0. "
-        "The .job.json file includes the later changes (count of group api: 2 → 3).",
+        'The .job.json file includes the later changes (count of group "api": 2 → 3).',
     ]
     assert {stat.S_IMODE(path.stat().st_mode) for path in folder.iterdir()} == {0o600}
     assert "already exists" in failed(run("recover", "--to", folder, THURSDAY, *LOST))

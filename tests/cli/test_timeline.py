@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import stat
 from pathlib import Path
 from typing import Any
@@ -48,30 +47,30 @@ def test_the_text_shows_times_windows_and_events() -> None:
     )
     head, *rows, last = lines(*WEEK, *wanted)
     assert head.split("  ")[0] == "When (UTC)"
-    assert "[unknown: deleted token svc-backup]" in rows[-1]
-    assert [" ".join(re.sub(r"\[.*\]", "", row).split()) for row in rows] == [
-        "2026-11-23 22:08:55.373 acl_token.created ACL token svc-backup (management, b11d19dc) was created 137",
-        "2026-11-23 22:08:54.918 to 22:08:56.439 acl_policy.changed ACL policy anonymous was changed 138",
-        "2026-11-23 22:09:03.553 to 22:09:04.984 acl_policy.changed ACL policy anonymous was changed 150",
-        "2026-11-23 22:09:03.553 to 22:09:04.984 acl_token.deleted ACL token svc-backup (management, b11d19dc) was "
-        "deleted after index 148 and by index 151 (the last write to the table was a deletion) 151",
+    assert [" ".join(row.split()) for row in rows if row.startswith("2026")] == [
+        '2026-11-23 22:08:55.373 acl_token.created Token "svc-backup" was created. 137',
+        "2026-11-23 22:08:54.918 to 22:08:56.439 acl_policy.changed Policy anonymous was changed. 138",
+        "2026-11-23 22:09:03.553 to 22:09:04.984 acl_policy.changed Policy anonymous was changed. 150",
+        '2026-11-23 22:09:03.553 to 22:09:04.984 acl_token.deleted Token "svc-backup" was deleted. 151',
     ]
+    assert "ID: b11d19dc" in rows
+    assert rows[-2] == "Author: unknown"
+    assert "deleted after index 148 and by index 151" in rows[-1]
     assert last == "4 events"
 
 
 def test_the_default_view_shows_people_s_actions() -> None:
     _, *rows, last = lines(*WEEK, "--since", "2026-11-23T22:08:50Z", "--until", "2026-11-23T22:09:00Z")
-    assert [" ".join(row.split()) for row in rows] == [
-        "2026-11-23 22:08:55 unknown created token svc-backup: may do everything (management)",
-        "2026-11-23 22:08:54 to 22:08:57 unknown changed policy anonymous: everybody, even without a token, may "
-        "submit jobs, run commands in allocations in all namespaces; drain nodes "
-        "(before: see jobs in namespace default)",
-        "2026-11-23 22:08:55 svc-backup registered job default/metrics-agent: version 0",
+    assert [" ".join(row.split()) for row in rows if row.startswith("2026")] == [
+        '2026-11-23 22:08:55 unknown Token "svc-backup" was created.',
+        "2026-11-23 22:08:54 to 22:08:57 unknown Policy anonymous was changed.",
+        "2026-11-23 22:08:55 svc-backup Job default/metrics-agent was registered.",
     ]
+    assert "Now allowed: see and drain nodes" in rows
     assert last == "3 actions; --all includes system events"
     jobs = lines(*WEEK, "--job", "web")
     assert jobs[-1].startswith("4 actions")
-    assert all("job shop/web" in row for row in jobs[1:-1])
+    assert sum("job shop/web" in row.lower() for row in jobs) == 4
 
 
 def test_a_time_with_only_one_limit_says_before_or_after() -> None:

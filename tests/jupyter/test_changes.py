@@ -299,9 +299,7 @@ def test_a_finding_leads_to_the_days_of_its_own_action(tmp_path: Path, monkeypat
     who = click(browser, "Who could have changed it")
     assert "jobs/payments/payments  between  2026-11-23 22:09:10 UTC  and  2026-11-23 22:09:20 UTC" in who
     browser.view.value = "first"
-    [finding] = [
-        how for how in browser.grid.frame["How"] if how.startswith("An unknown user purged job payments/payments")
-    ]
+    [finding] = [how for how in browser.grid.frame["How"] if "Job payments/payments was purged" in how]
     choose(browser, How=finding)
     assert click(browser, "Who could have changed it") == who
     assert "thursday.snap" in click(browser, "Recover")

@@ -126,7 +126,7 @@ def test_preflight_lists_what_a_restore_brings_back() -> None:
     assert report.target == "2.0.5"
     assert found(report, "preflight.jobs") == [
         "table jobs, shop/web: The restore reverts it. Fields: "
-        "count of group front: 2 → 4; Env.IMAGE changed; count of group cache: 1 → 5.",
+        'count of group "front": 2 → 4; Env.IMAGE changed; count of group "cache": 1 → 5.',
         "table jobs, payments/payments: It is only in the backup, so it will be restored.",
     ]
     assert found(report, "preflight.variables") == [

@@ -33,6 +33,7 @@ class Grant:
     exceptions: tuple[Target, ...] = ()  # where a gained capability is not allowed, or a lost one is allowed
     unchanged: tuple[Target, ...] = ()  # where a gained capability was already allowed, or a lost one was not
     is_lost: bool = False
+    is_uncertain: bool = False  # whether it is only a rule, which was not compared with the others
 
     def applies_to(self, name: str, path: str = "") -> bool:
         """Whether the capabilities were gained or lost for a namespace, node pool, host volume or variable."""
@@ -46,18 +47,20 @@ class Grant:
         text = joined_phrases(phrases, conjunction)
         if len(phrases) > 1 and self._where():
             text += ","  # or the namespace would seem to belong to the last phrase only
-        return mask_credentials(f"{text}{self._where()}{self._except()}{self._previously()}", mask)
+        return mask_credentials(f"{text}{self._where()}{self._except()}{self._remark()}", mask)
 
     def line(self, heading: str, mask: Mask) -> str:
         """Return a line with the namespace first: `Now allowed in namespace shop: read logs`."""
         what = self._what(self._objects())
-        limits = f"{self._except()}{self._previously()}"
+        limits = f"{self._except()}{self._remark()}"
         if self.scope == "namespace":
             return mask_credentials(f"{heading}{self._where()}{limits}: {what}", mask)
         return mask_credentials(f"{heading}{self._where()}: {what}{limits}", mask)
 
-    def narrowing(self, mask: Mask) -> str:
-        """Return the line of a loss with exceptions, without a negation that the reader would have to resolve."""
+    def loss_line(self, mask: Mask) -> str:
+        """Return the line of a loss. With exceptions, it avoids a negation that the reader would have to resolve."""
+        if not self.exceptions:
+            return self.line("No longer allowed", mask)
         if self.scope == "variable":
             what = f"{self._what('variables')} in {objects_named('namespace', self.name)}"
             was = "all variables" if self.path == "*" else self.path
@@ -88,7 +91,9 @@ class Grant:
         comma = "," if self.scope == "variable" else ""
         return f"{comma} except {self._names(self.exceptions)}"
 
-    def _previously(self) -> str:
+    def _remark(self) -> str:
+        if self.is_uncertain:
+            return " (according to one rule, not compared with other or earlier rules)"
         if self.is_lost or not self.unchanged:
             return ""
         preposition = "in " if self.scope == "namespace" else ""

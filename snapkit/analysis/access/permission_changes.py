@@ -45,7 +45,7 @@ class PermissionChange:
     gained: tuple[Grant, ...] = ()
     lost: tuple[Grant, ...] = ()
     denials: tuple[Denial, ...] = ()
-    too_complex: tuple[str, ...] = ()  # the scopes whose rules differ, and whose gains and losses are unknown
+    too_complex: tuple[str, ...] = ()  # the scopes whose gains are uncertain, and whose losses are unknown
 
     def __bool__(self) -> bool:
         return bool(self.gained or self.lost or self.denials or self.too_complex)
@@ -53,8 +53,7 @@ class PermissionChange:
     def lines(self, mask: Mask) -> list[str]:
         """Return lines for below the name of a policy: `No longer allowed in namespace shop: read logs`."""
         lines = [grant.line("Now allowed", mask) for grant in self.gained]
-        for grant in self.lost:
-            lines.append(grant.narrowing(mask) if grant.exceptions else grant.line("No longer allowed", mask))
+        lines += [grant.loss_line(mask) for grant in self.lost]
         for denial in self.denials:
             lines.append(f"{'Now' if denial.is_added else 'No longer'} explicitly denied: {denial.objects(mask)}")
         return lines + self.caveats()
@@ -71,7 +70,7 @@ class PermissionChange:
     def caveats(self) -> list[str]:
         """Return a sentence for each scope that is too complex."""
         nouns = (scope.replace("_", " ") for scope in self.too_complex)
-        return [f"The {noun} rules overlap in too many ways to work out what they allow." for noun in nouns]
+        return [f"The {noun} rules overlap in too many ways to work out exactly what they allow." for noun in nouns]
 
 
 def compare_acls(before: Acl, after: Acl) -> PermissionChange:
@@ -93,11 +92,19 @@ def compare_acls(before: Acl, after: Acl) -> PermissionChange:
             losses = list(comparison.grants(is_lost=True))
         except TooComplexError:
             too_complex.append(scope)
+            gained += _possible_gains(scope, new)
             continue
         gained += gains
         lost += losses
         denials += comparison.denials([*gains, *losses])
     return PermissionChange(tuple(gained), tuple(lost), tuple(denials), tuple(too_complex))
+
+
+def _possible_gains(scope: str, grants: Grants) -> Iterator[Grant]:
+    """Yield every rule as a gain. Otherwise an intruder could hide one from triage among many wildcards."""
+    for rule, listed in sorted(grants.by_name.items()):
+        if capabilities := frozenset(listed - {DENY}):
+            yield Grant(scope, *split_name(rule), capabilities, is_uncertain=True)
 
 
 def compare_policies(before: bytes | None, after: bytes | None) -> PermissionChange | None:

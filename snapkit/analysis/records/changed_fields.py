@@ -204,7 +204,7 @@ def describe_change(change: FieldChange, mask: Mask) -> str:
 def around_first_difference(was: str, now: str, length: int = MAX_LENGTH) -> Iterator[str]:
     """Truncate two strings to a range that includes their first difference."""
     common = len(common_prefix([was, now]))
-    start = common - length // 4 if common > length * 3 // 4 and max(len(was), len(now)) > length else 0
+    start = common - MAX_LENGTH // 4 if common > MAX_LENGTH * 3 // 4 and max(len(was), len(now)) > length else 0
     for text in (was, now):
         yield shorten_to_range(text, start, start + length)
 

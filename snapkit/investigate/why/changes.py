@@ -107,5 +107,5 @@ def _main_difference(action: Action, lines: Sequence[str], mask: Mask) -> str:
         return ", ".join(lines)
     permissions = compare_policies(action.before, action.after) if action.table == "acl_policies" else None
     if permissions and permissions.lost:
-        return permissions.lost[0].line("No longer allowed", mask)
+        return permissions.lost[0].loss_line(mask)
     return lines[0]

@@ -134,8 +134,8 @@ def test_only_rules_that_overlap_are_too_complex(monkeypatch):
     assert len(compare_acls(Acl(), prefixes).gained) == 100
     change = compare_acls(prefixes, suffixes)
     assert change.too_complex == ("namespace",)
-    assert change, "it must not pass for no change"
-    assert change.lines(None) == change.caveats()
+    assert [grant.is_uncertain for grant in change.gained] == [True] * 100, "no gain can hide among them"
+    assert change.lines(None)[-1:] == change.caveats()
 
 
 BLOCKS = st.builds(

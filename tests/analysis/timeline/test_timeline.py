@@ -36,7 +36,7 @@ COLUMNS = {
     "Table": "str",
     "Key": "object",
     "KeyText": "str",
-    **dict.fromkeys(("Action", "Summary", "Author", "Object"), "str"),
+    **dict.fromkeys(("Action", "Summary", "Author", "Object", "Description", "Name"), "str"),
     "Namespace": "str",
     "Job": "str",
     "Node": "str",

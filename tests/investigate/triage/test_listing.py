@@ -115,7 +115,7 @@ def test_the_routine_of_one_variable_does_not_cover_another():
 @pytest.mark.parametrize("count", [0, 7])
 def test_scaling_to_zero_or_far_up_is_not_routine(count):
     assert listed(job(), scaled(2, 3), scaled(3, 4), scaled(4, 2), scaled(2, count)) == [
-        f"Group g of job default/web was scaled from 2 to {count}."
+        f'Group "g" of job default/web was scaled from 2 to {count}.'
     ]
 
 

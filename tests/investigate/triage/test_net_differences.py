@@ -59,7 +59,7 @@ LISTED = [
     (job(), job(task={"Driver": "raw_exec"}), WEB, "raw_exec"),
     (job(), job(task={"User": "root"}), WEB, "root"),
     (job(), job(task={"Identity": {"Env": True}}), WEB, "Identity"),
-    (job(), job(more_tasks=["side"]), WEB, "task side added"),
+    (job(), job(more_tasks=["side"]), WEB, 'task "side" added'),
     (env(Count="a"), env(Count="b"), WEB, "Env.Count"),
     (template("a"), template("b"), WEB, "template"),
     (periodic("@daily"), periodic("@hourly"), WEB, "@hourly"),
