@@ -40,6 +40,7 @@ def test_each_job_has_one_row_and_data_comes_before_the_restart(recovery):
     lines, commands = shown(recovery, recovery.steps)
     assert list(filter(None, lines)) == [
         "Restored, NOT FINISHED: 1 of 4 jobs running.",
+        "2 jobs are lost: Nomad lists allocations as running whose tasks have ended.",
         "JOB NOW NEXT",
         "db, queue down waiting for data. If you restart it now, it gets an old or empty disk",
         "ingress down waiting for an agent restart on n0, after step 2",

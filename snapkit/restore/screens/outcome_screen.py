@@ -87,6 +87,9 @@ def _result(session: RestoreSession, checked: CheckResult, outcome: Outcome) -> 
     if workloads.maybe_newer:
         running += " in the restored version"
     yield Line(f"{action} {states['running']:,} of {counted(len(workloads.jobs), 'job')} {running}.")
+    if states["lost"] and not workloads.maybe_newer:
+        subject = "1 job is" if states["lost"] == 1 else f"{states['lost']:,} jobs are"
+        yield Line(f"{subject} lost: Nomad lists allocations as running whose tasks have ended.")
     if states["unknown"]:
         yield Line(f"The state of {counted(states['unknown'], 'job')} is unknown.")
     if checked.arrivals:

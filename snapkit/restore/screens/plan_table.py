@@ -254,7 +254,7 @@ def _end_of_downtime(job: JobEffect) -> _Phrase | None:
         return _until_agents_restart(job.agent_restart, job.gets_saved_data)
     if job.gets_saved_data:
         return _Phrase("until its data is back")
-    if job.csi_claims or job.starts_again or job.disconnected:
+    if job.starts_again or job.disconnected:
         return None
     return _Phrase("until restarted", footnote=_restart_note())
 
