@@ -17,6 +17,7 @@ from snapkit._internal.model.scheduling import Deployment, Eval, SchedulerConfig
 from snapkit._internal.model.services import Registration
 from snapkit._internal.model.variables import RootKey, Variable
 from snapkit._internal.model.volumes import CsiVolume
+from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.placement import Placement
 from snapkit.analysis.health.reasons import clock_time
@@ -32,6 +33,7 @@ class ClusterState:
 
     def __init__(self, snapshot: Snapshot) -> None:
         self.snapshot = snapshot
+        self._masked_texts = {"": ""}
 
     @cached_property
     def allocs(self) -> list[Alloc]:
@@ -173,6 +175,12 @@ class ClusterState:
         # The clocks of servers differ, so an allocation can have a later time than the snapshot.
         times = [alloc.ModifyTime for alloc in self.allocs]
         return max([*times, 0 if taken is None else int(taken.timestamp() * SECOND)])
+
+    def masked(self, text: str) -> str:
+        """Return a text without credentials. Many jobs have the same texts, so each is searched once."""
+        if text not in self._masked_texts:
+            self._masked_texts[text] = mask_credentials(text, self.snapshot.mask, free_text=True)
+        return self._masked_texts[text]
 
     def describe_outage(self, node: Node) -> str:
         """Describe since when a node has been down or unreachable."""

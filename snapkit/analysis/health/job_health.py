@@ -14,7 +14,6 @@ from snapkit._internal.display.text import counted
 from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import nanoseconds
 from snapkit._internal.model.jobs import Job
-from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.deployments import outdated_version, rollout_health
 from snapkit.analysis.health.desired_allocations import Slot, slots
@@ -91,9 +90,7 @@ def _with_notes(cluster: ClusterState, health: JobHealth, job: Job, job_slots: S
 
 def _masked(cluster: ClusterState, health: JobHealth, job: Job) -> JobHealth:
     """Mask the credentials in the texts of a job's health, and add the job's ID to its faults."""
-
-    def mask(text: str) -> str:
-        return text and mask_credentials(text, cluster.snapshot.mask, free_text=True)
+    mask = cluster.masked
 
     def shown(fault: Fault) -> Fault:
         return fault._replace(job=job.ID, summary=mask(fault.summary), detail=mask(fault.detail))
