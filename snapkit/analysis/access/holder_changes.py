@@ -61,6 +61,8 @@ def _details(
     sides: Sequence[Access], old: Holder | None, new: Holder | None, rows: Sequence[RightChange]
 ) -> Iterator[str]:
     before, after = sides
+    if old is not None and new is not None and before.permission_inputs(old) == after.permission_inputs(new):
+        return
     mask = after.snapshot.mask
     was_management, is_management = (holder is not None and holder.management for holder in (old, new))
     was = Acl() if old is None else before.acl(old.policies)

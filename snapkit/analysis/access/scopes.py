@@ -171,7 +171,7 @@ def summarize_acl(acl: Acl) -> Iterator[str]:
 
 
 def explain_acl(acl: Acl) -> Iterator[str]:
-    """Yield a description of each block of an Acl: `see jobs in all namespaces`."""
+    """Yield the frozen description of each block of an Acl, for `Action.detail`: `see jobs in all namespaces`."""
     with_variables = {split_name(rule)[0] for rule in acl.grants["variable"].by_name}
     for scope, name, path, capabilities in _blocks(acl):
         if scope == "namespace" and not capabilities and name in with_variables:

@@ -57,7 +57,7 @@ def _permission_lines(policy: ApiObject, live: Object, mask: Mask) -> list[str]:
     for denial in change.denials:
         verb = "Adds" if denial.is_added else "Removes"
         lines.append(f"{verb} the explicit denial of {denial.objects(mask)}")
-    return lines
+    return lines + change.caveats()
 
 
 def _field_changes(obj: ApiObject, live: Object) -> Iterator[FieldChange]:
