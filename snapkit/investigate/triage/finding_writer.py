@@ -54,8 +54,7 @@ class FindingWriter:
         start = self._start(action)
         undoing = self._undoing(start)
         entries = self._entries(actions, start, undoing)
-        for other in others[:MAX_NAMES]:
-            entries.append(texts.entry(other)._replace(details=()))
+        entries += [self._same_change(other, action) for other in others[:MAX_NAMES]]
 
         subject = cluster.name(action)
         named_title = self._title(rule, action)
@@ -151,6 +150,14 @@ class FindingWriter:
             said.update(context)
             entries.append(entry._replace(details=tuple(details), context=context))
         return entries
+
+    def _same_change(self, other: Action, first: Action) -> Entry:
+        """Return the entry for another object, without the details of the first one. A doubt is always repeated."""
+        entry = self._texts.entry(other)
+        if other.is_unclear or other.doubt:
+            return entry
+        shared = self._texts.entry(first).details
+        return entry._replace(details=tuple(line for line in entry.details if line not in shared))
 
     def _by_others(self, start: Action, actions: Sequence[Action]) -> tuple[Event, ...]:
         first_actions = {(start.accessor, start.sender): start}

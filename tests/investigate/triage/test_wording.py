@@ -58,10 +58,12 @@ def test_a_tenfold_change_has_its_direction(was, now, direction):
     assert f"Env.KEEP {direction} by" in finding.what
 
 
-def test_a_deleted_variable_names_the_job_that_reads_it():
+def test_each_deleted_variable_names_the_job_that_reads_it():
     reader = template('{{ with nomadVar "app/db" }}{{ end }}')
-    [finding] = snapkit.triage(*snapshots([reader, variable()], gone(variable()))).finding_list
-    assert "job default/web" in finding.what
+    variables = [variable(), variable("nomad/jobs/mailer")]
+    [finding] = snapkit.triage(*snapshots([reader, job("mailer"), *variables], list(map(gone, variables)))).finding_list
+    assert "Job default/web still exists" in finding.what
+    assert "Job default/mailer still exists" in finding.what
 
 
 def test_braces_in_a_field_or_a_value_stay_text():
