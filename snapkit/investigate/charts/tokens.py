@@ -23,7 +23,7 @@ from snapkit.investigate.triage.result import Triage
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
 
 TITLE = "Who did what, by token"
-UNKNOWN = "author unknown"
+UNKNOWN = "token not recorded"
 MAX_LANES = 10
 COLUMNS = {
     "Token": "str", "Action": "str", "TimeEarliest": TIME, "TimeLatest": TIME, "Finding": "Int64", "Severity": "str"
