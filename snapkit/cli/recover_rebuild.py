@@ -342,7 +342,7 @@ def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
         echo(f"{symbol} {step['Table']} {'/'.join(step['Target'])}: {step['Result'] or description}")
         shows_changes = not step["Result"] and (step["Action"] in ("update", "keep") or step["Table"] == "variables")
         changes = recovery._changes(planned) if shows_changes else []
-        for line in (*changes, *planned._own_notes()):
+        for line in (*changes, *planned._own_notes):
             echo(f"    {line}")
     same = int((steps["Action"] == "same").sum())
     if same and len(steps) > MAX_LISTED:

@@ -42,7 +42,7 @@ from snapkit.restore.objects.job_notes import (
     note_volumes,
 )
 from snapkit.restore.objects.live_objects import find_live, is_live, plan_job, write
-from snapkit.restore.objects.recovery_result import Note, RecoverError, Recovery, Step
+from snapkit.restore.objects.recovery_result import RecoverError, Recovery, SharedNote, Step
 from snapkit.restore.objects.revived_access import note_lock_out
 from snapkit.restore.objects.selection import Omitted, TableAndKey, matching, omitted_by, reasons_to_omit
 from snapkit.restore.objects.sources import note_copy
@@ -297,7 +297,7 @@ def _plan_jobs(client: Client, steps: Sequence[Step]) -> None:
                 if len(steps) == 1 or not _is_object_error(error):
                     raise
                 step.action = "blocked"
-                step._add_notes(Note(str(error)), first=True)
+                step._add_notes(str(error), first=True)
             else:
                 planned.append((step, warnings))
     _note_server_warnings(planned)
@@ -315,7 +315,8 @@ def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) 
             raise
         needs = " and ".join(map(key_text, waits_for))
         until = f"until the cluster has {needs} again"
-        step._add_notes(Note(f"The server can't check the job {until}.", f"The server can't check {{jobs}} {until}."))
+        footnote = f"The server can't check {{jobs}} {until}."
+        step._add_notes(SharedNote(f"The server can't check the job {until}.", footnote))
         return []
     if groups := [f'"{name}"' for name in sorted(plan.get("FailedTGAllocs") or ())]:
         noun = "task group" if len(groups) == 1 else "task groups"
@@ -331,9 +332,11 @@ def _note_server_warnings(planned: Sequence[tuple[Step, list[str]]]) -> None:
     counts = Counter(warning for _, warnings in planned for warning in set(warnings))
     for step, warnings in planned:
         for warning in warnings:
-            is_common = counts[warning] == len(planned) > 1
-            footnote = f'For each job to write, the server warns: "{warning}"' if is_common else ""
-            step._add_notes(Note(f'The server warns: "{warning}"', footnote))
+            text = f'The server warns: "{warning}".'
+            if len(planned) > 1 and counts[warning] == len(planned):
+                step._add_notes(SharedNote(text, f'For each job to write, the server warns: "{warning}".'))
+            else:
+                step._add_notes(text)
 
 
 # -- writing
@@ -374,7 +377,7 @@ def _write(client: Client, step: Step, snapshot: Snapshot, recovery: Recovery) -
             if _is_response_lost(error):
                 message = "The cluster did not respond, so the object may have been written."
                 step.result = "unclear"
-            step._add_notes(Note(str(error)))
+            step._add_notes(str(error))
             advice = f"{as_sentence(error.advice)} {recovery.progress}".strip()
             raise recovery.error(f"{message} {as_sentence(error.message)}", step, advice) from error
         return

@@ -24,11 +24,11 @@ from snapkit.restore.objects.live_objects import (
     lacks_variable,
     offered_host_volumes,
 )
-from snapkit.restore.objects.recovery_result import Note, Step
+from snapkit.restore.objects.recovery_result import SharedNote, Step
 from snapkit.snapshot import Snapshot
 
 NO_SOURCE = "The snapshot lacks the source that was submitted for this job."
-_NO_LATER_CHANGES = Note(
+_NO_LATER_CHANGES = SharedNote(
     "The job comes back without later changes.",
     footnote="Each job that is created comes back as it was in the snapshot, without later changes.",
 )
@@ -48,7 +48,7 @@ def note_missing_sources(steps: Sequence[Step]) -> None:
     footnote = "The snapshot lacks the source that was submitted for {jobs}. The recovery does not need it."
     for step in steps:
         if step.obj.lacks_source and step.action in ("create", "update", "keep"):
-            step._add_notes(Note(NO_SOURCE, footnote))
+            step._add_notes(SharedNote(NO_SOURCE, footnote))
 
 
 def note_lost_tags(snapshot: Snapshot, steps: Sequence[Step]) -> None:

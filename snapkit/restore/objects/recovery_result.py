@@ -43,13 +43,11 @@ class RecoverError(SnapshotError):
     recovery: Recovery | None = None  #: The steps, with the results of those that ran
 
 
-class Note(NamedTuple):
-    """A remark on one object, in whole sentences."""
+class SharedNote(NamedTuple):
+    """A note that many jobs can have. Displays show it once, below the objects."""
 
-    text: str
-    #: If many jobs have the same note, displays show this instead, once. `{jobs}` stands for their names
-    footnote: str = ""
-    is_in_warning: bool = False  # whether displays leave it to `Recovery.warning`
+    text: str  # as it is in `Step.note`
+    footnote: str = ""  # below the objects. `{jobs}` stands for their names. Empty if `Recovery.warning` has it
 
 
 @with_old_attributes
@@ -71,25 +69,29 @@ class Step:
     index: int | None = None  #: The Raft index of the write
     answer: Object | None = field(default=None, repr=False)  #: The server's response
     differs: bool = False  #: Whether it was written, but the live object has lost a value
-    _notes: tuple[Note, ...] = field(default=(), compare=False)  # the parts of `note`
+    _shared: tuple[SharedNote, ...] = ()
     _risks_sticky_data: bool = False
     _lock_out: str = ""  # the evidence of a lock-out, if the object has access or secrets from before that
+    _own_notes: list[str] = field(init=False, compare=False)  # the parts of `note` that stand beside the object
 
     def __post_init__(self) -> None:
-        if self.note and not self._notes:
-            self._notes = (Note(self.note),)
+        self._own_notes = [self.note] if self.note else []
 
-    def _add_notes(self, *notes: Note | str, first: bool = False) -> None:
-        added = tuple(Note(as_sentence(note)) if isinstance(note, str) else note for note in notes if note)
-        self._notes = (*added, *self._notes) if first else (*self._notes, *added)
-        self.note = " ".join(note.text for note in self._notes)
-
-    def _own_notes(self) -> list[str]:
-        """Return the notes that displays show beside the object."""
-        return [note.text for note in self._notes if not note.footnote and not note.is_in_warning]
+    def _add_notes(self, *notes: SharedNote | str, first: bool = False) -> None:
+        """Add sentences to `note`, and keep them apart for the displays."""
+        own = [as_sentence(note) for note in notes if isinstance(note, str) and note]
+        shared = tuple(note for note in notes if isinstance(note, SharedNote))
+        self._shared += shared
+        added = " ".join([*own, *(note.text for note in shared)])
+        if first:
+            self._own_notes = [*own, *self._own_notes]
+            self.note = f"{added} {self.note}".strip()
+        else:
+            self._own_notes = [*self._own_notes, *own]
+            self.note = f"{self.note} {added}".strip()
 
     def _own_note(self) -> str:
-        return " ".join(self._own_notes())
+        return " ".join(self._own_notes)
 
     def __repr__(self) -> str:
         result = f": {self.result}" if self.result else ""
@@ -269,7 +271,7 @@ class Recovery:
         """Return the notes that many jobs can have, each once."""
         jobs: dict[str, list[str]] = {}
         for step in self._steps:
-            for note in step._notes:
+            for note in step._shared:
                 jobs.setdefault(note.footnote, []).append("/".join(step.obj.target))
         return [sentence.replace("{jobs}", listed(names, most=5)) for sentence, names in jobs.items() if sentence]
 

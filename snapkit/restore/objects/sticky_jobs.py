@@ -21,7 +21,7 @@ from snapkit.client.typed_reads import get_as
 from snapkit.restore.messages import STICKY_LIMIT
 from snapkit.restore.objects.api_objects import ApiObject, Object
 from snapkit.restore.objects.live_objects import plan_job
-from snapkit.restore.objects.recovery_result import Note, Step
+from snapkit.restore.objects.recovery_result import SharedNote, Step
 
 #: Without a cluster, it is unknown what the job replaces.
 STICKY_FILE_NOTE = (
@@ -45,7 +45,7 @@ def note_sticky_disks(client: Client, steps: Sequence[Step]) -> None:
             continue
         if groups := _groups_at_risk(client, step):
             names = joined([f"group {name}" for name in groups], "and")
-            limit = Note(f"{STICKY_LIMIT}.", is_in_warning=True)
+            limit = SharedNote(f"{STICKY_LIMIT}.")
             step._add_notes(f"The sticky data is at risk in {names}.", limit, first=True)
             step._risks_sticky_data = True
 
