@@ -109,11 +109,11 @@ class UndoRestore(RestoreSteps):
         self._unsaved = screen.unsaved_disks
         deleted = self._deleted = deleted_objects(changes)
         self._sticky = [key_text(job.key) for job in jobs if job.disks]
-        text = f"{screen.decision} It changes {counted(len(changes), 'object')}, and removes {len(deleted):,} of them."
-        text = f"{text} {screen.data_loss}".strip()
+        counts = f"The rollback changes {counted(len(changes), 'object')}, and removes {len(deleted):,} of them."
+        text = f"{screen.decision} {counts} {screen.data_loss}".strip()
         self._change = f"This replaces its whole state with the one from before the restore. {text}"
         if deleted:
-            self._change += f" It removes {listed(deleted, 5)}."
+            self._change += f" The rollback removes {listed(deleted, 5)}."
         self._change = f"{self._change} {screen.lock_out}".strip()
         return self.ok(
             f"{origin} {text}",

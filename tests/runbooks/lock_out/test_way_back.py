@@ -133,7 +133,9 @@ def test_a_full_policy_waits_for_old_allocations_and_is_compared_as_it_was(incid
     incident.lock_out()
     incident.run_all()
     (difference,) = rows_of(incident.run.verdicts["Check the lock-out"], "Not accounted for")
-    assert "operate the servers" in difference[1]
+    gained, _, lost = difference[1].partition("may no longer")
+    assert "save snapshots" in gained
+    assert "see nodes" in lost
     assert "operator" not in rules_of(incident.client, "exporter")
 
     _, as_before = incident.ids("These stay away", "acl_policies/exporter")
