@@ -159,7 +159,7 @@ def _writes_between(earlier: Snapshot, later: Snapshot, table: str) -> dict[str,
     if later.salvage is not None:
         deleted += ", or lost in the damaged part"
     return dict.fromkeys(set(before.index) - set(after.index), deleted) | {
-        id: f"written between the snapshots, last at index {index}" for id, index in written["ModifyIndex"].items()
+        str(id): f"written between the snapshots, last at index {index}" for id, index in written["ModifyIndex"].items()
     }
 
 
