@@ -4,6 +4,8 @@ from unittest import mock
 
 import pytest
 
+from snapkit._internal.model.json_values import from_api
+from snapkit._internal.model.nodes import Node
 from snapkit.client.cluster_errors import ServerError
 from snapkit.restore.clients import client_probe
 from snapkit.restore.clients.client_probe import Probed
@@ -57,7 +59,9 @@ def test_an_error_after_the_upload_says_so_and_names_the_journal(runs, monkeypat
 def test_the_probe_of_a_killed_process_is_purged(runs):
     runs.apply()
     (node, *_) = runs.client.nodes()
-    job = client_probe._job("snapkit-probe-0123abcd", [node | {"Drivers": {"docker": {"Healthy": True}}}])
+    job = client_probe._job(
+        "snapkit-probe-0123abcd", [from_api(node | {"Drivers": {"docker": {"Healthy": True}}}, Node)]
+    )
     runs.client.put("/v1/jobs", {"Job": job})
     with Journal(runs.journal, new=False) as journal:
         journal.write("probe", "begun")

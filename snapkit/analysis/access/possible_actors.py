@@ -158,9 +158,10 @@ def _writes_between(earlier: Snapshot, later: Snapshot, table: str) -> dict[str,
     deleted = "deleted between the snapshots"
     if later.salvage is not None:
         deleted += ", or lost in the damaged part"
-    return dict.fromkeys(set(before.index) - set(after.index), deleted) | {
-        str(id): f"written between the snapshots, last at index {index}" for id, index in written["ModifyIndex"].items()
-    }
+    reasons = {str(id): deleted for id in set(before.index) - set(after.index)}
+    for id, index in written["ModifyIndex"].items():
+        reasons[str(id)] = f"written between the snapshots, last at index {index}"
+    return reasons
 
 
 def _possible_between(
