@@ -256,7 +256,7 @@ def history(
         print_prose(f"{versions.to_text()}\n{counted(len(versions.frame), 'action')}. Times are UTC.\n")
         table = table_name(object_.partition("/")[0])
         if len(snapshots) > 1 and BY_TABLE[table].api_path:
-            echo(f"To recover the version in one of these files: snapkit recover FILE {shlex.quote(object_)}")
+            echo(f"To recover the object as it was in a snapshot: snapkit recover FILE {shlex.quote(object_)}")
 
 
 def _may_be_file(argument: str) -> bool:

@@ -32,6 +32,10 @@ if TYPE_CHECKING:
 
 PIPE_WIDTH = 160  # the line width that columns must fit in a pipe or file
 
+UNKNOWN_AUTHORS = (
+    "Some authors are unknown. To see the token of most actions, add --log with a server's data directory."
+)
+
 
 def print_text(text: str, *, err: bool = False) -> None:
     """Write text to stdout or stderr without control characters, so that no snapshot can control the terminal.

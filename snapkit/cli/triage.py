@@ -13,7 +13,7 @@ from snapkit._internal.display.text import counted
 from snapkit.cli.app import app
 from snapkit.cli.inputs import opened_all, opened_log
 from snapkit.cli.options import FILE, Identity, Json, RaftLog, Reveal, argument, option
-from snapkit.cli.output import echo, note, print_json, print_prose
+from snapkit.cli.output import UNKNOWN_AUTHORS, echo, note, print_json, print_prose
 from snapkit.cli.why import why_command
 from snapkit.errors import SnapshotError
 
@@ -69,7 +69,7 @@ def triage(
         print_prose(report.to_text(details=all_, hint="add --all"))
         echo("", *jobs, f"For the health of each job, run `snapkit {shlex.quote(newest.meta.source)}`.")
         if report.lacks_authors:
-            echo("Some authors are unknown. A server's Raft log records the token of most actions: add --log DIR.")
+            echo(UNKNOWN_AUTHORS)
         if report.lines and not reveal:
             echo("To see the masked values, secrets included, add --reveal.")
     if not report.ok:

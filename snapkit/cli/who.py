@@ -16,7 +16,7 @@ from snapkit.cli.tables import count_summary, row_limit, show_frame
 from snapkit.errors import SnapshotError
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
     from datetime import datetime
 
     import pandas as pd
@@ -94,7 +94,7 @@ def who(
             actors = library.who_could(snapshot, can, namespace, path, scope=scope, now=moment, since=earlier)
             _show_could(actors, json_, limit)
         elif did:
-            _show_did(library.who_did(snapshot), names_of_tokens([snapshot]), json_, limit)
+            _show_did(snapshot, library.who_did(snapshot), names_of_tokens([snapshot]), json_, limit)
         elif earlier is not None:
             show_changes(earlier, snapshot, subjects, json_, limit)
         elif subjects:
@@ -170,8 +170,27 @@ def _show_could(frame: pd.DataFrame, json_: bool, limit: int | None) -> None:
         echo("This lists permissions, not actions. To see which tokens were used, add --did.")
 
 
-def _show_did(frame: pd.DataFrame, tokens: Mapping[str, str], json_: bool, limit: int | None) -> None:
-    objects = [f"{table}/{'/'.join(map(str, key))}" for table, key in zip(frame["Table"], frame["Key"], strict=True)]
+def _written_objects(snapshot: Snapshot, frame: pd.DataFrame) -> Iterator[str]:
+    """Yield the job version or the node of each row of `who_did()`."""
+    allocs = snapshot.table("allocs", ["Namespace", "JobID"])
+    nodes = snapshot.table("nodes", ["Name"])
+    for table, key in zip(frame["Table"], frame["Key"], strict=True):
+        if table == "job_versions":
+            namespace, job, version = key
+            yield f"job {namespace}/{job}, version {version}"
+        elif table == "allocs" and key[0] in allocs.index:
+            namespace, job = allocs.loc[key[0]]
+            yield f"job {namespace}/{job}, a deleted version"
+        elif table == "nodes" and key[0] in nodes.index:
+            yield f"node {nodes.loc[key[0], 'Name']} ({key[0][:8]})"
+        else:
+            yield "/".join(map(str, (table, *key)))
+
+
+def _show_did(
+    snapshot: Snapshot, frame: pd.DataFrame, tokens: Mapping[str, str], json_: bool, limit: int | None
+) -> None:
+    objects = list(_written_objects(snapshot, frame))
     known = told_apart(tokens)  # without those that were deleted
     names = []
     for id_, kind in zip(frame["ID"], frame["By"], strict=True):
@@ -188,6 +207,8 @@ def _show_did(frame: pd.DataFrame, tokens: Mapping[str, str], json_: bool, limit
         echo("The snapshot records no use of a token.")
     if json_:
         return
+    if not frame["Certain"].all():
+        echo('"probably" means that Nomad may have copied the token from an earlier version, as it does for scaling.')
     if tokens:
         echo("A snapshot records the token only for job registrations and node drains.")
         echo("For other actions, read a server's Raft log with `snapkit log`.")

@@ -13,7 +13,7 @@ from snapkit._internal.display.shell import shell_line
 from snapkit.cli.app import app
 from snapkit.cli.inputs import opened_all, opened_log
 from snapkit.cli.options import FILE, Identity, Json, RaftLog, Reveal, argument
-from snapkit.cli.output import echo, print_json, print_prose
+from snapkit.cli.output import UNKNOWN_AUTHORS, echo, print_json, print_prose
 from snapkit.errors import NotInSnapshotError, SnapshotError
 
 JOB = "The job: NAMESPACE/ID, or the ID alone if it is unique. Omit it for the worst job."
@@ -95,7 +95,7 @@ def _answer(
             echo("To explain one of these jobs, put its name before the files.")
         shows_changes = survey is None or needs_attention
         if shows_changes and log_would_help and any(change.token == "unknown" for change in explanation.changes):
-            echo("", "Some authors are unknown. A server's Raft log records the token of most actions: add --log DIR.")
+            echo("", UNKNOWN_AUTHORS)
     if needs_attention:
         raise typer.Exit(1)
 

@@ -96,7 +96,7 @@ class ActionScreen:
             yield f"No changes by users were found {period}.{zone}"
         noun = "more change" if by_users else "change"
         if unclear:
-            yield f'For {counted(unclear, noun)}, marked "uncertain", no record proves that a user was the cause.'
+            yield f"{counted(unclear, noun)} may have happened without a user."
         if by_nomad:
             yield f"Nomad itself made {counted(by_nomad, noun)}."
         if self.between and not self._changes.managed_objects:
@@ -110,7 +110,7 @@ class ActionScreen:
         for action, window in zip(actions, self._times.windows(actions), strict=True):
             lines = sections[_HEADINGS.get(action.table, _OTHERS)]
             text = self._texts[action]
-            mark = " (uncertain)" if _is_uncertain(action) else ""
+            mark = " (perhaps not by a user)" if _is_uncertain(action) else ""
             lines += on_lines(text.sentence + mark, text.details).splitlines()
             lines.append(f"  {time_phrase(*window)}, {author_phrase(action, self._tokens)}")
         for heading, lines in sections.items():
@@ -153,7 +153,7 @@ class ActionScreen:
         fields = [change for change in item.fields if change.path in paths]
         lines = change_lines(fields, self._mask)
         if [change.path for change in fields] == ["Status"]:
-            return on_lines(f"Nomad changed the status of {name}, whose settings are the same.", lines)
+            return on_lines(f"Nomad changed the status of {name}. None of its settings changed.", lines)
         lines += permission_lines(item, self._mask)
         return on_lines(f"The snapshots also differ in {name}, for which no action is recorded.", lines)
 

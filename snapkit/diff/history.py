@@ -227,7 +227,7 @@ def _actions_on(name: str, snapshots: Sequence[Snapshot], log: Log | None) -> li
         names = _names_with_actions(snapshots, log, ALL)
         matches = [each for each in names if each.endswith(f"/{name}")]  # `jobs/shop/web` for `shop/web`
         if matches:
-            message = f"The name {name!r:.60} does not begin with the table of the object."
+            message = f"The name {name!r:.60} does not begin with the kind of object, such as jobs/."
             raise NotInSnapshotError(message, "", f"Did you mean {', '.join(matches[:5])}?")
         advice = suggest(table, list(BY_TABLE))
         raise NotInSnapshotError(f"There is no table {table!r:.60}.", "", advice)

@@ -17,6 +17,8 @@ from functools import cache, partial
 from typing import Unpack
 
 from snapkit._internal.display.text import joined, key_text, listed
+from snapkit._internal.model.responses import JobPlan
+from snapkit._internal.model.scheduling import Metric
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy
@@ -30,6 +32,7 @@ from snapkit.client.cluster_errors import (
     PermissionDeniedError,
     ServerError,
 )
+from snapkit.client.typed_reads import parse_response
 from snapkit.diff.compare import compare
 from snapkit.errors import RecordError, SnapshotError, as_sentence
 from snapkit.restore.objects.api_objects import ApiObject, api_objects, parse_source
@@ -318,13 +321,23 @@ def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) 
         footnote = f"The server can't check {{jobs}} {until}."
         step._add_notes(SharedNote(f"The server can't check the job {until}.", footnote))
         return []
-    if groups := [f'"{name}"' for name in sorted(plan.get("FailedTGAllocs") or ())]:
-        noun = "task group" if len(groups) == 1 else "task groups"
-        step._add_notes(f"Nomad currently can't place {noun} {joined(groups, 'and')}.")
+    failures = parse_response(client, "the job plan", plan, JobPlan).FailedTGAllocs or {}
+    for group in sorted(failures):
+        step._add_notes(_placement_note(group, failures[group] or Metric()))
     # Nomad sends a heading such as `1 warning:`, then a line with a star for each warning.
     without_heading = re.sub(r"^\s*\d+ warnings?:", "", str(plan.get("Warnings") or ""))
     warnings = re.split(r"(?:^|\s)\* ", without_heading)
     return [" ".join(warning.split()) for warning in warnings if warning.strip()]
+
+
+def _placement_note(group: str, metric: Metric) -> str:
+    note = f'In a dry run of the recovered job, Nomad could not place task group "{group}".'
+    if metric.ConstraintFiltered:
+        reasons = [f'"{reason}"' for reason in metric.ConstraintFiltered]
+        note += f" It ruled out nodes because of {joined(reasons)}."
+    if exhausted := [*(metric.DimensionExhausted or ()), *(metric.QuotaExhausted or ())]:
+        note += f" Exhausted resources: {joined(exhausted)}."
+    return note
 
 
 def _note_server_warnings(planned: Sequence[tuple[Step, list[str]]]) -> None:
@@ -334,7 +347,7 @@ def _note_server_warnings(planned: Sequence[tuple[Step, list[str]]]) -> None:
         for warning in warnings:
             text = f'The server warns: "{warning}".'
             if len(planned) > 1 and counts[warning] == len(planned):
-                step._add_notes(SharedNote(text, f'For each job to write, the server warns: "{warning}".'))
+                step._add_notes(SharedNote(text, f'For each of these jobs, the server warns: "{warning}".'))
             else:
                 step._add_notes(text)
 

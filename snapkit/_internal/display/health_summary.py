@@ -22,6 +22,8 @@ class Job(Protocol):
     def parent(self) -> str: ...
     @property
     def type(self) -> str: ...
+    @property
+    def awaits_promotion(self) -> bool: ...
 
 
 class Node(Protocol):
@@ -40,8 +42,10 @@ def cluster_headline(jobs: Iterable[Job], nodes: Iterable[Node]) -> str:
     """
     counts: Counter[str] = Counter()
     unhealthy_runs = 0
+    promotions = 0
     failed_types = set()
     for job in jobs:
+        promotions += job.awaits_promotion
         tone, word = tone_of(job.state, job.is_down)
         if job.parent:
             unhealthy_runs += tone in ("down", "impaired")
@@ -52,6 +56,9 @@ def cluster_headline(jobs: Iterable[Job], nodes: Iterable[Node]) -> str:
     clauses = _job_clauses(counts, "batch job" if failed_types <= {"batch", "sysbatch"} else "other job")
     if not clauses and unhealthy_runs:
         clauses = [f"{counted(unhealthy_runs, 'run')} of a periodic or dispatched job {_need(unhealthy_runs)}"]
+    if not clauses and promotions:
+        waits = "waits" if promotions == 1 else "wait"
+        clauses = ["No job is down", f"{counted(promotions, 'deployment')} {waits} for manual promotion"]
     lost = _lost_nodes(nodes)
     if not clauses:
         lead = "No job needs attention" if counts else "The cluster has no jobs"

@@ -63,7 +63,7 @@ class Grant:
             return self.line("No longer allowed", mask)
         if self.scope == "variable":
             what = f"{self._what('variables')} in {objects_named('namespace', self.name)}"
-            was = "all variables" if self.path == "*" else self.path
+            was = "all variables" if self.path == "*" else f"the variables {self.path}"
             now = self._names(self.exceptions)
         else:
             what = self._what(f"{self.scope.replace('_', ' ')}s")
@@ -97,7 +97,7 @@ class Grant:
         if self.is_lost or not self.unchanged:
             return ""
         preposition = "in " if self.scope == "namespace" else ""
-        return f" (previously only {preposition}{self._names(self.unchanged)})"
+        return f" (instead of only {preposition}{self._names(self.unchanged)})"
 
     def _names(self, targets: Sequence[Target]) -> str:
         return joined(list(dict.fromkeys(map(self._name, targets))))

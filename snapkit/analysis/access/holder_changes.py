@@ -41,20 +41,29 @@ def holder_changes(
             continue
         if subject.kind != "policy":
             details = [*details, *_causes(subject.kind, sides, old, new)]
-        changes.append(HolderChange(_sentence(holder, old is None, new is None, tokens), details, has_rows))
+        sentence = _sentence(holder, old is None, new is None, tokens, has_same_rules=_has_same_rules(sides, old, new))
+        changes.append(HolderChange(sentence, details, has_rows))
     return changes
 
 
-def _sentence(holder: Holder, is_new: bool, is_gone: bool, tokens: Mapping[str, str]) -> str:
+def _has_same_rules(sides: Sequence[Access], old: Holder | None, new: Holder | None) -> bool:
+    if old is None or new is None or policies_of(old) != policies_of(new):
+        return False
+    before, after = sides
+    return _rules_of(before, old) == _rules_of(after, new)
+
+
+def _sentence(holder: Holder, is_new: bool, is_gone: bool, tokens: Mapping[str, str], *, has_same_rules: bool) -> str:
     kind, id_ = holder.subject
+    predicate = "have the same rules, but cover other objects" if has_same_rules else "changed"
     if kind == ANONYMOUS:
-        return "The permissions of requests without a token changed."
+        return f"The permissions of requests without a token {predicate}."
     name = holder.name or id_
     if kind == "token":
         name = f'"{tokens[id_]}"' if id_ in tokens else id_[:8]
     if kind in ("token", "role", "policy") and (is_new or is_gone):
         return f"{kind.capitalize()} {name} was {'created' if is_new else 'deleted'}."
-    return f"The permissions of {kind} {name} changed."
+    return f"The permissions of {kind} {name} {predicate}."
 
 
 def _details(
@@ -101,8 +110,12 @@ def _covered_names(sides: Sequence[Access], rows: Sequence[RightChange], change:
         if existed != exists and not any(grant.applies_to(row.name, row.path) for grant in grants):
             names.setdefault((scope, exists), set()).add(row.name)
     for (scope, exists), found in names.items():
-        objects = f"{scope.replace('_', ' ')}{'s' if len(found) > 1 else ''} {joined(sorted(found))}"
-        yield f"A wildcard rule also covers the new {objects}." if exists else f"The cluster no longer has {objects}."
+        noun = scope.replace("_", " ") + ("s" if len(found) > 1 else "")
+        quoted = joined([f'"{name}"' for name in sorted(found)])
+        if exists:
+            yield f"A wildcard rule also covers the new {noun} {quoted}."
+        else:
+            yield f"A rule covered the {noun} {quoted}, which the cluster no longer has."
 
 
 def _causes(kind: str, sides: Sequence[Access], old: Holder | None, new: Holder | None) -> Iterator[str]:

@@ -91,9 +91,8 @@ class ActionFormatter:
     def _notes(self, action: Action) -> Iterator[str]:
         if action.lost_versions:
             last = index_of(action.after, "Version")
-            first = last - action.lost_versions
-            lost = f"version {first}" if action.lost_versions == 1 else f"versions {first} to {last - 1}"
-            yield f"No snapshot has {lost}, so these are the differences between versions {first - 1} and {last}."
+            earlier = last - action.lost_versions - 1
+            yield f"This compares version {earlier} with version {last}. No snapshot has a version in between."
         if action.action == Verb.REGISTERED and action.same_version is not None:
             yield f"Version {action.version} has the same content as version {action.same_version}."
         if action.note:

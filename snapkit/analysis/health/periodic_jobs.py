@@ -141,7 +141,8 @@ def _stuck_run(children: Sequence[tuple[Job, JobHealth]], now: int) -> JobHealth
     if not stuck:
         return None
     run, health = stuck[-1]
-    age = f"the affected run was launched {waiting_time(max(now - run.SubmitTime, 0))} ago" if run.SubmitTime else ""
+    waited = waiting_time(max(now - run.SubmitTime, 0))
+    age = f"the affected run was launched {waited} before the snapshot" if run.SubmitTime else ""
     why = reason(health.why, age)
     sentences = (*health.description, as_sentence(age)) if age else health.description
     return JobHealth(health.state, why, faults=health.faults, missing=health.missing, sentences=sentences)

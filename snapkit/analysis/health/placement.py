@@ -83,6 +83,8 @@ class Placement:
         if not summary:
             return None
         is_full = lacks_only_resources and bool(detail)
+        if ineligible and not eligible and not detail:
+            detail = "The job's node pool and datacenters have no eligible node."
         return Fault(Kind.UNPLACED, summary, detail, group=group.Name, blockers=blockers, has_full_detail=is_full)
 
     def _why_given_up(self, group: JobGroup, evals: Sequence[Eval], nodes: Sequence[Node]) -> str:
@@ -217,7 +219,7 @@ class Placement:
         """Return what a task group needs and its nodes lack, or ""."""
         eligible, ineligible = self._nodes_for(job)
         allowed = self._allowed_nodes(job, group)
-        for nodes, subject in ((eligible + ineligible, "no node"), (allowed, "no allowed node")):
+        for nodes, subject in ((eligible + ineligible, "no node"), (allowed, "no node that meets the constraints")):
             if missing := _lacking_everywhere(group, nodes):
                 return f"{subject} has {with_article(missing)}"
         return self._unknown_volume(job, group, allowed)

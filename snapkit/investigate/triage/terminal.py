@@ -18,7 +18,7 @@ ALWAYS_LISTED = 10  # the first of each part
 MAX_EXPLAINED = 10  # errors
 _PERMISSIONS = "Other changes to permissions:"
 _OTHERS = "Other changes:"
-_COMMONPLACE = "Releases, and changes that many objects had:"
+_COMMONPLACE = "Other changes that look like releases or automation:"
 
 
 def as_text(triage: TriageContent, *, details: bool, hint: str) -> str:

@@ -81,9 +81,10 @@ def _investigate(outage: Outage, fault: Fault) -> NextStep:
             )
         return _events_step(outage, fault.alloc)
     if Kind.COLLECTED in outage.now.kinds and not outage.spec.is_batch:
+        evidence = "task events" if facts_of(fault.kind).is_before_start else "logs"
         return NextStep(
-            "The logs were garbage-collected with the allocations. "
-            f"Reschedule job {outage.name}, and read the new logs:",
+            f"The {evidence} were garbage-collected with the allocations. "
+            f"Reschedule job {outage.name}, and read the new {evidence}:",
             outage.command("eval", flags=["-force-reschedule"]),
         )
     return _status_step(outage)

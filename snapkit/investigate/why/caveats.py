@@ -138,7 +138,7 @@ def _versions_ruled_out(outage: Outage, suspects: Sequence[SuspectChange], *, is
             return "came before the job last worked"
         if edit.version > failed_version or outage.is_late(edit.action):
             return "came after the first failure"
-        return "made only routine changes, or changes unrelated to the fault"
+        return "made no unusual change that fits the fault"
 
     edits = []
     for edit in outage.edits:

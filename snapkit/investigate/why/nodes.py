@@ -219,7 +219,8 @@ class NodeHistory:
             reason += f", which {self.describe(change, main, job)}"
         suspect = suspect.because(reason)
         if others := listed([name for name in names if name not in main], MAX_DIFFERENCES):
-            suspect.links.append(f"The old and the new node {'also differ' if main else 'differ'} in {others}.")
+            differs = "also differs" if main else "differs"
+            suspect.links.append(f"The new node {change.after.Name} {differs} from the old one in {others}.")
         elif not main and not first:
             suspect.links.append("The old and the new node have the same attributes and metadata.")
         if (count := self._batch_sizes[self._batch(change)]) > 1:

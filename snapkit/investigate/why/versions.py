@@ -137,9 +137,7 @@ class VersionComparison:
         if reported:
             yield self._reported(edit, reported).at_best(Rank.FITS)
         elif unusual := [change for change in changes if not self._routine.has(change)]:
-            link = (
-                f"Job {outage.name} ran at first after the change, so only a delayed effect could explain the outage."
-            )
+            link = f"Job {outage.name} still ran after the change, so only a delayed effect could explain the outage."
             rank = Rank.WEAK if outage.fails_at_once else Rank.UNUSUAL
             yield SuspectChange(edit.action, rank, [link], _paths(unusual))
 
@@ -163,7 +161,7 @@ class VersionComparison:
             return None
         links = [f"No snapshot shows job {self._outage.name} working since that change."]
         if any(map(self._routine.has, edit.action.changes)):
-            links.append(f"The change to {field_names(unusual)} is unlike those in the job's routine releases.")
+            links.append(f"The job's routine releases don't change {field_names(unusual)} in this way.")
         return SuspectChange(edit.action, Rank.NEW_VERSION, links, _paths(unusual))
 
     def _reported(self, edit: JobEdit, changes: Sequence[FieldChange]) -> SuspectChange:

@@ -27,7 +27,7 @@ from snapkit.restore.objects.live_objects import (
 from snapkit.restore.objects.recovery_result import SharedNote, Step
 from snapkit.snapshot import Snapshot
 
-NO_SOURCE = "The snapshot lacks the source that was submitted for this job."
+NO_SOURCE = "The snapshot lacks the original job file of this job."
 _NO_LATER_CHANGES = SharedNote(
     "The job comes back without later changes.",
     footnote="Each job that is created comes back as it was in the snapshot, without later changes.",
@@ -45,7 +45,7 @@ def note_versions(steps: Sequence[Step]) -> None:
 
 def note_missing_sources(steps: Sequence[Step]) -> None:
     """Name the jobs that are written without the HCL or JSON that somebody had submitted."""
-    footnote = "The snapshot lacks the source that was submitted for {jobs}. The recovery does not need it."
+    footnote = "The snapshot lacks the original job file of {jobs}. The recovery does not need it."
     for step in steps:
         if step.obj.lacks_source and step.action in ("create", "update", "keep"):
             step._add_notes(SharedNote(NO_SOURCE, footnote))

@@ -141,7 +141,7 @@ def split_common_note(files: Sequence[ObjectFile]) -> tuple[list[ObjectFile], li
     for file in files:
         notes = tuple(note for note in file.notes if note != _ONLY_JSON)
         shortened.append(replace(file, notes=notes))
-    missing = f"The snapshot lacks the source that was submitted for {listed(jobs, most=5)}."
+    missing = f"The snapshot lacks the original job file of {listed(jobs, most=5)}."
     return shortened, [plain_line(f"{missing} Each .job.json file has the whole job, as it was registered.")]
 
 

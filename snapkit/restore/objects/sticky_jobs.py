@@ -25,7 +25,7 @@ from snapkit.restore.objects.recovery_result import SharedNote, Step
 
 #: Without a cluster, it is unknown what the job replaces.
 STICKY_FILE_NOTE = (
-    f"WARNING: if this job runs now, `nomad job run` can lose the data on its sticky disks. {STICKY_LIMIT}."
+    f"WARNING: if this job is already running, `nomad job run` can lose the data on its sticky disks. {STICKY_LIMIT}."
 )
 _STICKY_SETTING = re.compile(r'\b(sticky|migrate)"?\s*[=:]\s*+(?!false|null|\{)', re.IGNORECASE)  # in HCL or JSON
 _ENDS_ALLOCATIONS = ("DestructiveUpdate", "Canary", "Migrate", "Stop")  # counts in a job plan

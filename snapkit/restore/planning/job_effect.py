@@ -100,8 +100,7 @@ class Relocation(_Value, frozen=True):
         """Such as ` on a or b`. Empty if no client fits."""
         if self.node_count > len(self.nodes):
             return f" on any of {self.node_count:,} nodes"
-        separator = ", " if self.kind == "at once" else " or "
-        return f" on {separator.join(self.nodes)}" if self.nodes else ""
+        return f" on {' or '.join(self.nodes)}" if self.nodes else ""
 
 
 class JobEffect(_Value, frozen=True):

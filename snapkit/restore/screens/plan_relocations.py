@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
-from snapkit._internal.display.text import counted, listed
+from snapkit._internal.display.text import counted, joined, listed
+from snapkit._internal.model.statuses import SYSTEM_TYPES
 from snapkit.restore.planning.job_effect import JobEffect, Relocation, RelocationKind
 from snapkit.restore.planning.plan_content import PlanContent
 from snapkit.restore.screens.lines import Line
@@ -81,13 +82,22 @@ def _by_result(
     names = job_names(jobs)
     groups = defaultdict(list)
     for job in jobs:
-        results = {(each.kind, each.where, _remark(each)) for each in job.relocations}
+        results = {(each.kind, _where(job, each), _remark(each)) for each in job.relocations}
         is_uniform = len(results) == 1
         for each in job.relocations[:1] if is_uniform else job.relocations:
             if each.kind == kind and bool(each.doubt) == in_doubt:
                 name = names[job.key] if is_uniform else f"{names[job.key]} (group {each.group})"
-                groups[each.where, _remark(each)].append(name)
+                groups[_where(job, each), _remark(each)].append(name)
     return groups
+
+
+def _where(job: JobEffect, relocation: Relocation) -> str:
+    """Return the nodes of a relocation. Only a system job starts on all of them."""
+    if relocation.kind != "at once" or job.type not in SYSTEM_TYPES or relocation.node_count == 1:
+        return relocation.where
+    if relocation.node_count > len(relocation.nodes):
+        return f" on each of {relocation.node_count:,} nodes"
+    return f" on {joined(relocation.nodes)}"
 
 
 def _remark(relocation: Relocation) -> str:

@@ -25,10 +25,10 @@ _MISSING_NODE_NOTE = (
     "They are down until Nomad replaces them on other nodes."
 )
 _SECOND_RESTART_NOTE = "If the agent on the job's node needs a second restart, snapkit says so after the last step."
-_PORT_NOTE = "An allocation that has ended holds the job's static port until you restart the Nomad agent on its node."
+_PORT_NOTE = "After the restore, the job's static port stays reserved until you restart the Nomad agent on its node."
 _AGENT_NOTES: Mapping[RestartReason, str] = {
     "pinned-port": _PORT_NOTE,
-    "static-port": f"{_PORT_NOTE} The job can start earlier on another node where that port is free.",
+    "static-port": f"{_PORT_NOTE} If the port is free on another node, the job can start there without a restart.",
     "predecessor": "A replacement on another node waits for the old allocation until you restart the old node's agent.",
 }
 _BATCH_NOTE = "A batch job may have finished its work. snapkit restarts it only if you name it."
@@ -188,8 +188,10 @@ def _effects(job: JobEffect) -> Iterator[_Phrase]:
     """Yield what happens to the tasks of a job. Each phrase can be read without the others."""
     if job.starts_again and job.after == "down":
         yield _Phrase("MAY START AGAIN", footnote=_UNPLACED_NOTE)
+    elif job.starts_again and job.dead:
+        yield _Phrase("STARTS AGAIN in a later step", footnote=_restart_note())
     elif job.starts_again:
-        yield _Phrase("STARTS AGAIN", footnote=_restart_note() if job.dead else "")
+        yield _Phrase("STARTS AGAIN")
     elif job.after == "idle" and job.is_batch and job.now in ("stopped", "absent"):
         yield _Phrase("LAUNCHES AGAIN")
     if job.disconnected:

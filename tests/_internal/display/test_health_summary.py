@@ -10,6 +10,7 @@ DOWN = JobHealth("failed", "", is_down=True)
 FAILED = JobHealth("failed", "")
 DEGRADED = JobHealth("degraded", "")
 HEALTHY = JobHealth("healthy", "")
+CANARY = JobHealth("deploying", "", awaits_promotion=True)
 FAILED_RUN = JobHealth("failed", "", parent="backup")
 
 
@@ -19,6 +20,7 @@ FAILED_RUN = JobHealth("failed", "", parent="backup")
         ([], [], "The cluster has no jobs"),
         ([HEALTHY], ["ready", "draining"], "No job needs attention"),
         ([HEALTHY], ["down"], "No job needs attention, but node a is down"),
+        ([HEALTHY, CANARY], [], "No job is down, and 1 deployment waits for manual promotion"),
         ([HEALTHY, DEGRADED], [], "1 of 2 jobs needs attention"),
         ([FAILED, FAILED_RUN, DEGRADED], [], "1 of 2 jobs failed"),
         ([HEALTHY, FAILED_RUN], [], "1 run of a periodic or dispatched job needs attention"),
