@@ -32,9 +32,7 @@ if TYPE_CHECKING:
 
 PIPE_WIDTH = 160  # the line width that columns must fit in a pipe or file
 
-UNKNOWN_AUTHORS = (
-    "Some authors are unknown. To see the token of most actions, add --log with a server's data directory."
-)
+UNKNOWN_AUTHORS = "Some authors are unknown. A server's Raft log may have their tokens: add --log DATA_DIR."
 
 
 def print_text(text: str, *, err: bool = False) -> None:

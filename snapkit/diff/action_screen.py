@@ -96,7 +96,7 @@ class ActionScreen:
             yield f"No changes by users were found {period}.{zone}"
         noun = "more change" if by_users else "change"
         if unclear:
-            yield f"{counted(unclear, noun)} may have happened without a user."
+            yield f"The list has {counted(unclear, noun)}, perhaps not made by a user."
         if by_nomad:
             yield f"Nomad itself made {counted(by_nomad, noun)}."
         if self.between and not self._changes.managed_objects:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import re
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import cache, partial
@@ -322,22 +322,30 @@ def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) 
         step._add_notes(SharedNote(f"The server can't check the job {until}.", footnote))
         return []
     failures = parse_response(client, "the job plan", plan, JobPlan).FailedTGAllocs or {}
-    for group in sorted(failures):
-        step._add_notes(_placement_note(group, failures[group] or Metric()))
+    step._add_notes(*_placement_notes(failures))
     # Nomad sends a heading such as `1 warning:`, then a line with a star for each warning.
     without_heading = re.sub(r"^\s*\d+ warnings?:", "", str(plan.get("Warnings") or ""))
     warnings = re.split(r"(?:^|\s)\* ", without_heading)
     return [" ".join(warning.split()) for warning in warnings if warning.strip()]
 
 
-def _placement_note(group: str, metric: Metric) -> str:
-    note = f'In a dry run of the recovered job, Nomad could not place task group "{group}".'
-    if metric.ConstraintFiltered:
-        reasons = [f'"{reason}"' for reason in metric.ConstraintFiltered]
-        note += f" It ruled out nodes because of {joined(reasons)}."
+def _placement_notes(failures: Mapping[str, Metric | None]) -> Iterator[str]:
+    """Yield the task groups that a job plan could not place. Groups with the same reason share a note."""
+    groups_by_reason: dict[str, list[str]] = {}
+    for group in sorted(failures):
+        reason = _placement_reason(failures[group] or Metric())
+        groups_by_reason.setdefault(reason, []).append(f'"{group}"')
+    for reason, groups in groups_by_reason.items():
+        noun = "task group" if len(groups) == 1 else "task groups"
+        yield f"In a dry run of the recovered job, Nomad could not place {noun} {joined(groups)}. {reason}".strip()
+
+
+def _placement_reason(metric: Metric) -> str:
     if exhausted := [*(metric.DimensionExhausted or ()), *(metric.QuotaExhausted or ())]:
-        note += f" Exhausted resources: {joined(exhausted)}."
-    return note
+        return f"Exhausted resources: {joined(exhausted)}."
+    if filters := [f'"{text}"' for text in metric.ConstraintFiltered or ()]:
+        return f"Nodes were ruled out by {joined(filters)}."
+    return ""
 
 
 def _note_server_warnings(planned: Sequence[tuple[Step, list[str]]]) -> None:

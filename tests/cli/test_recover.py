@@ -228,7 +228,7 @@ def test_mistakes_are_explained_in_one_line(friday: ServedCluster, arguments: tu
 
 def test_a_missing_source_is_named_once_for_all_jobs(tmp_path: Path) -> None:
     arguments = ("recover", path_of("nightly/outage/monday"), "jobs/*/*", "--to", tmp_path, "--overwrite")
-    (note,) = (line for line in output_of(*arguments).splitlines() if "lacks the source" in line)
+    (note,) = (line for line in output_of(*arguments).splitlines() if "lacks the original job file" in line)
     assert note.startswith("# ")
     assert "default/blog, default/catalog" in note
     assert all(file["Notes"] for file in json.loads(output_of(*arguments, "--json")))

@@ -93,9 +93,7 @@ def test_can_lists_who_had_permission() -> None:
 
 def test_did_lists_which_token_was_used() -> None:
     text = lines(output_of("who", WEDNESDAY, "--did"))
-    assert text[1] == [
-        *("2026-11-23T22:08:55Z", "registered", "job_versions/default/metrics-agent/0", "svc-backup", "yes"),
-    ]
+    assert " ".join(text[1]) == "2026-11-23T22:08:55Z registered job default/metrics-agent, version 0 svc-backup yes"
     assert " ".join(text[-2]).startswith("A snapshot records the token only for")
 
 
@@ -138,7 +136,7 @@ def test_changed_rights_exit_with_1() -> None:
 
 def test_a_narrowed_path_is_only_a_loss() -> None:
     ran = run("who", path_of("nightly/outage/friday"), "--against", path_of("nightly/outage/monday"))
-    assert "narrowed from shared/* to only shared/reporting/*" in ran.out
+    assert "narrowed from shared/* to shared/reporting/*" in ran.out
     assert "Now allowed" not in ran.out
 
 

@@ -85,7 +85,7 @@ def test_unknown_names_are_errors_with_suggestions() -> None:
     with pytest.raises(NotInSnapshotError, match=r"Did you mean jobs/shop/web\?"):
         snapkit.history("jobs/shop/wob", *WEEK)
     with pytest.raises(
-        NotInSnapshotError, match=r"'shop/web' does not begin with the table.* Did you mean jobs/shop/web"
+        NotInSnapshotError, match=r"'shop/web' does not begin with the kind.* Did you mean jobs/shop/web"
     ):
         snapkit.history("shop/web", *WEEK)
     with pytest.raises(SnapshotError, match="needs a snapshot or a log"):

@@ -97,7 +97,7 @@ def test_each_job_has_one_row_and_lost_data_comes_first(busy):
         ("~", "api", "1 x v1", "1 x v0", "down until restarted (b)", "logs"),
     ]
     *_, decision, _, disclaimer, confirmation = busy.to_text().splitlines()
-    assert decision == "Plan: 4 jobs are interrupted. 1 job is PURGED. 2 sticky disks are DELETED unless saved."
+    assert decision == "Plan: 4 running jobs are interrupted. 1 job is PURGED. 2 sticky disks are DELETED unless saved."
     assert "changed nothing" in disclaimer
     assert confirmation.startswith("To confirm, type cccccccc")
     assert all("down on ALL NODES until you restart the agent on one (a)" in display for display in displays(busy))

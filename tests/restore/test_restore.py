@@ -309,7 +309,7 @@ def test_changed_namespaces_pools_volumes_and_policies_are_named() -> None:
     ]
     assert found(report, "preflight.policies") == [
         'table acl_policies, anonymous: The restore reverts it. Fields: Rules: namespace "default" { policy = "read" }'
-        " → x."
+        ' → "x".'
     ]
     assert found(report, "preflight.scheduler") == [
         "table scheduler_config: The restore reverts it. Fields: SchedulerAlgorithm: binpack → spread."

@@ -8,8 +8,9 @@ from datetime import datetime
 from functools import cache, cached_property
 
 from snapkit.analysis.access.acl import Acl
-from snapkit.analysis.access.holders import Subject, field_of
+from snapkit.analysis.access.holders import Subject
 from snapkit.analysis.access.permissions import Access
+from snapkit.analysis.access.record_fields import field_of
 from snapkit.analysis.access.rules import Rules, RulesError, parse_rules
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot

@@ -62,13 +62,12 @@ class Grant:
         if not self.exceptions:
             return self.line("No longer allowed", mask)
         if self.scope == "variable":
-            what = f"{self._what('variables')} in {objects_named('namespace', self.name)}"
-            was = "all variables" if self.path == "*" else f"the variables {self.path}"
-            now = self._names(self.exceptions)
-        else:
-            what = self._what(f"{self.scope.replace('_', ' ')}s")
-            was = objects_named(self.scope, self.name)
-            now = joined([objects_named(self.scope, target.name) for target in self.exceptions])
+            was = "all variables" if self.path == "*" else self.path
+            permission = f"The permission to {self._what('variables')} in {objects_named('namespace', self.name)}"
+            return mask_credentials(f"{permission} is narrowed from {was} to {self._names(self.exceptions)}", mask)
+        what = self._what(f"{self.scope.replace('_', ' ')}s")
+        was = objects_named(self.scope, self.name)
+        now = joined([objects_named(self.scope, target.name) for target in self.exceptions])
         return mask_credentials(f"Access narrowed from {was} to only {now}: {what}", mask)
 
     def _what(self, objects: str) -> str:

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple, TypeVar
 import pandas as pd
 
 from snapkit.analysis.access.acl import ANONYMOUS
+from snapkit.analysis.access.record_fields import field_of
 from snapkit.analysis.access.scopes import MANAGEMENT
 from snapkit.errors import NotInSnapshotError, RecordError
 from snapkit.snapshot import Snapshot
@@ -239,18 +240,6 @@ def is_role(source: str) -> bool:
 def _holder(subject: Subject, policies: Iterable[str], name: str | None = None) -> Holder:
     """Return a holder other than a token. The name defaults to its ID."""
     return Holder(subject, subject.id if name is None else name, subject.kind, {policy: [""] for policy in policies})
-
-
-def field_of(record: Mapping[str, Any], name: str, kind: type[T]) -> T:
-    """Return a field of a record; an empty value if it is missing."""
-    value = record.get(name)
-    if value is not None and not isinstance(value, kind):
-        owner = " ".join(str(record[key]) for key in ("AccessorID", "ID", "Name") if key in record)
-        place = f"{owner or 'a record'}, field {name}"
-        raise RecordError("The value has the wrong type.", place, "`snapkit verify FILE` reports the damage.")
-    if value is None:
-        return kind()
-    return value
 
 
 def _members(record: Mapping[str, Any], name: str, kind: type[T]) -> list[T]:

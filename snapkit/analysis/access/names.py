@@ -19,7 +19,7 @@ from functools import cache
 from typing import NamedTuple
 
 from snapkit.analysis.access.acl import Grants, matches, split_name, variable
-from snapkit.analysis.access.holders import field_of
+from snapkit.analysis.access.record_fields import field_of
 from snapkit.analysis.access.scopes import RequiredPermission
 from snapkit.snapshot import Snapshot
 

@@ -13,9 +13,10 @@ from functools import cache, cached_property, lru_cache
 from typing import Any, NamedTuple
 
 from snapkit.analysis.access.acl import Acl, split_name
-from snapkit.analysis.access.holders import DIRECT, Holder, Holders, field_of, is_role
+from snapkit.analysis.access.holders import DIRECT, Holder, Holders, is_role
 from snapkit.analysis.access.names import Names
 from snapkit.analysis.access.permission_changes import compare_acls
+from snapkit.analysis.access.record_fields import field_of
 from snapkit.analysis.access.rules import Rules, RulesError, parse_rules
 from snapkit.analysis.access.scopes import (
     MANAGEMENT,

@@ -22,7 +22,6 @@ from snapkit.analysis.actions.sentences import action_clause, object_name
 from snapkit.analysis.actions.variable_items import ItemChange, Resemblance, VariableItems, resemblance
 from snapkit.analysis.records.changed_fields import MAX_PART_LENGTH, task_settings
 from snapkit.analysis.records.field_labels import change_lines, field_label
-from snapkit.analysis.records.packed import index_of
 from snapkit.snapshot import Snapshot
 
 _WITH_CHANGES = (*DESCRIBED, Verb.RESTORED, Verb.WROTE)
@@ -90,9 +89,8 @@ class ActionFormatter:
 
     def _notes(self, action: Action) -> Iterator[str]:
         if action.lost_versions:
-            last = index_of(action.after, "Version")
-            earlier = last - action.lost_versions - 1
-            yield f"This compares version {earlier} with version {last}. No snapshot has a version in between."
+            count = action.lost_versions + 1
+            yield f"The changes of these {count:,} versions are combined, because the snapshots have only the last one."
         if action.action == Verb.REGISTERED and action.same_version is not None:
             yield f"Version {action.version} has the same content as version {action.same_version}."
         if action.note:

@@ -404,9 +404,9 @@ def _rescheduled(cluster: ClusterState, alloc: Alloc, slot: Slot) -> Slot | None
     if follow_up is None or follow_up.Status != "pending":
         return None
     time = nanoseconds(follow_up.WaitUntil)
-    when = f" for {clock_time(time, cluster.now)}" if time else ""
+    when = f" at {clock_time(time, cluster.now)}" if time else ""
     recovering = slot._replace(state="recovering")
-    return _with_fact(recovering, f"a reschedule was planned{when}", f"Nomad had planned a reschedule{when}.")
+    return _with_fact(recovering, f"a reschedule was due{when}", f"The next reschedule was due{when}.")
 
 
 def _attempts(failed: Sequence[Alloc]) -> int:

@@ -10,8 +10,8 @@ from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.acl_lines import attached_workload
-from snapkit.analysis.access.holders import field_of
 from snapkit.analysis.access.permission_changes import PermissionChange, compare_policies
+from snapkit.analysis.access.record_fields import field_of
 from snapkit.analysis.records.changed_fields import changes_of, content_of
 from snapkit.analysis.records.field_labels import change_lines
 from snapkit.analysis.records.packed import Key

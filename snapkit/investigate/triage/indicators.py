@@ -20,7 +20,7 @@ INDICATORS: Mapping[str, str] = {
     "driver": "A task uses the driver {value}, which is new in this cluster.",
     "host-driver": "A task uses the driver {value}, which is new in this cluster and is not a container runtime.",
     "image": "A task uses an image that is new in this cluster: {value}",
-    "host": "The value of {field} has a new hostname or IP address: {value}",
+    "host": "The value of {field} has a hostname or IP address that is new in this cluster: {value}",
     "lookalike-domain": "A host in {field} resembles a known domain: {value}",
     "company-in-domain": "A host in {field} contains the name of a known domain: {value}",
     "artifact-host": "A task downloads an artifact from a new host: {value}",

@@ -69,7 +69,7 @@ class Line(NamedTuple):
     actions: tuple[Action, ...]  # in the order of `steps`
     entries: tuple[Entry, ...] = ()  # one for each action
     main_entries: tuple[Entry, ...] = ()  # the most unusual ones, with equal actions merged
-    is_commonplace: bool = False  # whether it has only releases, or changes that many objects had
+    commonplace: frozenset[Action] = frozenset()  # its releases, and the changes that many objects had
 
     def __repr__(self) -> str:
         return f"<Line {self.place}>"  # An action has unmasked records.

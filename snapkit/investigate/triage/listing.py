@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import chain
 from typing import NamedTuple
 
 from snapkit._internal.display.html import plain_line
@@ -98,9 +99,22 @@ class ListWriter:
             is_release = all(map(_is_release, actions))
             return is_release, is_automation, not actions[0].changes_permissions, not has_indicator, commonness
 
-        ranked = sorted(((rank(actions), actions) for actions in objects), key=lambda pair: pair[0])
-        for (is_release, is_automation, *_), actions in ranked:
-            yield self._object_line(actions)._replace(is_commonplace=is_release or is_automation)
+        commonplace = self._commonplace(objects)
+        for actions in sorted(objects, key=rank):
+            yield self._object_line(actions)._replace(commonplace=commonplace.intersection(actions))
+
+    def _commonplace(self, objects: Sequence[Sequence[Action]]) -> frozenset[Action]:
+        """Return the releases, and the changes that many objects had. Routine actions count among the many."""
+        kinds = {action: (_kind_of_change(action), len(action.changes)) for action in self._cluster.actions}
+        objects_with: Counter[Hashable] = Counter()
+        for actions in _by_object(self._cluster.actions):
+            objects_with.update({kinds[action] for action in actions})
+        commonplace = set()
+        for action in chain.from_iterable(objects):
+            is_common = objects_with[kinds[action]] > MANY_OBJECTS and not self._texts.has_indicator(action)
+            if is_common or _is_release(action):
+                commonplace.add(action)
+        return frozenset(commonplace)
 
     def _finding_line(self, number: int, finding: TriageFinding) -> Line:
         first = finding.actions[0]

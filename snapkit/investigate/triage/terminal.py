@@ -122,11 +122,18 @@ class _Text:
         lines = [line for line in self._triage.lines if line.number is None]
         lines = [line for line in lines if not self._printed.issuperset(line.actions)]
         shown, left_out = _fitting(lines, len(lines) if self._details else MAX_OTHER_OBJECTS)
-        for heading in (_PERMISSIONS, _OTHERS, _COMMONPLACE):
-            if part := [line for line in shown if _heading(line) == heading]:
+        parts: dict[str, list[Entry]] = {_PERMISSIONS: [], _OTHERS: [], _COMMONPLACE: []}
+        for line in shown:
+            for entry in self._unprinted_entries(line):
+                parts[_heading(line, entry)].append(entry)
+        for heading, entries in parts.items():
+            if entries:
                 yield ""
                 yield heading
-                yield from indented(self._in_time_order(part))
+                yield from indented(self._in_time_order(entries))
+        if unlisted := list(self._unlisted_actions(shown)):
+            yield ""
+            yield from unlisted
         if left_out:
             yield ""
             yield f"Not listed: the actions on {counted(len(left_out), 'more object')}{self._hint}."
@@ -140,24 +147,29 @@ class _Text:
         yield ""
         if self._details:
             yield "Routine actions:"
-            yield from indented(self._in_time_order(lines))
+            entries = [entry for line in lines for entry in self._unprinted_entries(line)]
+            yield from indented(self._in_time_order(entries))
         else:
-            yield f"Routine actions are only counted{self._hint}:"
+            yield f"Routine actions, not listed one by one{self._hint}:"
             yield from indented(_examples(lines))
 
-    def _in_time_order(self, lines: Sequence[Line]) -> Iterator[str]:
-        entries = [entry for line in lines for entry in (line.entries if self._details else line.main_entries)]
-        entries = [entry for entry in entries if not self._printed.issuperset(entry.actions)]
+    def _unprinted_entries(self, line: Line) -> list[Entry]:
+        entries = line.entries if self._details else line.main_entries
+        return [entry for entry in entries if not self._printed.issuperset(entry.actions)]
+
+    def _in_time_order(self, entries: Sequence[Entry]) -> Iterator[str]:
         yield from self._entries(sorted(entries, key=lambda entry: entry.actions[0].latest_index))
+
+    def _unlisted_actions(self, lines: Sequence[Line]) -> Iterator[str]:
         for line in lines:
             if left_out := sum(action not in self._printed for action in line.actions):
                 yield f"Not listed: {counted(left_out, 'more action')} on {line.place}{self._hint}."
 
 
-def _heading(line: Line) -> str:
+def _heading(line: Line, entry: Entry) -> str:
     if line.actions[0].changes_permissions:
         return _PERMISSIONS
-    return _COMMONPLACE if line.is_commonplace else _OTHERS
+    return _COMMONPLACE if line.commonplace.issuperset(entry.actions) else _OTHERS
 
 
 def _fitting(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]:

@@ -138,7 +138,7 @@ def _versions_ruled_out(outage: Outage, suspects: Sequence[SuspectChange], *, is
             return "came before the job last worked"
         if edit.version > failed_version or outage.is_late(edit.action):
             return "came after the first failure"
-        return "made no unusual change that fits the fault"
+        return "made only routine or unrelated changes"
 
     edits = []
     for edit in outage.edits:

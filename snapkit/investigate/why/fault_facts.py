@@ -61,7 +61,7 @@ _FACTS = {
     Kind.CHECK_FAILED: FaultFacts(
         is_health_check=True,
         reported_fields=HEALTH_FIELDS,
-        version_evidence="{version} changed a setting on which the failing health check of job {job} depends",
+        version_evidence="{version} affects the health check of job {job}, and that check fails",
     ),
     Kind.UNHEALTHY: FaultFacts(
         is_health_check=True,

@@ -161,7 +161,7 @@ class VersionComparison:
             return None
         links = [f"No snapshot shows job {self._outage.name} working since that change."]
         if any(map(self._routine.has, edit.action.changes)):
-            links.append(f"The job's routine releases don't change {field_names(unusual)} in this way.")
+            links.append(f"The change to {field_names(unusual)} is unusual for a release of this job.")
         return SuspectChange(edit.action, Rank.NEW_VERSION, links, _paths(unusual))
 
     def _reported(self, edit: JobEdit, changes: Sequence[FieldChange]) -> SuspectChange:

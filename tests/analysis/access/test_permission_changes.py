@@ -67,7 +67,7 @@ CASES = {
     "a wildcard with an exception": (
         namespace("shop", "read"),
         namespace("*", "read") + namespace("pay", "deny"),
-        ["P now allows seeing jobs in all namespaces except pay (previously only in shop)."],
+        ["P now allows seeing jobs in all namespaces except pay (instead of only in shop)."],
     ),
     "a path is narrowed": (
         SHARED,
@@ -177,7 +177,7 @@ def test_each_direction_agrees_with_rights_changes(common, removed, added):
             assert listed & {*" ".join(EQUIVALENT[capability]).split()}
     lines = change.lines(None)
     assert sum(line.startswith("Now allowed") for line in lines) == len(change.gained)
-    assert sum(line.startswith(("No longer allowed", "Access narrowed")) for line in lines) == len(change.lost)
+    assert sum(line.startswith("No longer allowed") or " narrowed from " in line for line in lines) == len(change.lost)
 
 
 @pytest.mark.essential
@@ -196,7 +196,7 @@ def test_each_variable_gains_and_loses_what_a_server_decides(common, removed, ad
 @pytest.mark.parametrize(
     ("later", "expected"),
     [
-        ({"rules": WRITE, "namespaces": [*NAMESPACES, "new"]}, "A wildcard rule also covers the new namespace new."),
+        ({"rules": WRITE, "namespaces": [*NAMESPACES, "new"]}, 'A wildcard rule also covers the new namespace "new".'),
         ({"rules": WRITE, "Type": "management"}, "Now allowed: everything (management access)"),
         ({"rules": "namespace {"}, "The permissions are unknown in "),
     ],
@@ -205,4 +205,5 @@ def test_each_variable_gains_and_loses_what_a_server_decides(common, removed, ad
 def test_changes_of_a_token_that_are_no_loss(later, expected):
     [change] = holder_changes(snapshot(WRITE), snapshot(**later), [("token", "t")], {})
     assert change.details[0].startswith(expected)
+    assert ("have the same rules" in change.sentence) == ("namespaces" in later)
     assert not any(line.startswith("No longer") for line in change.details)

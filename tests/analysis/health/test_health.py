@@ -51,7 +51,7 @@ def test_the_reasons_have_the_decisive_fact() -> None:
         why = {job: row.Why for (_, job), row in snapkit.health(snapshot).iterrows()}
         proof = snapkit.health(snapshot).Proof["shop", "mail-relay"].split("/")
         assert snapshot.get(*proof)["JobID"] == "mail-relay"
-    assert why["mail-relay"] == "exit code 75; will be rescheduled at 22:03 UTC"
+    assert why["mail-relay"] == "exit code 75; a reschedule was due at 22:03 UTC"
     assert why["soap-bridge"] == "1 of 3 running; port 25250 is used by shop/soap-bridge"
     assert why["disk-agent"] == "no node meets constraint meta.disk=nvme"
     assert why["db-backup"] == "the last run failed: exit code 3; not rescheduled; next run at 02:30 UTC"

@@ -56,6 +56,14 @@ def test_what_recurs_in_three_intervals_is_only_counted():
     assert "image: 1.2 → 1.3" in found.to_text()
 
 
+def test_each_action_of_a_job_is_under_its_own_heading():
+    reconfigured = job("web", by="ci", config={"image": "nginx:1.1", "work_dir": "/srv"})
+    text = triage(release(0), release(1), reconfigured, rules=[]).to_text()
+    others, _, commonplace = text.partition("Other changes that look like releases")
+    assert "work_dir" in others.partition("Other changes:")[2]
+    assert "image: 1.0 → 1.1" in commonplace
+
+
 def test_a_burst_in_two_intervals_is_not_routine():
     found = triage(release(0), releases(1, 2, 3), release(4))
     assert found.routine == ()
@@ -181,7 +189,7 @@ def test_only_the_domain_of_a_url_in_a_job_is_unmasked(name, value, shown):
 
 def test_a_host_in_a_variable_stays_masked():
     text = triage(variable(url="https://db.example.com"), variable(url="https://evil.example.net")).to_text()
-    assert 'item "url" refers to a new host (masked).' in text
+    assert 'item "url" has a hostname or IP address that is new in this cluster (masked).' in text
     assert "example.net" not in text
 
 

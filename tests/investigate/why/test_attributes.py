@@ -23,7 +23,7 @@ def checkout(files):
 def test_the_cause_has_its_parts(checkout):
     cause = checkout.cause
     assert (cause.role, cause.verb, cause.object) == ("cause", "changed", "policy checkout-db")
-    assert cause.difference.startswith("Access narrowed from the variables shared/* to only shared/reporting/*")
+    assert cause.difference.endswith("is narrowed from shared/* to shared/reporting/*")
     assert checkout.moments[0].time <= cause.earliest <= cause.latest <= checkout.moments[-1].time
     assert (cause.token, cause.token_name, cause.by_nomad) == ("unknown", "", False)
     assert checkout.answer.startswith("Job default/checkout is down because policy checkout-db no longer allows")
