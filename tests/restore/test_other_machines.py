@@ -8,7 +8,9 @@ import pytest
 
 import snapkit
 from snapkit import Client
+from snapkit.restore.planning.job_effect import JobEffect, Relocation
 from snapkit.restore.planning.plan import Plan
+from snapkit.restore.screens.plan_relocations import relocation_lines
 from snapkit.restore.state.absent_clients import stranded_jobs
 from tests.conftest import ROOT
 from tests.restore.restoring import client_of, found
@@ -145,3 +147,18 @@ def test_what_nomad_places_on_another_machine_equals_the_plan(tmp_path):
         assert kinds(plan)["single"] == "not replaced"
         new.put(f"/v1/node/{nuc['ID']}/purge", {})
         until(lambda: "single" in placed_on(new, "minipc", "running"))
+
+
+@pytest.mark.parametrize(
+    ("job_type", "node_count", "where"),
+    [
+        ("system", 2, "a and b"),
+        ("service", 2, "a or b"),
+        ("system", 9, "each of 9 nodes"),
+        ("service", 9, "any of 9 nodes"),
+    ],
+)
+def test_only_a_system_job_starts_on_every_node_that_fits(job_type, node_count, where):
+    relocation = Relocation("at once", "app", ("a", "b"), node_count)
+    job = JobEffect("default", "web", job_type, "down", "down", relocations=(relocation,))
+    assert f"web: will start on {where}" in [line.text for line in relocation_lines([job], [])]

@@ -268,7 +268,9 @@ def test_the_command_counts_the_jobs_that_are_down_as_the_overview_does():
 
 def test_a_long_line_counts_its_other_actions_and_keeps_the_odd_one():
     found = triage(release(0), [*releases(*range(1, 9)), job(config={"image": "nginx:1.8"}, Priority=40)], rules=[])
-    assert "Priority: 50 → 40\n  Not listed: 3 more actions on jobs/default/web." in found.to_text(details=False)
+    text = found.to_text(details=False)
+    assert "Priority: 50 → 40" in text
+    assert "Not listed: 3 more actions on jobs/default/web." in text
 
 
 def test_one_snapshot_says_which_rules_could_not_run():

@@ -62,6 +62,17 @@ def test_the_step_that_fails_decides_the_role_of_a_replacement(attributes, failu
     assert cluster.rows() == [(role, "removed node old")]
 
 
+@pytest.mark.parametrize(("failure", "evidence"), [(EXIT, "logs"), (REFUSED, "task events")])
+def test_only_a_task_that_started_has_logs_to_read_again(failure, evidence):
+    cluster = Cluster()
+    cluster.run(failure)
+    cluster.save()
+    cluster.allocs = []
+    cluster.versions[-1]["Status"] = "dead"
+    cluster.tables["job_summaries"] = [{"Namespace": "default", "JobID": "web", "Summary": {"web": {"Failed": 1}}}]
+    assert f"read the new {evidence}" in cluster.why().advice
+
+
 def test_a_harmful_replacement_is_found_behind_a_later_one_and_a_release():
     cluster = Cluster()
     for _ in range(2):
