@@ -60,7 +60,8 @@ def _add_bounds(bounds: set[str], value: Any, type_: Type, shapes: _Shapes) -> N
             bounds.update(_bounds_of_struct(type_.struct, {item.name for item in known}))
             shapes[shape] = [(item.key, item.type) for item in known if item.type.nested]
         for key, inner in shapes[shape]:
-            _add_bounds(bounds, value[key], inner, shapes)
+            if value[key] is not None:  # most are nil
+                _add_bounds(bounds, value[key], inner, shapes)
     elif isinstance(value, dict | list) and type_.element and type_.element.nested:
         for item in value.values() if isinstance(value, dict) else value:
             _add_bounds(bounds, item, type_.element, shapes)

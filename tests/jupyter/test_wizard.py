@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import html
 import json
 import re
 from collections.abc import Iterator
@@ -60,7 +61,7 @@ def test_each_step_enables_the_next_one(cluster: ServedCluster, tmp_path: Path) 
     assert steps.confirm.description == "To restore, type f806eeae:"
     assert steps.plan is not None
     assert "payments" in steps.plan_view.value
-    assert "front: 2 → 4" in re.sub("<[^>]*>", "", steps.plan_view.value)
+    assert '"front": 2 → 4' in html.unescape(re.sub("<[^>]*>", "", steps.plan_view.value))
     assert "Restart these jobs with “Restart jobs that are not running” after the restore" in steps.plan_view.value
     assert steps.restore_button.disabled
     steps.confirm.value = "y"

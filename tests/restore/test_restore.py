@@ -360,7 +360,7 @@ def test_mixed_releases_a_missing_quorum_and_several_regions_are_named(friday: S
     assert found(report, "preflight.versions") == [
         "the servers: The servers run 1.10.5, 2.0.5. The backup was checked for 1.10.5."
     ]
-    assert found(report, "preflight.servers") == ["server c: The server is failed."]
+    assert found(report, "preflight.servers") == ["server c: The status of the server is failed."]
     assert found(report, "preflight.quorum") == []
     assert found(report, "preflight.federation") == [
         "the regions: The regions are global, mars. global is authoritative. This is global."

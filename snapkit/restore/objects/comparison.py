@@ -33,7 +33,7 @@ def differences(obj: ApiObject, live: Object | None, mask: Mask) -> Iterator[tup
 
 
 def described_differences(obj: ApiObject, live: Object | None, mask: Mask) -> list[str]:
-    """Return what a recovery would change in a live object, such as `count of group front: 2 → 3`."""
+    """Return what a recovery would change in a live object, such as `count of group "front": 2 → 3`."""
     if obj.table == "variables":
         items = differences(obj, live, mask)
         return [f"{path}: {short_value(was or 'none')} → {short_value(now or 'none')}" for path, was, now in items]

@@ -51,7 +51,7 @@ class Effect:
     name: str  # if the key is an ID
     live: int | None  # the index of the last write to the live object, if it is known
     what: str  # the fields that change, in the form that the plan ID hashes
-    #: The same for display, as `diff` shows it: `count of group web: 2 → 4`. Plans of earlier versions lack it.
+    #: The same for display, as `diff` shows it: `count of group "web": 2 → 4`. Plans of earlier versions lack it.
     values: str = field(default="", compare=False)
     #: In a secondary region: whether replication takes this effect back
     is_replicated: bool = field(default=False, compare=False)
