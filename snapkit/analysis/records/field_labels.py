@@ -27,7 +27,9 @@ _ITEMS = {
 }  # fmt: skip
 #: A path that begins with such an item. A port is known by its label, whichever network has it.
 _ITEM = re.compile(
-    rf"(?:(?:Resources\.)?Networks\[\d+\]\.)?({'|'.join(_ITEMS)})" r'(?:\[("(?>[^"\\]|\\.)*+")\]|\.([\w-]+))\.?'
+    r"(?!Services\.)"  # `Services.Address` is a field of any service
+    rf"(?:(?:Resources\.)?Networks\[\d+\]\.)?({'|'.join(_ITEMS)})"
+    r'(?:\[("(?>[^"\\]|\\.)*+")\]|\.([\w-]+))\.?'
 )
 #: The fields whose names differ from those in a job file, by the noun of the item that has them.
 _FIELDS = {

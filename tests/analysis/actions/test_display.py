@@ -12,6 +12,7 @@ from snapkit.analysis.actions import Action, ActionFormatter, author_phrase, fin
 from snapkit.analysis.actions.objects import capabilities_of
 from snapkit.analysis.records.changed_fields import describe_changes
 from snapkit.analysis.records.excerpts import message_of
+from snapkit.analysis.records.field_labels import field_label
 from snapkit.snapshot.secrets import masker
 from tests.conftest import DATA
 
@@ -139,3 +140,8 @@ def test_an_unknown_author_need_not_have_had_a_token():
     action = Action(Verb.DRAINED, "nodes", ("n",), (1, 9))
     assert "token" not in author_phrase(action, {})
     assert author_phrase(replace(action, accessor="id"), {"id": "ci"}) == 'with token "ci"'
+
+
+def test_a_field_of_any_service_is_not_the_name_of_one():
+    assert field_label("Services.Address") == "Services.Address"
+    assert field_label('Services["web"].Address') == 'Address of service "web"'
