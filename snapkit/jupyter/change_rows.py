@@ -162,7 +162,10 @@ class LeadRows(ChangeRows):
         """Show the findings about some snapshots, the earliest first."""
         self._leads = triage.finding_list
         self._files = [(each.meta.index or 0, each.meta.source) for each in snapshots]
-        rows = [(lead.severity, lead.named_title or lead.title, lead.message) for lead in self._leads]
+        rows = []
+        for lead in self._leads:
+            first_action = lead.what.partition("\n")[0]  # `detail()` has the rest
+            rows.append((lead.severity, lead.named_title or lead.title, first_action))
         self.frame = pd.DataFrame(rows, columns=["Severity", "What", "How"], dtype=STR)
         paths = [lead.place.partition("/") for lead in self._leads]  # such as `jobs/shop/web`
         self.objects = [(name, split_key(name, key)) for name, _, key in paths]

@@ -169,7 +169,7 @@ def test_what_happened_begins_with_what_deserves_a_look(folder: Path) -> None:
     browser = show("week/wednesday.snap", "week/tuesday.snap", view="first")
     assert isinstance(browser, ChangesBrowser)
     assert (browser.changes.a.source, browser.changes.b.source) == ("week/tuesday.snap", "week/wednesday.snap")
-    assert browser.grid.frame["What"][0] == "A job looks like a cryptominer"
+    assert browser.grid.frame["What"][0] == "Job metrics-agent looks like a cryptominer"
     browser.grid._receive(None, {"ask": "choose", "version": browser.grid._version, "place": 1}, None)
     assert "Nomad applies the <code>anonymous</code> policy to every request" in browser.detail.value
     buttons(browser.widget)["Who could have changed it"].click()
