@@ -18,6 +18,7 @@ import snapkit
 from snapkit.archive import DEFAULT_LIMITS, Limits
 from snapkit.archive.storage import NamedStream
 from snapkit.archive.targz import go_header
+from snapkit.archive.unwrapping import ARCHIVE_BEGIN
 from snapkit.errors import ArchiveError, LimitError, SnapshotError
 from tests.conftest import path_of
 from tests.support import forge
@@ -104,6 +105,7 @@ def test_a_wrapped_snapshot_reads_as_the_clean_one(layer):
 AROUND_ARCHIVES = [
     name for name in WRAPPINGS if name.startswith(("a repacked", "a tar", "a zip", "a conv", "conv", "text"))
 ]
+BANNER = "leading text (“Authorized uses only.”)"
 AROUND_ANYTHING = [name for name in WRAPPINGS if name not in AROUND_ARCHIVES and "backups" not in name]
 
 
@@ -112,9 +114,16 @@ AROUND_ANYTHING = [name for name in WRAPPINGS if name not in AROUND_ARCHIVES and
 def test_any_wrappings_around_each_other_come_off(first, others):
     data = EARLIER
     for layer in (first, *others):
-        data = WRAPPINGS[layer](data)
+        if layer != BANNER or ARCHIVE_BEGIN.match(data):  # only a magic number shows where free text ends
+            data = WRAPPINGS[layer](data)
     with snapkit.open(data) as wrapped, snapkit.open(EARLIER) as clean:
         assert b"".join(wrapped.chunks()) == b"".join(clean.chunks())
+
+
+@pytest.mark.parametrize("inner", ["base64", "a tar archive that is not gzipped"])
+def test_a_banner_before_data_without_a_magic_number_is_an_error(inner):
+    with pytest.raises(ArchiveError, match="not a Nomad snapshot"):
+        snapkit.open(WRAPPINGS[BANNER](WRAPPINGS[inner](EARLIER)))
 
 
 def test_a_pipe_says_that_another_backup_follows():
