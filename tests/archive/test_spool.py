@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import mmap
 import sys
 import tempfile
@@ -90,16 +89,15 @@ def test_a_memoryview_remains_valid_after_close(in_memory: int, monkeypatch: pyt
 
 @pytest.mark.skipif(sys.platform != "linux", reason="/proc tells of open files")
 def test_close_releases_the_file(temporary: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    def open_files() -> int:
-        return len(list(Path("/proc/self/fd").iterdir()))
+    def open_files() -> list[Path]:
+        """Return those in this test's folder. Threads of earlier tests can close others at any time."""
+        return [link for link in Path("/proc/self/fd").iterdir() if link.resolve().is_relative_to(temporary)]
 
-    gc.collect()  # closes what earlier tests left
-    before = open_files()
     store = filled(0, monkeypatch)
     assert store.bytes
-    assert open_files() > before
+    assert open_files()
     store.close()
-    assert open_files() == before
+    assert open_files() == []
 
 
 def test_a_snapshot_is_the_same_in_a_file_and_in_memory(monkeypatch: pytest.MonkeyPatch, temporary: Path) -> None:

@@ -150,11 +150,12 @@ def dripping() -> Iterator[str]:
         server.server_close()
 
 
+#: Each lasts long enough for an interrupt that a busy machine sends late.
 WORK = {
-    "open": "snapkit.open(Slow(monday, 0.05))",
-    "verify": "snapkit.verify(Slow(monday, 0.05))",
-    "compare": "snapkit.compare(snap, Slow(tuesday, 0.05))",
-    "timeline": "snapkit.timeline(snap, Slow(tuesday, 0.05))",
+    "open": "snapkit.open(Slow(monday, 0.5))",
+    "verify": "snapkit.verify(Slow(monday, 0.5))",
+    "compare": "snapkit.compare(snap, Slow(tuesday, 0.5))",
+    "timeline": "snapkit.timeline(snap, Slow(tuesday, 0.5))",
     "save": "snapkit.Client('{address}').save('saved.snap')",
     "live": "snapkit.Client('{address}').snapshot()",
 }
@@ -165,7 +166,7 @@ def test_the_stop_button_interrupts_the_work_and_leaves_no_file(kernel: Kernel, 
     before = text_of(kernel.run("print(left())"))
     with dripping() as address:
         output = kernel.run(WORK[work].format(address=address), stop_at="update_display_data")
-    assert [content["ename"] for kind, content in output if kind == "error"] == ["KeyboardInterrupt"]
+    assert [content["ename"] for kind, content in output if kind == "error"] == ["KeyboardInterrupt"], output
     cleared = [content for kind, content in output if kind == "update_display_data"][-1]
     assert cleared["data"] == {}
     deadline = time.monotonic() + 5  # A thread may still be reading.
