@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from snapkit._internal.display.dates import format_time
-from snapkit._internal.display.text import counted, listed
+from snapkit._internal.display.text import counted, joined, listed
 from snapkit._internal.schema.types import BY_TABLE, table_name
 from snapkit.cli.app import app
 from snapkit.cli.inputs import moment_of, note_gaps, opened, require_free
@@ -125,9 +125,9 @@ def recover(
             requested += [each for each in changes if isinstance(each, tuple)]
             omitted = [each for each in changes if not isinstance(each, tuple)]
             if not requested:
-                apart = " apart from these" if omitted else ""
+                apart = ", apart from these" if omitted else ""
                 echo(*_omitted_lines(omitted))
-                echo(f"Nothing to recover: {', '.join(changed)} did not change since the snapshot{apart}.")
+                echo(f"Nothing to recover: the snapshot's {joined(changed)} are unchanged in the cluster{apart}.")
                 return
         if to is not None:
             from snapkit.restore.objects.selection import omitted_by
@@ -354,16 +354,19 @@ def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
         echo(sentence)
     for old, token in tokens.iterrows():
         echo(f"token {old} is now {token['NewAccessorID']}, secret {token['SecretID']} ({token['Name']})")
-    echo(f"{recovery._counts}. {recovery.address}: nothing was written" if recovery.dry_run else recovery._counts)
+    preview = f". So far, nothing was written to {recovery.address}." if recovery.dry_run else ""
+    echo(f"{recovery._counts}{preview}")
 
 
 def _omitted_lines(omitted: Sequence[Omitted]) -> list[str]:
     """Return a line for each reason to omit objects."""
+    from snapkit.analysis.records.changed_fields import noun
+
     names: dict[str, list[str]] = {}
     for each in omitted:
         table, *key = each.key
-        names.setdefault(each.reason, []).append(f"{table} {'/'.join(key)}" if key else table)
-    return [f"{listed(objects, MAX_LISTED)}: skipped ({reason})" for reason, objects in names.items()]
+        names.setdefault(each.reason, []).append(f"{noun(table)} {'/'.join(key)}" if key else table)
+    return [f"Skipped {listed(objects, MAX_LISTED)}, because {reason}." for reason, objects in names.items()]
 
 
 def _write_files(

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from snapkit._internal.display.details import on_lines
-from snapkit._internal.display.text import counted, joined, told_apart
+from snapkit._internal.display.text import capitalized, counted, joined, told_apart
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import (
     ACL_TABLES,
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from snapkit.analysis.log import Log
 
 MAX_NAMES = 10  # objects in a sentence
+_NO_ACTION = "No recorded action explains this."
 _OTHERS = "Other objects"
 #: A table -> the heading of its actions, in the order of the screen.
 _HEADINGS = {
@@ -91,13 +92,13 @@ class ActionScreen:
         if by_users:
             yield f"Users made {counted(by_users, 'change')} {period}.{zone}"
         elif unclear:
-            yield f"No change {period} was certainly made by a user.{zone}"
+            yield f"{counted(unclear, 'change')} happened {period}, but perhaps without a user.{zone}"
         else:
             yield f"No changes by users were found {period}.{zone}"
-        noun = "more change" if by_users else "change"
-        if unclear:
-            yield f"The list has {counted(unclear, noun)}, perhaps not made by a user."
+        if by_users and unclear:
+            yield f"{counted(unclear, 'more change')} below may have happened without a user."
         if by_nomad:
+            noun = "more change" if by_users or unclear else "change"
             yield f"Nomad itself made {counted(by_nomad, noun)}."
         if self.between and not self._changes.managed_objects:
             yield "Even so, both snapshots have the same jobs, nodes, permissions and variables."
@@ -110,9 +111,9 @@ class ActionScreen:
         for action, window in zip(actions, self._times.windows(actions), strict=True):
             lines = sections[_HEADINGS.get(action.table, _OTHERS)]
             text = self._texts[action]
-            mark = " (perhaps not by a user)" if _is_uncertain(action) else ""
-            lines += on_lines(text.sentence + mark, text.details).splitlines()
-            lines.append(f"  {time_phrase(*window)}, {author_phrase(action, self._tokens)}")
+            doubt = " (perhaps not a user)" if _is_uncertain(action) else ""
+            lines += str(text).splitlines()
+            lines.append(f"  {time_phrase(*window)}, {author_phrase(action, self._tokens)}{doubt}")
         for heading, lines in sections.items():
             if lines:
                 yield from ("", heading)
@@ -130,7 +131,8 @@ class ActionScreen:
             yield f"After all these changes, the two snapshots differ only in {names}."
         elif different:
             if reverted := [action for action in undone if all(self._presence(action))]:
-                yield f"Despite these changes, both snapshots have the same settings for {self._names(reverted)}."
+                names = self._names(reverted)
+                yield f"The changes to {names} had no net effect: both snapshots have the same settings."
             if transient := [action for action in undone if not any(self._presence(action))]:
                 first, last = (snapshot.meta.source for snapshot in self._ends)
                 yield f"Neither {first} nor {last} has {self._names(transient, 'or')}."
@@ -146,26 +148,25 @@ class ActionScreen:
         name = object_name(Action(Verb.CHANGED, table, item.key, (0, 0), after=bytes(item.last)), self._tokens)
         first, last = (snapshot.meta.source for snapshot in self._ends)
         if item.change != "changed":
-            return on_lines(
-                f"Only {last if item.change == 'added' else first} has {name}, and no action is recorded.", ()
-            )
+            has_it, lacks_it = (last, first) if item.change == "added" else (first, last)
+            return on_lines(f"{capitalized(name)} is in {has_it}, but not in {lacks_it}. {_NO_ACTION}", ())
         paths = main_paths(item)
         fields = [change for change in item.fields if change.path in paths]
         lines = change_lines(fields, self._mask)
         if [change.path for change in fields] == ["Status"]:
             return on_lines(f"Nomad changed the status of {name}. None of its settings changed.", lines)
         lines += permission_lines(item, self._mask)
-        return on_lines(f"The snapshots also differ in {name}, for which no action is recorded.", lines)
+        return on_lines(f"{capitalized(name)} differs between the two snapshots. {_NO_ACTION}", lines)
 
     def totals(self) -> str:
         """Return the number of all objects that differ."""
         counts = list(self._changes._counts().items())
         if not counts:
             return "There are no differences, apart from any routine updates such as heartbeats."
-        total = len(self._changes)
-        differ = f"{counted(total, 'object')} {'differs' if total == 1 else 'differ'}"
-        parts = joined([f"{count:,} {change}" for change, count in counts])
-        return f"Counting the allocations and other records that Nomad writes itself, {differ}: {parts}."
+        (first_change, first_count), *others = counts
+        parts = [f"{counted(first_count, 'object')} {'was' if first_count == 1 else 'were'} {first_change}"]
+        parts += [f"{count:,} {change}" for change, count in others]
+        return f"Including the records that Nomad writes itself, such as allocations, {joined(parts)}."
 
     def _presence(self, action: Action) -> list[bool]:
         return [action.key in snapshot.records(action.table) for snapshot in self._ends]

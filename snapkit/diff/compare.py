@@ -195,7 +195,7 @@ def _find_problems(a: Snapshot, b: Snapshot, objects: Sequence[ChangedObject]) -
 def _find_restore(a: Snapshot, new: Meta, since: int, objects: Sequence[ChangedObject]) -> Iterator[Finding]:
     """Report a restore between the two snapshots, if the later one has an older state. `since`: the earlier index."""
     old, earlier = a.meta, cache(a.records)
-    advice = "An earlier state was restored in between."
+    advice = "An earlier state was restored between the two snapshots."
     index = new.index if new.id else None  # a bare state.bin may be of any index after its last write
     for name, before, after in (("index", old.index, index), ("term", old.term, new.term)):
         if before is not None and after is not None and after < before:
@@ -209,11 +209,12 @@ def _find_restore(a: Snapshot, new: Meta, since: int, objects: Sequence[ChangedO
         if was_restored(was, now, since) and not is_from_upgrade(item.kind.table, item.key, item.after, earlier):
             restored.append((f"{item.kind.table} {key_text(item.key)}", was, now))
     if restored:
-        version = f", of index {max(now for _, _, now in restored)} or before"
+        version = f"an earlier version, of Raft index {max(now for _, _, now in restored)} or before"
         # With 100 and then 150, an object was restored, too: the first snapshot, of index 200, would have that version.
         if any(was < now for _, was, now in restored):
-            version = f": from before the first snapshot (index {since}), which does not have it"
-        message = f"{counted(len(restored), 'object')} reverted to an earlier version{version}."
+            version = f"a version that is older than the first snapshot (Raft index {since})"
+        message = f"{counted(len(restored), 'object')} went back to {version}."
+        message += " The numbers in parentheses are the ModifyIndex in the first and in the second snapshot."
         names = [f"{name} ({was or 'none'} to {now})" for name, was, now in restored]
         yield Finding("compare.restored", "warning", listed(names, _MAX_RESTORED), message, advice)
 
@@ -224,7 +225,7 @@ def _find_rewritten(changed: Iterable[ChangedObject], since: int) -> Iterator[Fi
         was, now = item.modify_indexes
         if item.is_rewritten and now > since and not _is_recreated(item, since):
             indexes = f"ModifyIndex {was} became {now}"
-            message = f"It has the same content again, and may have been different in between ({indexes})."
+            message = f"The object has the same content again, and may have been different in between ({indexes})."
             advice = "To check, run `snapkit history` with snapshots from in between."
             yield Finding("compare.rewritten", "note", _location(item), message, advice)
 

@@ -16,12 +16,13 @@ from dataclasses import replace
 from functools import cache, partial
 from typing import Unpack
 
-from snapkit._internal.display.text import joined, key_text, listed
+from snapkit._internal.display.text import capitalized, joined, key_text, listed
 from snapkit._internal.model.responses import JobPlan
 from snapkit._internal.model.scheduling import Metric
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy
+from snapkit.analysis.records.changed_fields import noun
 from snapkit.archive import Source
 from snapkit.archive.age_encryption import Identity
 from snapkit.client.client import Client
@@ -239,7 +240,7 @@ def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool
         step.action = "update" if overwrite else without_overwrite
         if step.live_index > (snapshot.meta.index or 0):
             change = f"a change made after the snapshot (Raft index {step.live_index})"
-            step._add_notes(f"Recovering it overwrites {change}.")
+            step._add_notes(f"The recovery overwrites {change}.")
     elif hidden:
         step.action = "update" if overwrite and any(hidden.values()) else "skip"
     else:
@@ -280,8 +281,13 @@ def _block_incomplete(client: Client, steps: Sequence[Step]) -> None:
         missing = next((need for need in step.obj.needs if need not in recovered and not is_needed_live(*need)), None)
         if missing is not None:
             step.action = "blocked"
-            step._add_notes(f"It needs {key_text(missing)}, which is not in the cluster. Recover both.", first=True)
+            step._add_notes(f"{_needs(step, missing)}, which is not in the cluster. Recover both.", first=True)
             recovered.discard(step.obj.live_key)  # others may need this one
+
+
+def _needs(step: Step, missing: tuple[str, ...]) -> str:
+    """Return `Job shop/web needs namespaces/shop`. The missing object has the path that `recover` accepts."""
+    return f"{capitalized(noun(step.obj.table))} {key_text(step.obj.target)} needs {key_text(missing)}"
 
 
 def _plan_jobs(client: Client, steps: Sequence[Step]) -> None:
@@ -322,22 +328,26 @@ def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) 
         step._add_notes(SharedNote(f"The server can't check the job {until}.", footnote))
         return []
     failures = parse_response(client, "the job plan", plan, JobPlan).FailedTGAllocs or {}
-    step._add_notes(*_placement_notes(failures))
     # Nomad sends a heading such as `1 warning:`, then a line with a star for each warning.
     without_heading = re.sub(r"^\s*\d+ warnings?:", "", str(plan.get("Warnings") or ""))
-    warnings = re.split(r"(?:^|\s)\* ", without_heading)
-    return [" ".join(warning.split()) for warning in warnings if warning.strip()]
+    items = re.split(r"(?:^|\s)\* ", without_heading)
+    warnings = [" ".join(item.split()) for item in items if item.strip()]
+    step._add_notes(*_placement_notes(failures, warnings))
+    return warnings
 
 
-def _placement_notes(failures: Mapping[str, Metric | None]) -> Iterator[str]:
+def _placement_notes(failures: Mapping[str, Metric | None], warnings: Sequence[str]) -> Iterator[str]:
     """Yield the task groups that a job plan could not place. Groups with the same reason share a note."""
     groups_by_reason: dict[str, list[str]] = {}
     for group in sorted(failures):
-        reason = _placement_reason(failures[group] or Metric())
+        metric = failures[group] or Metric()
+        if metric.ConstraintFiltered and set(metric.ConstraintFiltered) <= set(warnings):
+            continue  # A served snapshot gives the same text as a warning.
+        reason = _placement_reason(metric)
         groups_by_reason.setdefault(reason, []).append(f'"{group}"')
     for reason, groups in groups_by_reason.items():
-        noun = "task group" if len(groups) == 1 else "task groups"
-        yield f"In a dry run of the recovered job, Nomad could not place {noun} {joined(groups)}. {reason}".strip()
+        kind = "task group" if len(groups) == 1 else "task groups"
+        yield f"In a dry run of the recovered job, Nomad could not place {kind} {joined(groups)}. {reason}".strip()
 
 
 def _placement_reason(metric: Metric) -> str:
@@ -355,7 +365,7 @@ def _note_server_warnings(planned: Sequence[tuple[Step, list[str]]]) -> None:
         for warning in warnings:
             text = f'The server warns: "{warning}".'
             if len(planned) > 1 and counts[warning] == len(planned):
-                step._add_notes(SharedNote(text, f'For each of these jobs, the server warns: "{warning}".'))
+                step._add_notes(SharedNote(text, f'For each job to be written, the server warns: "{warning}".'))
             else:
                 step._add_notes(text)
 
@@ -376,7 +386,7 @@ def _write_all(client: Client, steps: Sequence[Step], snapshot: Snapshot, recove
                 _write(client, step, snapshot, recovery)
             else:
                 step.result = "failed"
-                step._add_notes(f"It needs {key_text(missing)}, which was not written.", first=True)
+                step._add_notes(f"{_needs(step, missing)}, which was not written.", first=True)
             if step.result == "failed":
                 rejected.add(step.obj.live_key)
 
@@ -388,13 +398,13 @@ def _write(client: Client, step: Step, snapshot: Snapshot, recovery: Recovery) -
     except SnapshotError as error:
         if _is_object_error(error):
             step.result = "failed"
-            step._add_notes("The cluster did not accept it.", error.message, error.advice, first=True)
+            step._add_notes("The cluster rejected the object.", error.message, error.advice, first=True)
         elif _is_response_lost(error) and _is_written(client, step.obj, snapshot):
             step.result = "written"
             step._add_notes("The server's response was lost, but the object exists.")
         else:
             step.result = "failed"
-            message = "The cluster did not accept it."
+            message = "The cluster rejected the object."
             if _is_response_lost(error):
                 message = "The cluster did not respond, so the object may have been written."
                 step.result = "unclear"
@@ -442,9 +452,9 @@ def _read_back(client: Client, step: Step) -> None:
     lost = [path for path, _, _ in changes if path not in added]
     if live is None:
         step.result = "failed"
-        step._add_notes("The cluster accepted it, but does not have it.", first=True)
+        step._add_notes("The cluster accepted the write, but does not have the object.", first=True)
     elif lost:
-        message = f"It was written, but the live object differs in {listed(lost, most=5)}"
+        message = f"The write succeeded, but the live object differs in {listed(lost, most=5)}"
         step.differs = True
         step._add_notes(message, first=True)
     elif added:

@@ -51,7 +51,7 @@ def test_a_dry_run_shows_the_planned_writes(friday: ServedCluster) -> None:
     assert "+ jobs payments/payments: will be created" in text
     assert "masked:" in text
     assert "not-a-real-psp-key" not in text
-    assert text.endswith(f"{friday.address}: nothing was written\n")
+    assert text.endswith(f"nothing was written to {friday.address}.\n")
     assert "payments" not in jobs(friday)
 
 
@@ -131,7 +131,7 @@ def test_changed_recovers_all_changes_of_a_table(friday: ServedCluster) -> None:
         "3 objects: 3 written",
     ], "and no job that had finished, which would run again"
     assert output_of("recover", THURSDAY, "--changed", "acl_policies") == (
-        "Nothing to recover: acl_policies did not change since the snapshot.\n"
+        "Nothing to recover: the snapshot's acl_policies are unchanged in the cluster.\n"
     )
     assert "the two snapshots differ only in node client0." in run("diff", THURSDAY, "--live").out, "the drain is left"
     assert "No objects to recover" in failed(run("recover", THURSDAY))
@@ -184,7 +184,7 @@ def test_to_writes_files_for_the_nomad_command(tmp_path: Path) -> None:
         f"nomad job run -json {folder}/payments_payments.job.json",
         "# To compare the submitted job file with the registered job: "
         f"nomad job plan -namespace=payments {folder}/payments_payments.submitted.hcl",
-        "# Note on jobs payments/payments: The .submitted.hcl file is outdated: it is from version 0. "
+        "# Note on job payments/payments: The .submitted.hcl file is outdated: it is from version 0. "
         'The .job.json file includes the later changes (count of group "api": 2 → 3).',
     ]
     assert {stat.S_IMODE(path.stat().st_mode) for path in folder.iterdir()} == {0o600}

@@ -320,7 +320,7 @@ def test_a_restore_between_the_snapshots_is_reported() -> None:
         later = packed(tuesday, state, ID=f"{term}-{index}-{milliseconds}", Index=index, Term=term)
         changes = compare(thursday, later)
     [found] = [f for f in changes.finding_list if f.check == "compare.restored"]
-    assert "reverted to an earlier version" in found.message
+    assert "went back to an earlier version" in found.message
     assert "acl_policies anonymous (150 to 15)" in found.place
     with snapkit.open(day("tuesday")) as tuesday:
         state = b"".join(bytes(chunk) for chunk in tuesday.chunks())
@@ -427,7 +427,7 @@ def test_objects_from_a_restore_are_not_reported_as_written() -> None:
     assert [f.check for f in back.finding_list] == ["compare.restored"]
     (found,) = forth.finding_list
     assert (found.check, found.severity) == ("compare.restored", "warning")
-    assert "from before the first snapshot (index 230), which does not have it" in found.message
+    assert "older than the first snapshot (Raft index 230)" in found.message
 
 
 def test_a_salvaged_snapshot_is_reported() -> None:

@@ -84,4 +84,4 @@ def test_commands_that_wait_for_an_evaluation_end(tmp_path: Path) -> None:
         ):
             done = nomad(backup.address, backup.token, tmp_path, *args)
             assert done.returncode == 2, "which is the command's way to say that nothing was placed"
-            assert "this cluster is a served snapshot, and runs no tasks" in done.stdout
+            assert "snapkit simulates this cluster from a snapshot, so no task will run" in done.stdout

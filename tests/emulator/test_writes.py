@@ -479,7 +479,7 @@ def test_each_chapter_changes_the_same_records_as_on_a_real_server(ours: dict[st
 def test_evaluations_are_complete_at_once_with_a_reason(ours: dict[str, Any]) -> None:
     """Otherwise `nomad job run`, `stop`, `revert` and `eval` would wait forever, and `plan` would promise success."""
     written = [record["is"] for chapter in ours.values() for record in chapter["records"] if record["table"] == "evals"]
-    reason = "this cluster is a served snapshot, and runs no tasks"
+    reason = "snapkit simulates this cluster from a snapshot, so no task will run"
     assert written
     for evaluation in written:
         assert evaluation["Status"] == "complete"

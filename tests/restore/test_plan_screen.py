@@ -160,6 +160,12 @@ def test_the_plan_and_the_overview_call_the_same_jobs_down():
     assert "checkout" in down, "it has an allocation, whose task can't start"
 
 
+def test_the_summary_counts_each_job_that_the_table_calls_partly_down():
+    plan = plan_of(path_of("nightly/intrusion/friday"), path_of("nightly/intrusion/monday"))
+    assert sum(" down until restarted" in row[4] for row in rows(plan).values()) == 2
+    assert "1 job loses some allocations. 1 job is partly down until restarted." in plan.to_text()
+
+
 def test_a_job_on_a_disconnected_client_may_run_twice():
     plan = recorded("disconnected")
     assert rows(plan)["single"][4] == "MAY RUN TWICE on node-3 (a)"
@@ -178,7 +184,7 @@ def test_a_lost_node_and_a_failed_deployment_are_in_the_row():
     }
     tables = {"nodes": [replaced], "deployments": [failed | WRITTEN], "job_versions": [job("web")]}
     plan = plan_of(state([alloc("new", job("web"))]), state([alloc("old", job("web"), node="replaced")], **tables))
-    assert rows(plan)["web"][4] == "down on missing node replaced (a); its failed deployment is restored"
+    assert rows(plan)["web"][4] == "down on missing node replaced (a); gets its failed deployment back"
     assert "    nomad job history -namespace=default -p web" in plan.to_text().splitlines()
 
 

@@ -129,6 +129,13 @@ def test_objects_deleted_on_friday_are_recovered_and_nothing_else_changes(friday
         assert source == before.get("job_submissions", "payments", "payments", 1, reveal=True)["Source"]
 
 
+def test_a_dry_run_names_the_groups_that_cannot_be_placed(friday, monkeypatch):
+    failures = {group: {"DimensionExhausted": {"memory": 1}} for group in ("ledger", "api")}
+    alter(monkeypatch, "/v1/job/payments/plan", lambda plan: plan | {"FailedTGAllocs": failures})
+    _, of_job = recover(client_of(friday), THURSDAY, LOST, dry_run=True).steps["Note"]
+    assert 'could not place task groups "api" and "ledger". Exhausted resources: memory.' in of_job
+
+
 def test_a_dry_run_shows_the_changes_and_writes_nothing(friday: ServedCluster) -> None:
     with snapkit.open(THURSDAY, key="k") as thursday:
         shown = recover(client_of(friday), thursday, LOST, dry_run=True)
@@ -137,8 +144,8 @@ def test_a_dry_run_shows_the_changes_and_writes_nothing(friday: ServedCluster) -
     assert shown.steps["Result"].tolist() == ["", ""]
     of_variable, of_job = shown.steps["Note"]
     assert of_variable == ""
-    for fact in "version 1", "without later changes", 'place task groups "api" and "ledger"', "runs no tasks":
-        assert fact in of_job
+    for fact in "version 1", "without later changes", "no task will run":
+        assert of_job.count(fact) == 1
     assert shown.summary == "Would create 1 variable and 1 job. Nothing was written."
     assert set(shown.fields["Path"][shown.fields["Table"] == "variables"]) == {'Items["key"]', 'Items["pem"]'}
     told = "".join(map(str, (shown, shown.steps.to_json(), shown.fields.to_json(), shown._repr_html_())))
@@ -187,7 +194,7 @@ def test_a_concurrent_write_is_not_overwritten(
         return real(*args)
 
     monkeypatch.setattr(module, "write", late)
-    with pytest.raises(RecoverError, match="did not accept it") as caught:
+    with pytest.raises(RecoverError, match="rejected the object") as caught:
         recover(client, THURSDAY, [lost])
     assert caught.value.recovery is not None
     assert caught.value.recovery.steps["Result"].tolist() == ["failed"]
@@ -307,7 +314,7 @@ def test_an_object_that_the_cluster_refuses_does_not_stop_the_rest(
     monkeypatch.setattr(Client, "put", put)
     wanted = [("namespaces", "payments"), ("namespaces", "shop"), LOST[0], ("jobs", "shop", "web")]
     with snapkit.serve(without(["namespaces", "jobs"], tmp_path)) as cluster:
-        with pytest.raises(RecoverError, match=r"did not accept it\. Returned 500") as caught:
+        with pytest.raises(RecoverError, match=r"rejected the object\. Returned 500") as caught:
             recover(client_of(cluster), THURSDAY, wanted)
         assert caught.value.recovery is not None
         results = dict(zip(caught.value.recovery.steps["Target"], caught.value.recovery.steps["Result"], strict=True))

@@ -105,7 +105,7 @@ def test_a_constraint_on_the_nomad_version_stays_unless_the_server_adds_it_again
     assert [group["Constraints"] for group in job_body({"TaskGroups": groups})["TaskGroups"]] == [[constraint], None]
 
 
-@pytest.mark.parametrize(("priority", "words"), [(None, "does not have it"), (7, "differs in Priority")])
+@pytest.mark.parametrize(("priority", "words"), [(None, "does not have the object"), (7, "differs in Priority")])
 def test_a_write_that_does_not_read_back_is_an_error(priority, words, monkeypatch: pytest.MonkeyPatch) -> None:
     real = module.write
 

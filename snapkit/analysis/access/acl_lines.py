@@ -1,4 +1,4 @@
-"""Displays what a write changed in a policy, a token or a role.
+"""Displays what a write changed in a policy, a token, a role or a binding rule.
 
 `before` and `after` are packed records. Without `before`, the lines say what the record has.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from snapkit._internal.display.text import joined
-from snapkit._internal.model.acl import AttachedTasks
+from snapkit._internal.model.acl import AttachedTasks, BindingRule
 from snapkit._internal.model.decoding import NIL, decoded
 from snapkit._internal.schema.codec import EMPTY_MAP, Mask, as_list, maps, pick, split_map, text_field
 from snapkit._internal.schema.credentials import mask_credentials
@@ -33,6 +33,31 @@ def acl_lines(
     else:
         lines = _holder_lines(table, before, after, name, roles)
     return [mask_credentials(line, mask) for line in lines]
+
+
+def deletion_lines(table: str, deleted: bytes, mask: Mask) -> list[str]:
+    """Return the access that ended with a policy or a binding rule. Other objects have no lines."""
+    if table == "acl_binding_rules":
+        return [login_line(deleted, mask, is_deleted=True)]
+    if table != "acl_policies":
+        return []
+    change = compare_policies(deleted, None)
+    lines = list(change.lines(mask)) if change else []
+    if workload := attached_workload(deleted):
+        lines.append(f"The policy was attached to {workload}.")
+    return [mask_credentials(line, mask) for line in lines]
+
+
+def login_line(binding_rule: bytes, mask: Mask, *, is_deleted: bool = False) -> str:
+    """Return what a binding rule grants, and to which logins."""
+    rule = decoded(binding_rule, BindingRule)
+    if rule is None:
+        return "The rule can't be decoded, so it is unknown what it grants."
+    verb = "gave" if is_deleted else "gives"
+    granted = f"{rule.BindType} {rule.BindName or 'access'}"
+    condition = f" that matches this selector: {' '.join(rule.Selector.split())}" if rule.Selector else "."
+    line = f"The rule {verb} {granted} to every login with auth method {rule.AuthMethod}{condition}"
+    return mask_credentials(line, mask)
 
 
 def attached_workload(policy: bytes | None) -> str:

@@ -15,20 +15,20 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import NIL, is_list, is_map, pick, split_list, split_map, text_field
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.shortening import shorten_middle
-from snapkit.analysis.access.acl_lines import COVERED_FIELDS, acl_lines, policy_notes
+from snapkit.analysis.access.acl_lines import COVERED_FIELDS, acl_lines, deletion_lines, login_line, policy_notes
 from snapkit.analysis.actions.details import DESCRIBED, mask_of, rewrites_same_permissions
 from snapkit.analysis.actions.objects import Action
-from snapkit.analysis.actions.sentences import action_clause, object_name
+from snapkit.analysis.actions.sentences import action_clause, is_unknown_deletion, object_name
 from snapkit.analysis.actions.variable_items import ItemChange, Resemblance, VariableItems, resemblance
 from snapkit.analysis.records.changed_fields import MAX_PART_LENGTH, task_settings
-from snapkit.analysis.records.field_labels import change_lines, field_label
+from snapkit.analysis.records.field_labels import change_lines, field_label, kind_of
 from snapkit.snapshot import Snapshot
 
 _WITH_CHANGES = (*DESCRIBED, Verb.RESTORED, Verb.WROTE)
 #: What `Action.message` is, if it is not the message of the author.
 _MESSAGES = {
     **dict.fromkeys((Verb.TAGGED, Verb.UNTAGGED), 'The tag is "{}".'),
-    **dict.fromkeys((Verb.RESTARTED, Verb.SIGNALLED), "Allocation {}."),
+    **dict.fromkeys((Verb.RESTARTED, Verb.SIGNALLED), "Details: allocation {}."),
 }
 _EXTENTS = {
     Resemblance.NONE: "",
@@ -73,6 +73,8 @@ class ActionFormatter:
         """Return the text of an action. The changes with a path in `first` come before the others."""
         sentence = f"{capitalized(action_clause(action, self._tokens))}."
         text = ActionText(sentence, notes=tuple(self._notes(action)))
+        if action.action == Verb.DELETED and action.before is not None:
+            return self._with_lost_access(text, action.table, action.before)
         has_changes = action.action in _WITH_CHANGES or action.lost_versions  # which a later stop would hide
         if not has_changes or action.after is None or _has_later_content(action):
             return text
@@ -81,11 +83,15 @@ class ActionFormatter:
         if action.table == "jobs" and action.before is None:
             return replace(text, changes=self._programs(action.after))
         if rewrites_same_permissions(action):
-            note = "The content is the same as before, but may have been different in between."
+            note = "It is unknown whether the content was changed and changed back in between."
             return replace(text, notes=(*text.notes, note))
         if action.table in COVERED_FIELDS:
             text = self._with_permissions(text, action, action.after)
-        return self._with_fields(text, action, first)
+        text = self._with_fields(text, action, first)
+        if action.table == "acl_binding_rules":
+            grant = login_line(action.after, self._mask)
+            return replace(text, changes=(*text.changes, grant), insights=(grant,))
+        return text
 
     def _notes(self, action: Action) -> Iterator[str]:
         if action.lost_versions:
@@ -93,6 +99,8 @@ class ActionFormatter:
             yield f"The changes of these {count:,} versions are combined, because the snapshots have only the last one."
         if action.action == Verb.REGISTERED and action.same_version is not None:
             yield f"Version {action.version} has the same content as version {action.same_version}."
+        if is_unknown_deletion(action):
+            yield f"No snapshot contains the {kind_of(action.table)}. Only its deletion has left a trace."
         if action.note:
             yield action.note
         if action.message is not None:
@@ -122,6 +130,10 @@ class ActionFormatter:
         notes = policy_notes(key_text(action.key), action.before, after) if action.table == "acl_policies" else ()
         masked_notes = [mask_credentials(note, self._mask) for note in notes]
         return replace(text, changes=lines, notes=(*masked_notes, *text.notes), insights=lines)
+
+    def _with_lost_access(self, text: ActionText, table: str, deleted: bytes) -> ActionText:
+        lines = tuple(deletion_lines(table, deleted, self._mask))
+        return replace(text, changes=lines, insights=lines)
 
     @cached_property
     def _role_names(self) -> Mapping[str, str]:

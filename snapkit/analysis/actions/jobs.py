@@ -421,7 +421,7 @@ class JobActions:
                 note = "The job is in neither of the two snapshots around the purge." if self._period.before else ""
                 if registration is None and has_probe_name(job) and resembles_probe(self._probe_evaluations[job]):
                     purge = replace(purge, detail=LOOKALIKE, is_unclear=True)
-                    note = "The job was probably snapkit's probe of the clients. Only the Raft log has its content."
+                    note = "The job probably tested the clients after a restore. Only a Raft log has its definition."
                 yield replace(purge, note=note)
 
     def _deletions_without_evaluation(self) -> Iterator[Action]:

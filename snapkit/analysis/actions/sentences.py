@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from snapkit._internal.display.text import joined, key_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pick
+from snapkit.analysis.actions.details import rewrites_same_permissions
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.summaries import is_by_nomad, name_of
 from snapkit.analysis.records.field_labels import kind_of
@@ -15,7 +16,6 @@ from snapkit.analysis.records.packed import index_of
 #: The clauses that are not `OBJECT was VERB`.
 _CLAUSES = {
     Verb.BOOTSTRAPPED: "the ACL system was bootstrapped, which created {}",
-    Verb.COLLECTED: "{} was garbage-collected",
     Verb.LAUNCHED: "a run of {} was launched",
     Verb.FORCED_RUN: "a run of {} was forced",
     Verb.PURGED_RUN: "a run of {} was purged",
@@ -53,14 +53,34 @@ def action_clause(action: Action, tokens: Mapping[str, str]) -> str:
         return f"{name} was automatically reverted to {target}"
     if action.action == Verb.DISPATCHED and (inputs := _inputs_of_run(action)):
         return f"{name} was dispatched with {inputs}"
-    return _CLAUSES.get(action.action, f"{{}} was {action.action.value}").format(name)
+    if action.action in _CLAUSES:
+        return _CLAUSES[action.action].format(name)
+    return f"{name} was {participle(action)}"
+
+
+def participle(action: Action) -> str:
+    """Return what follows `was` in the clause of an action. It claims no more than the snapshots show."""
+    if action.action == Verb.COLLECTED:
+        return "probably garbage-collected" if action.may_be_purged else "garbage-collected"
+    if action.action == Verb.PURGED and action.is_unclear and action.before is not None:
+        return "purged or garbage-collected"
+    if action.action == Verb.CHANGED and not action.was_overwritten and rewrites_same_permissions(action):
+        return "rewritten with the same content"
+    return str(action.action.value)
 
 
 def object_name(action: Action, tokens: Mapping[str, str]) -> str:
     """Return the kind and the name of an action's object: `job shop/web`, `token "ci"`."""
     if action.table == "acl_tokens" and action.key:
         return _token(key_text(action.key), tokens)
+    if is_unknown_deletion(action):
+        return f"an unknown {kind_of(action.table)}"
     return name_of(action, tokens, kind_of(action.table))
+
+
+def is_unknown_deletion(action: Action) -> bool:
+    """Whether only the index of a table shows that one of its objects was deleted."""
+    return not action.key and action.action in (Verb.DELETED, Verb.REMOVED)
 
 
 def author_phrase(action: Action, tokens: Mapping[str, str]) -> str:

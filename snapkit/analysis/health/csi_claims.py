@@ -47,6 +47,6 @@ def _claim(cluster: ClusterState, volume: str, holder_id: str) -> Fault:
         node = cluster.nodes.get(holder.NodeID)
         name += f" on {node.Name}" if node is not None else ""
         status = f"Its desired status is {holder.DesiredStatus}, and its node last reported {holder.ClientStatus}."
-    summary = f"its CSI volume {volume} is claimed by {name}"
+    summary = f"CSI volume {volume} is claimed by {name}"
     detail = f"Only one allocation may write to the CSI volume {volume}, and {name} has that claim. {status}"
     return Fault(Kind.VOLUME_CLAIMED, summary, detail, volume=volume, has_full_detail=True)

@@ -116,7 +116,7 @@ def _active_health(
     fault = fault._replace(kind=Kind.AWAITS_PROMOTION, detail=detail)
     if 0 < job.SubmitTime < cluster.now - FORGOTTEN:
         why = f"version {job.Version} has waited {waiting_time(cluster.now - job.SubmitTime)} for manual promotion"
-        return JobHealth("waiting", reason(why, "its canary is healthy"), faults=(fault,))
+        return JobHealth("waiting", reason(why, "the canary is healthy"), faults=(fault,))
     return JobHealth("deploying", progress, faults=(fault,), awaits_promotion=all_work)
 
 
@@ -192,7 +192,7 @@ def _unhealthy(alloc: Alloc) -> Fault:
         for event in task.Events or ():
             if event.Type == "Alloc Unhealthy":
                 events[name] = event
-    fault = Fault(Kind.UNHEALTHY, "it did not become healthy", started=True)
+    fault = Fault(Kind.UNHEALTHY, "an allocation did not become healthy", started=True)
     if not events:
         return located(fault, alloc)
     name = min(events, key=lambda name: name in hooks)  # a main task

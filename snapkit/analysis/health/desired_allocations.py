@@ -184,16 +184,16 @@ def _why_not_scheduled(cluster: ClusterState, job: Job) -> str:
         return "the scheduler is paused"
     deployment = current_deployment(cluster, job)
     if deployment is not None and deployment.Status == "failed":
-        return "its deployment failed, so placements have stopped"
+        return "the deployment failed, so placements have stopped"
     if deployment is not None and deployment.Status == "paused":
-        return reason("its deployment is paused", deployment.progress)
+        return reason("the deployment is paused", deployment.progress)
     evals = cluster.evals_of.get(job.key, ())
     processed = next((each for each in evals if each.Status in ("complete", "failed")), None)
     if processed is not None and processed.Status == "failed":
         key = cluster.key_without_material  # without it, the servers can't sign workload identities
-        return reason("its evaluation failed", key and f"perhaps the servers lack the active root key {key[:8]}")
+        return reason("the last evaluation failed", key and f"perhaps the servers lack the active root key {key[:8]}")
     if any(each.Status == "pending" for each in evals):
-        return "its evaluation is pending"
+        return "an evaluation is pending"
     return ""
 
 
@@ -217,12 +217,12 @@ def live_slot(cluster: ClusterState, alloc: Alloc) -> Slot:
     """Return the slot of an allocation that should be running."""
     node = cluster.nodes.get(alloc.NodeID)
     if node is None:
-        return _slot("failed", alloc, Kind.NODE_LOST, "its node no longer exists")
+        return _slot("failed", alloc, Kind.NODE_LOST, "the allocation's node no longer exists")
     if node.Status == "disconnected" or alloc.ClientStatus == "unknown":
-        contact = f"{node.Name} reconnected, but has not reported it yet"
+        contact = f"{node.Name} reconnected, but has not reported on the allocation yet"
         if node.is_unresponsive:
             contact = cluster.describe_outage(node)
-        return _slot("unknown", alloc, Kind.NODE_LOST, reason(contact, "it may still run"))
+        return _slot("unknown", alloc, Kind.NODE_LOST, reason(contact, "the allocation may still run"))
     if node.Status == "down":
         return _slot("failed", alloc, Kind.NODE_LOST, cluster.describe_outage(node))
     is_running = alloc.ClientStatus == "running"
@@ -236,7 +236,7 @@ def live_slot(cluster: ClusterState, alloc: Alloc) -> Slot:
     is_starting = not is_running or any(task.State == "pending" for task in tasks.values())
     if retry := _retry_slot(cluster, alloc, tasks, is_starting=is_starting):
         return retry
-    return Slot("starting", "it is starting", alloc) if is_starting else Slot("running", alloc=alloc)
+    return Slot("starting", "an allocation is starting", alloc) if is_starting else Slot("running", alloc=alloc)
 
 
 def _troubled_slot(cluster: ClusterState, alloc: Alloc, tasks: Mapping[str, TaskRun]) -> Slot | None:
@@ -256,7 +256,7 @@ def _troubled_slot(cluster: ClusterState, alloc: Alloc, tasks: Mapping[str, Task
     if worst.retry:
         when = clock_time(worst.retry, cluster.now)
         retry = f"next restart at {when}"
-        remarks.append(f"The next restart is due at {when}.")
+        remarks.append(f"When the snapshot was taken, Nomad planned to restart the task at {when}.")
     sound = tasks.keys() - hooks.keys() - {problem.fault.task for problem in problems}
     is_serving = any(tasks[name].State == "running" for name in sound)  # a sidecar alone does no work
     state = "degraded" if is_serving else worst.state
@@ -268,7 +268,7 @@ def _retry_slot(cluster: ClusterState, alloc: Alloc, tasks: Mapping[str, TaskRun
     predecessors = cluster.failed_predecessors(alloc)
     if not predecessors:
         if is_starting and alloc.PreviousAllocation not in cluster.allocs_by_id and alloc.reschedule_count:
-            return _slot("recovering", alloc, Kind.COLLECTED, "it failed, and its replacement is starting")
+            return _slot("recovering", alloc, Kind.COLLECTED, "an allocation failed, and its replacement is starting")
         return None
     if predecessors[0].version != alloc.version:  # the new version may be the fix
         return None
@@ -308,7 +308,7 @@ def _completed_slot(cluster: ClusterState, alloc: Alloc) -> Slot:
     if not alloc.was_interrupted:
         return Slot("finished", alloc=alloc)
     cause = stopped_by(cluster, alloc)
-    stop = f"a {cause} stopped it" if cause else "it was stopped"
+    stop = f"a {cause} stopped an allocation" if cause else "an allocation was stopped"
     return _slot("failed", alloc, Kind.STOPPED, reason(f"{stop} before it finished", NO_RESCHEDULE))
 
 
@@ -348,11 +348,14 @@ def _broken_slot(
         fault = Fault(Kind.PREEMPTED, f"preempted by {by}{where}", detail, has_full_detail=True)
         slot = Slot("waiting", reason(fault.summary, unplaced_reason or "not replaced"), alloc)
     else:
-        fault = Fault(Kind.NODE_LOST, f"its node was lost{where}")
+        fault = Fault(
+            Kind.NODE_LOST, f"node {node_name} was lost" if node_name else "an allocation was lost with its node"
+        )
         if node is not None and node.is_unresponsive:
             fault = Fault(Kind.NODE_LOST, cluster.describe_outage(node))
-            if unplaced_reason == why_ineligible([node]):  # it would only repeat the fault
-                unplaced_reason = "no other node is allowed"
+            if unplaced is not None and unplaced_reason == why_ineligible([node]):  # it would only repeat the fault
+                unplaced_reason = "no other node meets the job's requirements"
+                unplaced = unplaced._replace(summary=unplaced_reason)
         slot = Slot("failed", fault.summary, alloc)
         slot = _rescheduled(cluster, alloc, slot) or _with_fact(slot, unplaced_reason)
     return slot._replace(faults=tuple(filter(None, (located(fault, alloc), unplaced))))
@@ -406,7 +409,8 @@ def _rescheduled(cluster: ClusterState, alloc: Alloc, slot: Slot) -> Slot | None
     time = nanoseconds(follow_up.WaitUntil)
     when = f" at {clock_time(time, cluster.now)}" if time else ""
     recovering = slot._replace(state="recovering")
-    return _with_fact(recovering, f"a reschedule was due{when}", f"The next reschedule was due{when}.")
+    plan = f"When the snapshot was taken, Nomad planned to reschedule the allocation{when}."
+    return _with_fact(recovering, f"next reschedule{when}" if when else "a reschedule is planned", plan)
 
 
 def _attempts(failed: Sequence[Alloc]) -> int:

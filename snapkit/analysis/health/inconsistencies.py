@@ -88,7 +88,7 @@ def lost_address(cluster: ClusterState, allocs: Sequence[Alloc]) -> JobHealth | 
         if service is None:
             continue
         node = cluster.nodes[service.NodeID]
-        why = f"its service {service.ServiceName} is registered at {service.Address}, which {node.Name} has lost"
+        why = f"service {service.ServiceName} is registered at {service.Address}, which {node.Name} has lost"
         present = list(dict.fromkeys(each.Address for each in node.addresses))
         detail = f"Node {node.Name} now reports {listed(present, 4)}."
         fault = Fault(Kind.LOST_ADDRESS, why, detail, group=alloc.TaskGroup, alloc=alloc.ID)

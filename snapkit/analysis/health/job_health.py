@@ -63,7 +63,7 @@ def deleted_job_health(running: Sequence[Alloc]) -> JobHealth:
 
 def _turned_off(cluster: ClusterState, job: Job, allocs: Sequence[Alloc]) -> JobHealth:
     """Return the health of a job that is stopped, or scaled to 0."""
-    state, why = ("stopped", "it was stopped") if job.Stop else ("scaled down", "its count is 0")
+    state, why = ("stopped", "it was stopped") if job.Stop else ("scaled down", "the count is 0")
     live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
     fault = Fault(Kind.STOPPED, why, job=job.ID)
     health = JobHealth(state, reason(why, _still_run(live)), (job.path, *_proof(live)), faults=(fault,))

@@ -47,7 +47,7 @@ LAST_RUNS = {
 def parent_health(cluster: ClusterState, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
     """Return the health of a parent job. `children` has each child job with its health, oldest first."""
     if job.TaskGroups and not any(group.Count > 0 for group in job.TaskGroups):
-        why = "its count is 0, so runs start nothing"
+        why = "the count is 0, so runs start nothing"
         return JobHealth("scaled down", why, (job.path,), faults=(Fault(Kind.STOPPED, why, job=job.ID),))
     runs = [health for _, health in children]
     if job.is_parameterized:  # if it has a schedule, too, the schedule applies to its runs
@@ -71,7 +71,7 @@ def _periodic_health(cluster: ClusterState, job: Job, children: Sequence[tuple[J
     runs = [health for _, health in children]
     schedule = job.schedule
     if not schedule.Enabled:
-        why = "its schedule is disabled"
+        why = "the schedule is disabled"
         return JobHealth("stopped", why, faults=(Fault(Kind.STOPPED, why, job=job.ID),))
     upcoming = f"schedule: {' and '.join(_specs(schedule))}"
     if due := next_run(schedule, now):

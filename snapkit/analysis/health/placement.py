@@ -33,10 +33,10 @@ _CSI_VOLUME = re.compile(r"CSI volume (\S+) has exhausted its available (?:write
 _FILTER_REASONS = (
     (re.compile(r"distinct_hosts"), "distinct_hosts allows only one per node"),
     (re.compile(r"distinct_property: \$\{(\S+)\}"), r"distinct_property {0} reached its limit"),
-    (re.compile(r"missing CSI [Vv]olume(?:\(s\))? (\S+)"), "its CSI volume {0} does not exist"),
+    (re.compile(r"missing CSI [Vv]olume(?:\(s\))? (\S+)"), "CSI volume {0} does not exist"),
     (re.compile(r"CSI plugin (\S+) (?:is missing|is unhealthy)"), "no node has a healthy CSI plugin {0}"),
     (re.compile(r"CSI plugin (\S+) has the maximum"), "the CSI plugin {0} reached its volume limit"),
-    (re.compile(r"CSI volume (\S+) is unschedulable"), "its CSI volume {0} is read-only or not schedulable"),
+    (re.compile(r"CSI volume (\S+) is unschedulable"), "CSI volume {0} is read-only or not schedulable"),
 )
 _CONSTRAINT = re.compile(r"(?P<left>\$\{[^}]+\}) (?P<operand>\S+) (?P<right>.*)")
 _ATTEMPTS = re.compile(r"maximum attempts reached \((\d+)\)")
@@ -107,7 +107,7 @@ class Placement:
         if ineligible:
             return why_ineligible(ineligible)
         if job.NodePool not in ("", "all") and not any(node.NodePool == job.NodePool for node in self._nodes):
-            return f"its node pool {job.NodePool} has no node"
+            return f"node pool {job.NodePool} has no node"
         return f"no node is in {' or '.join(job.Datacenters or ('its datacenter',))}"
 
     def _allowed_nodes(self, job: Job, group: JobGroup) -> list[Node]:
@@ -122,7 +122,7 @@ class Placement:
     def _explain(self, job: Job, group: JobGroup, metric: Metric) -> tuple[str, str]:
         """Return the summary and the detail of a placement failure, from the scheduler's metrics."""
         if metric.QuotaExhausted:
-            return "the quota of its namespace is exhausted", ""
+            return "the quota of the job's namespace is exhausted", ""
         for dimension in metric.DimensionExhausted or {}:
             if match := _PORT.search(dimension):
                 eligible, ineligible = self._nodes_for(job)

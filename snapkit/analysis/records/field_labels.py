@@ -84,6 +84,13 @@ def change_lines(changes: Iterable[FieldChange], mask: Mask, *, name_tasks: bool
     return list(dict.fromkeys(_line(change, mask, name_tasks) for change in changes))
 
 
+def value_line(change: FieldChange, mask: Mask) -> str:
+    """Return a field with its new value, such as `MaxTokenTTL: 5m0s`. Empty if that is secret, a list or a block."""
+    _, value = change.values(mask)
+    values = None if isinstance(value, dict | list) else _values(change, mask)
+    return "" if values is None else f"{field_label(change.path)}: {values[1]}"
+
+
 def _parts(change: FieldChange) -> list[FieldChange]:
     """Split the addition or removal of a small block, such as the first `Meta`, into that of its fields."""
     is_added = change.before == NIL
@@ -149,15 +156,22 @@ def _line(change: FieldChange, mask: Mask, name_tasks: bool) -> str:
         label = mask_credentials(field_label(_POSITION.sub("", change.path), name_tasks=name_tasks), mask)
         if values is None:
             return f"{label} changed"
-        return f"{label}: {values[1] if verb == 'added' else values[0]} {verb}"
+        return _items_line(label, verb, *values)
     if values is None:
         return f"{label} {verb}"
     was, now = values
+    if verb != "changed" and any(isinstance(value, list) for value in change.values(mask)):
+        return _items_line(label, verb, was, now)
     if verb == "added":
         return f"{label} added: {now}"
     if verb == "removed":
         return f"{label} removed (was {was})"
     return f"{label}: {was} → {now}"
+
+
+def _items_line(label: str, verb: str, was: str, now: str) -> str:
+    """Return the line for items of a list. `DisabledTaskDrivers added: exec` would read as if a driver were added."""
+    return f"{now} added to {label}" if verb == "added" else f"{was} removed from {label}"
 
 
 def _verb(change: FieldChange) -> str:

@@ -21,7 +21,7 @@ from snapkit.emulator.go import multierror
 from snapkit.emulator.job_diff import diff_jobs
 
 TRACKED_VERSIONS = 6  # Nomad's job_tracked_versions
-_NOTHING_SCHEDULED = "this cluster is a served snapshot, and runs no tasks"
+_NOTHING_SCHEDULED = "snapkit simulates this cluster from a snapshot, so no task will run"
 _WARNING = f"1 warning:\n\n* {_NOTHING_SCHEDULED}"
 
 

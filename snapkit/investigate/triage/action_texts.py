@@ -20,6 +20,7 @@ from snapkit.analysis.actions import Action, ActionText, ActionTimes, action_cla
 from snapkit.analysis.actions.summaries import is_by_nomad
 from snapkit.analysis.actions.times import time_phrase
 from snapkit.analysis.records.packed import Key, job_of, number, time_of
+from snapkit.investigate.triage.acl_records import as_token
 from snapkit.investigate.triage.deciding_values import DecidingValues
 from snapkit.investigate.triage.findings import Event, RecordedToken
 from snapkit.investigate.triage.indicators import HARD_EVIDENCE, SELF_EVIDENT, Indicator
@@ -171,10 +172,17 @@ class ActionTexts:
     def _author_note(self, action: Action) -> str:
         """Return ` (new management token, created 2026-12-24 01:54:50)`. Empty for an ordinary token."""
         creation = self._creation("acl_tokens", (action.accessor,))
-        kind = "management token" if action.accessor in self._cluster.management else "token"
+        kind = "management token" if self._is_management(action.accessor) else "token"
         if creation is not None:
             return f" (new {kind}, created {self.period([creation])})"
         return " (management token)" if kind != "token" else ""
+
+    def _is_management(self, accessor: str) -> bool:
+        """Whether a token is a management token. Only a Raft log has one that was deleted before the next snapshot."""
+        if accessor in self._cluster.management:
+            return True
+        creation = self._cluster.created.get(("acl_tokens", (accessor,)))
+        return creation is not None and creation.after is not None and as_token(creation.after).is_management
 
     def _creation(self, table: str, key: Key) -> Action | None:
         """Return the creation of a new object. Without a baseline, it counts as new only if that matches a rule."""
@@ -214,10 +222,11 @@ class ActionTexts:
         sentences = [self._where_it_ran(action)]
         if token := self.token(action):
             creation = self._creation("acl_tokens", (token.accessor,))
-            kind = "management token" if token.accessor in self._cluster.management else "token"
+            is_management = self._is_management(token.accessor)
             if creation is not None:
+                kind = "management token" if is_management else "token"
                 sentences.append(f'"{token.name}" is a new {kind}.')
-            elif token.accessor in self._cluster.management:
+            elif is_management:
                 sentences.append(f'"{token.name}" is a management token.')
         if action.table == "jobs" and (creation := self._creation("namespaces", action.key[:1])):
             sentences.append(f"Namespace {action.key[0]} is new, and was created {self.entry(creation).time}.")

@@ -68,7 +68,7 @@ def changed_tenfold(was: str, now: str) -> bool:
 
 
 def tenfold_direction(was: str, now: str) -> str:
-    """Return `rose` or `fell` for a tenfold change, and else "". To name a 0 would give away a masked value."""
+    """Return how a number changed tenfold, and else "". To say whether it is 0 would give away a masked value."""
     number = r"\d+(?:\.\d+)?"
     if len(was) > 200 or re.sub(number, "#", was) != re.sub(number, "#", now):
         return ""
@@ -76,7 +76,7 @@ def tenfold_direction(was: str, now: str) -> str:
     for old, new in pairs:
         smaller, larger = sorted((old, new))
         if old != new and (not smaller or larger / smaller >= 10):
-            return "rose" if new > old else "fell"
+            return "rose tenfold or more, possibly from 0" if new > old else "fell to a tenth or less, possibly to 0"
     return ""
 
 

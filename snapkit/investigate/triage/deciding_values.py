@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 
-from snapkit._internal.display.text import capitalized, joined
+from snapkit._internal.display.text import joined
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import EMPTY_MAP
 from snapkit._internal.schema.credentials import mask_credentials
@@ -17,9 +17,8 @@ from snapkit.analysis.access.acl_lines import COVERED_FIELDS
 from snapkit.analysis.actions import Action, ActionFormatter, ActionText
 from snapkit.analysis.actions.objects import USER_CREATED_TABLES, USER_TABLES
 from snapkit.analysis.records.changed_fields import changes_of, noun, task_settings
-from snapkit.analysis.records.field_labels import change_lines, field_label
+from snapkit.analysis.records.field_labels import change_lines, field_label, value_line
 from snapkit.analysis.records.packed import Key
-from snapkit.investigate.triage.acl_grants import describe_grant
 from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.routine_actions import form_of_parameter, parameters_of
 from snapkit.investigate.triage.settings import changed_settings
@@ -52,7 +51,7 @@ class DecidingValues:
             notes = ("The items are the same as before, but may have been different in between.", *notes)
         if action.table == "acl_binding_rules" and not action.was_overwritten:
             fields = [change for change in action.changes if change.path != "Selector"]  # It has its own lines.
-            changes = tuple(change_lines(fields, self._mask))
+            changes = (*change_lines(fields, self._mask), *text.insights)
         additions = [mask_credentials(line, self._mask) for line in self._additions(action)]
         return replace(text, changes=(*additions, *changes), notes=notes)
 
@@ -72,28 +71,22 @@ class DecidingValues:
     def _programs(self, job: bytes) -> list[str]:
         settings = task_settings(job, self._mask)
         programs = dict.fromkeys(f'{field_label(path)} "{shorten(value, MAX_LENGTH)}"' for path, value in settings)
-        return [f"A task has the {program}." for program in programs]
+        return [f"The job is set to run the {program}." for program in programs]
 
     def _initial_values(self, table: str, record: bytes) -> Iterator[str]:
         """Yield the simple, unmasked fields of a new object as `Description: for tests`."""
         for change in changes_of(table, EMPTY_MAP, record):
-            if change.path in ("ID", "Name"):
-                continue
-            _, value = change.values(self._mask)
-            if not change.is_hidden(self._mask) and not isinstance(value, dict | list):
-                yield f"{field_label(change.path)}: {shorten(str(value), MAX_LENGTH)}"
+            if change.path not in ("ID", "Name") and (line := value_line(change, self._mask)):
+                yield line
 
     def _binding(self, action: Action) -> Iterator[str]:
-        """Yield how the selector of a binding rule changed, and what the rule grants."""
-        if action.after is None and action.before is not None:
-            yield f"The rule was: {describe_grant(action.table, action.key, None, action.before, self._mask)}."
+        """Yield how the selector of a binding rule changed."""
         if action.after is None or (action.was_overwritten and action.action != Verb.RESTORED):
             return
         for change in action.changes:
             if change.path == "Selector":
                 was, now = change.values(self._mask)
                 yield from _selector_changes(str(was or ""), str(now or ""))
-        yield f"{capitalized(describe_grant(action.table, action.key, None, action.after, self._mask))}."
 
     # -- dispatches
 

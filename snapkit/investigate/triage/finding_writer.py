@@ -154,10 +154,11 @@ class FindingWriter:
     def _same_change(self, other: Action, first: Action) -> Entry:
         """Return the entry for another object, without the details of the first one. A doubt is always repeated."""
         entry = self._texts.entry(other)
-        if other.is_unclear or other.doubt:
-            return entry
-        shared = self._texts.entry(first).details
-        return entry._replace(details=tuple(line for line in entry.details if line not in shared))
+        shared = () if other.is_unclear or other.doubt else self._texts.entry(first).details
+        details = [line for line in entry.details if line not in shared]
+        if undoing := self._undoing(other):  # Otherwise, only the first object's change would seem to be undone.
+            details.append(f"This change was undone {self._texts.entry(undoing).time}.")
+        return entry._replace(details=tuple(details))
 
     def _by_others(self, start: Action, actions: Sequence[Action]) -> tuple[Event, ...]:
         first_actions = {(start.accessor, start.sender): start}

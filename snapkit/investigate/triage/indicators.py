@@ -6,6 +6,7 @@ descriptions.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
@@ -20,7 +21,7 @@ INDICATORS: Mapping[str, str] = {
     "driver": "A task uses the driver {value}, which is new in this cluster.",
     "host-driver": "A task uses the driver {value}, which is new in this cluster and is not a container runtime.",
     "image": "A task uses an image that is new in this cluster: {value}",
-    "host": "The value of {field} has a hostname or IP address that is new in this cluster: {value}",
+    "host": "A hostname or IP address in {field} is new in this cluster: {value}",
     "lookalike-domain": "A host in {field} resembles a known domain: {value}",
     "company-in-domain": "A host in {field} contains the name of a known domain: {value}",
     "artifact-host": "A task downloads an artifact from a new host: {value}",
@@ -72,7 +73,7 @@ INDICATORS: Mapping[str, str] = {
     "account-changed": "The account number in {field} was replaced.",
     "setting-reverted": "{field} was reverted to an earlier value.",
     "similar-value": "The new value of {field} is easily mistaken for the old one.",
-    "tenfold": "A number in {field} {value} by a factor of 10 or more.",
+    "tenfold": "A number in {field} changed sharply: it {value}.",
     "differs-from-source": "The submitted job file still has the old value of {field}.",
     "differs-from-peers": "Other jobs have the old value of {field}.",
     "item-changed": "The change to the variable is more than a password rotation.",
@@ -112,6 +113,8 @@ SELF_EVIDENT = frozenset({
     "variable-reverted", "history-flooded", "recreated", "schedule-disabled", "new-rare-schedule", "rare-schedule",
     "sparser-schedule", "returned-wider",
 })  # fmt: skip
+#: The label of a command together with its arguments, such as `command/args`.
+_COMMAND_LINE = re.compile(r"(?:entrypoint|command)(?:/command|/args)+")
 NO_VALUE = Excerpt("{}")
 MAX_LENGTH = 120  # characters of a value
 
@@ -130,6 +133,8 @@ class Indicator:
         if mask is not None and not self.value.public:
             template = template.replace(": {value}", " (masked).")
         label = f'item "{self.path}"' if table == "variables" else field_label(self.path)
+        if _COMMAND_LINE.fullmatch(label):
+            label = "The command line" if template.startswith("{field}") else "the command line"
         value = replace(self.value, words="{}").shown(mask, limit=MAX_LENGTH)
         return template.format(field=mask_credentials(label, mask), value=value)
 

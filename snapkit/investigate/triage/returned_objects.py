@@ -54,6 +54,6 @@ def _lowered(match: Match) -> Match:
         level="warning" if rule.level == "error" else "note",
         weight=0,
         title=f"{rule.title}, as in the first snapshot",
-        named_title=rule.named_title and f"{rule.named_title}, as in the first snapshot",
+        named_title=rule.named_title and f"{rule.named_title} (an identical one is in the first snapshot)",
     )
     return match._replace(rule=lowered)

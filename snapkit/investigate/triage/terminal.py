@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.display.text import counted
+from snapkit._internal.display.text import capitalized, counted
 from snapkit.analysis.actions import Action
+from snapkit.analysis.records.field_labels import kind_of
 from snapkit.investigate.triage.findings import TriageContent, TriageFinding
 from snapkit.investigate.triage.lines import Entry, Line, Trail, count_kinds, indented
 
@@ -16,9 +17,9 @@ MAX_FINDINGS = 60
 MAX_OTHER_OBJECTS = 80
 ALWAYS_LISTED = 10  # the first of each part
 MAX_EXPLAINED = 10  # errors
-_PERMISSIONS = "Other changes to permissions:"
-_OTHERS = "Other changes:"
-_COMMONPLACE = "Other changes that look like releases or automation:"
+_PERMISSIONS = "changes to permissions:"
+_OTHERS = "changes:"
+_COMMONPLACE = "changes that look like releases or automation:"
 
 
 def as_text(triage: TriageContent, *, details: bool, hint: str) -> str:
@@ -82,7 +83,13 @@ class _Text:
 
     def _finding(self, number: int, finding: TriageFinding, is_explained: bool) -> Iterator[str]:
         body = list(self._entries(finding.entries, with_context=is_explained))
-        title = body.pop(0) if finding.restates_action else f"{finding.named_title}."
+        objects = {(action.table, action.key) for action in finding.actions}
+        if not finding.restates_action:
+            title = f"{finding.named_title}."
+        elif len(objects) > 1:  # Below the first object's sentence, the others would look like its details.
+            title = f"{finding.title} ({counted(len(objects), kind_of(finding.actions[0].table))})."
+        else:
+            title = body.pop(0)
         body += finding.remarks
         body += self._trail(finding).lines(lambda entry: self._related(entry, finding))
         if self._details and finding.other_titles:
@@ -126,10 +133,12 @@ class _Text:
         for line in shown:
             for entry in self._unprinted_entries(line):
                 parts[_heading(line, entry)].append(entry)
+        is_first = not self._triage.finding_list
         for heading, entries in parts.items():
             if entries:
                 yield ""
-                yield heading
+                yield capitalized(heading if is_first else f"other {heading}")
+                is_first = False
                 yield from indented(self._in_time_order(entries))
         if unlisted := list(self._unlisted_actions(shown)):
             yield ""
@@ -193,6 +202,15 @@ def _fitting(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]
 
 def _examples(lines: Sequence[Line]) -> Iterator[str]:
     """Yield the number of actions of each kind, with one of them as an example."""
-    clauses = {step.kind: entry.clause for line in lines for step, entry in zip(line.steps, line.entries, strict=True)}
+    entries: dict[str, list[Entry]] = defaultdict(list)
+    for line in lines:
+        for step, entry in zip(line.steps, line.entries, strict=True):
+            entries[step.kind].append(entry)
     for kind, count in count_kinds(lines):
-        yield f"{count:,} actions such as: {clauses[kind]}." if count > 1 else f"1 action: {clauses[kind]}."
+        example = entries[kind][-1]
+        if count == 1:
+            yield f"{example.clause}."
+            continue
+        keys = {entry.actions[0].key for entry in entries[kind]}
+        objects = counted(len(keys), kind_of(example.actions[0].table))
+        yield f"{count:,} similar actions on {objects}. One example: {example.clause}."

@@ -49,7 +49,7 @@ def next_step(outage: Outage, suspects: Sequence[SuspectChange], diagnosis: Diag
         return NextStep("")
     for key, link in outage.down_providers.items():
         sources = [seen.source for seen in outage.observations]
-        text = f"{link} Find out why:"
+        text = f"{link} To find out what happened to job {job_name(key)}:"
         return NextStep(text, ("snapkit", "why", "--", key_text(key), *sources))
     return _investigate(outage, fault)
 

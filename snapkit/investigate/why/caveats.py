@@ -15,6 +15,7 @@ from snapkit.analysis.health.drains import blocking_jobs, describe_drain
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.reasons import clock_time
 from snapkit.analysis.health.tasks import failure_of
+from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import JobEdit, is_off
 from snapkit.investigate.why.suspects import Rank, SuspectChange, sentence
@@ -108,8 +109,7 @@ def _comparison(outage: Outage, suspects: Sequence[SuspectChange], *, is_explain
         yield "No snapshot shows the job fully working. If it ever did, add a snapshot from that time."
     elif not is_explained:
         yield NOTHING
-        if any(suspect.rank == Rank.TRIGGER for suspect in suspects):
-            yield "The trigger restarted the job, but does not explain the fault. The cause may be outside Nomad."
+        yield from _triggers_ruled_out(outage, suspects)
     if good is None:
         return
     yield from _versions_ruled_out(outage, suspects, is_explained=is_explained)
@@ -121,6 +121,16 @@ def _comparison(outage: Outage, suspects: Sequence[SuspectChange], *, is_explain
     if stops and not outage.reverted and all(each.rank != Rank.TRIGGER for each in suspects):
         when = time_text(min(stops), min(stops))
         yield f"A user stopped an allocation of the job at {when} UTC, which may have triggered the outage."
+
+
+def _triggers_ruled_out(outage: Outage, suspects: Sequence[SuspectChange]) -> Iterator[str]:
+    triggers = [suspect.action for suspect in suspects if suspect.rank == Rank.TRIGGER]
+    if not triggers:
+        return
+    yield "The trigger restarted the job, but does not explain the fault. The cause may be outside Nomad."
+    changes_image = any(change.path.endswith(".Config.image") for action in triggers for change in action.changes)
+    if changes_image and facts_of(outage.worst_fault.kind).is_registry_access:
+        yield "The new image tag is unlikely to be the cause: the error is about access to the registry, not the tag."
 
 
 def _versions_ruled_out(outage: Outage, suspects: Sequence[SuspectChange], *, is_explained: bool) -> Iterator[str]:

@@ -13,6 +13,7 @@ from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.access.permission_changes import compare_policies
 from snapkit.analysis.actions import Action, ActionText, action_clause, author_phrase, describe_actions, name_of
+from snapkit.analysis.actions.sentences import participle
 from snapkit.investigate.why.explanation import Change, utc_time
 from snapkit.investigate.why.names import field_names, job_name, version_name
 from snapkit.investigate.why.outage import Outage
@@ -48,6 +49,7 @@ def described_changes(
         place = f"{action.table}/{key_text(action.key)}" if action.key else ""
         change = Change(suspect.rank.role, link, when, token, summary, series.position(action), place)
         change.verb = action.action.value
+        change._participle = participle(action)
         change.object = name_of(action, series.tokens)
         change.label = _label(outage, suspect, suspects[0])
         change.headline = headline

@@ -14,6 +14,7 @@ from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.incident_picture import Axis, Column, Mark, State, short_job_name
 from snapkit._internal.display.text import capitalized, counted
 from snapkit._internal.display.theme import tone_of
+from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import ActionText
 from snapkit.analysis.actions.listing import with_descriptions
@@ -24,6 +25,8 @@ from snapkit.investigate.why.suspects import sentence
 
 if TYPE_CHECKING:
     import pandas as pd
+
+_OWN_STOPS = (Verb.STOPPED.value, Verb.PURGED.value, Verb.COLLECTED.value)
 
 
 # Programs unpack changes. So later facts are attributes beside the tuple, as in `os.stat_result`.
@@ -54,6 +57,7 @@ class Change(_ChangeFields):
     dependency: Sequence[str] = ()  # the sentences of `link`; none if the job itself was turned off
     author: str = ""  # such as `with token "ci"`
     label: str = ""  # its role for display, relative to the first cause: such as `less likely`
+    _participle: str = ""  # follows `was`, such as `purged or garbage-collected`
 
 
 @dataclass(frozen=True, repr=False)
@@ -107,7 +111,7 @@ class Explanation:
         return self.works is False and self.cause is None and not self.diagnosis
 
     def _is_own_stop(self, change: Change) -> bool:
-        return change.place == f"jobs/{self.job}" and change.verb in ("stopped", "purged")
+        return change.place == f"jobs/{self.job}" and change.verb in _OWN_STOPS
 
     def _verdict(self) -> str:
         """Return the headline without its subject."""
@@ -121,9 +125,9 @@ class Explanation:
             return f"{state}, probably because {self.diagnosis}."
         if cause is None:
             return self._without_cause(state)
-        if self._is_own_stop(cause):  # there is no doubt about these
-            is_gone_since = cause.verb == "stopped" and now.state == "absent"
-            return "was stopped, and no longer exists." if is_gone_since else f"was {cause.verb}."
+        if self._is_own_stop(cause):  # there is no doubt that these explain the state
+            is_gone_since = cause.verb == Verb.STOPPED.value and now.state == "absent"
+            return "was stopped, and no longer exists." if is_gone_since else f"was {cause._participle}."
         if self.was_reverted:
             state += " after an automatic revert. The release failed"
         elif self.works is not False:
@@ -193,7 +197,8 @@ class Explanation:
         details = [f"- {detail}" for detail in change.details]
         origin = f"{_when(change)}, {change.author}"
         if change is self.cause and self._is_own_stop(change):
-            return capitalized(change.verb), [origin, *details, *further_links(self, change)]
+            label = capitalized(change.verb) if change._participle == change.verb else "Removed"
+            return label, [origin, *details, *further_links(self, change)]
         return capitalized(change.label), [sentence(change.headline), *details, *further_links(self, change), origin]
 
     def _left_out_lines(self) -> list[str]:

@@ -54,7 +54,7 @@ def history_rows(
     if last_worked is not None and last_worked is not now:
         yield "Last worked", [_named(last_worked)]
         told_periods = 2 if first_failed is not None or last_worked is moments[-2] else 1
-    last_label = "As of" if len(moments) > 1 else "Snapshot"
+    last_label = "Newest snapshot" if len(moments) > 1 else "Snapshot"
     if first_failed is not None and first_failed is not now:
         symptom = [f"Symptom at that time: {first_symptom}"] if first_symptom else []
         yield _onset_label(moments, first_failed), [_named(first_failed), *symptom]

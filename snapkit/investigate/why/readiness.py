@@ -30,7 +30,7 @@ def missing_node(outage: Outage, job: Job) -> str:
             continue
         obstacles = Obstacles(outage, restarted, group)
         if not any(next(obstacles.of(restarted, node), None) is None for node in nodes):
-            return f"No node has what group {group.Name} of job {outage.name} needs."
+            return f'Job {outage.name} would not start, because no node meets the needs of task group "{group.Name}".'
     return ""
 
 

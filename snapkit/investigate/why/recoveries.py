@@ -161,7 +161,8 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> NextStep | None:
     if has_failed:
         doubt = f"Job {outage.name} did not fully work before it was purged, so a recovery may not repair it."
     if doubt:
-        return NextStep(f"{doubt} {_PREVIEW}", _preview(source, cause.action))
+        text = f"You can recover job {outage.name} from {seen.source}. {doubt} {_PREVIEW}"
+        return NextStep(text, _preview(source, cause.action))
     path = _path("jobs", outage.key)
     if outage.now.spec is not None:
         text = (
@@ -170,6 +171,8 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> NextStep | None:
         return NextStep(text, _recover(source, path, "--overwrite"))
     needs = _deleted_needs(outage, source, seen.spec or outage.spec)
     text = f"Unless job {outage.name} was purged on purpose, recover it from {seen.source}."
+    if cause.action.action == Verb.COLLECTED or cause.action.is_unclear:
+        text = f"If job {outage.name} is still needed, recover it from {seen.source}."
     return NextStep(f"{text} The job comes back as it was in that snapshot. {_ASKS}", _recover(source, *needs, path))
 
 

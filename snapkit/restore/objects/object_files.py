@@ -18,6 +18,7 @@ from snapkit._internal.files import atomic, refuse_existing
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.remedies import remedy
 from snapkit._internal.schema.codec import Mask
+from snapkit.analysis.records.changed_fields import noun
 from snapkit.archive import Source
 from snapkit.archive.age_encryption import Identity
 from snapkit.client.transfer import translate_write_errors
@@ -60,13 +61,13 @@ class ObjectFile:
     def remarks(self) -> list[str]:
         """The comment and the notes as text. Show them apart from the commands: zsh runs a pasted comment."""
         comments = [] if self.has_command else [self.command.removeprefix("# ")]
-        name = f"{self.table} {'/'.join(self.key)}"
+        name = f"{noun(self.table)} {'/'.join(self.key)}"
         return [*(plain_line(f"{name}: {note}") for note in self.notes), *comments]
 
     @property
     def lines(self) -> list[str]:
         """The command, and the notes as comments, for a shell script. A warning precedes the command."""
-        name = f"{self.table} {'/'.join(self.key)}"
+        name = f"{noun(self.table)} {'/'.join(self.key)}"
         lines = [self.command]
         for note in self.notes:
             position = 0 if note == STICKY_FILE_NOTE else len(lines)

@@ -188,5 +188,5 @@ def finished_jobs(snapshot: Snapshot) -> dict[tuple[str, ...], str]:
         if job.ParentID:
             finished[key] = "a run of a periodic or parameterized job can't be recovered"
         elif job.has_completed:
-            finished[key] = "a finished batch job would run again, so it is only recovered by name"
+            finished[key] = "a finished batch job would run again, and is only recovered by name"
     return finished

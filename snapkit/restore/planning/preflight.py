@@ -172,13 +172,15 @@ def _periodic(backup: Snapshot, jobs: Iterable[Job], now: datetime) -> Iterator[
         last = last_launch[job.key]
         due = next_run(job.schedule, last.value)
         last_run = format_time(last, seconds=False)
+        name = f"job {'/'.join(job.key)}"
+        fact = f"According to the backup, periodic {name} last ran at {last_run} UTC"
         if due == 0:
-            message = f"In the backup, this periodic job last ran at {last_run} UTC. Its next run can't be calculated."
+            message = f"{fact}. Its next run can't be calculated."
         elif due < now.timestamp() * SECOND:
-            message = f"In the backup, this periodic job last ran at {last_run} UTC, so it will start immediately."
+            message = f"{fact}, so it will run immediately after the restore."
         else:
             continue
-        yield CHECKS["preflight.periodic"].finding(f"job {'/'.join(job.key)}", message)
+        yield CHECKS["preflight.periodic"].finding(name, message)
 
 
 def _recovery_point(inputs: PreflightInputs, live: Snapshot, backup: Snapshot) -> Iterator[Finding]:

@@ -74,9 +74,11 @@ def _stops(jobs: Sequence[JobEffect]) -> Iterator[str]:
     interrupted = sum(not job.ends and not job.is_down for job in entirely)
     down_already = [job for job in jobs if (job.is_down or job.now == "down") and not job.ends]
     stay_down = sum(bool(job.dead) and not job.kept for job in down_already)
+    incomplete = sum(bool(job.dead and job.kept) and not job.stopping and not job.is_batch for job in jobs)
     yield from count_sentence(interrupted, "running job", "is interrupted", "are interrupted")
     yield from count_sentence(stay_down, "job", "stays down until restarted", "stay down until restarted")
     yield from count_sentence(partly, "job", "loses some allocations", "lose some allocations")
+    yield from count_sentence(incomplete, "job", "is partly down until restarted", "are partly down until restarted")
     yield from count_sentence(for_good, "job", "stops for good", "stop for good")
     yield from count_sentence(disconnected, "job", "may keep running on disconnected nodes, unknown to Nomad")
 

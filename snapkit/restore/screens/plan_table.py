@@ -29,7 +29,10 @@ _PORT_NOTE = "After the restore, the job's static port stays reserved until you 
 _AGENT_NOTES: Mapping[RestartReason, str] = {
     "pinned-port": _PORT_NOTE,
     "static-port": f"{_PORT_NOTE} If the port is free on another node, the job can start there without a restart.",
-    "predecessor": "A replacement on another node waits for the old allocation until you restart the old node's agent.",
+    "predecessor": (
+        "If Nomad moves the job to another node, the new allocation waits until you restart the Nomad agent on the "
+        "node that the job has left."
+    ),
 }
 _BATCH_NOTE = "A batch job may have finished its work. snapkit restarts it only if you name it."
 #: For the jobs on nodes that are not connected, the worst first.
@@ -210,11 +213,13 @@ def _effects(job: JobEffect) -> Iterator[_Phrase]:
     elif not (job.on_lost_nodes or job.disconnected):
         yield from _downtime_without_restart(job)
 
+    if job.now == job.after == "idle" and job.definition == "changes":
+        yield _Phrase("definition is reverted")
     if job.on_lost_nodes and not without_node:
         yield _on_missing_nodes(job)
     if job.deployment:
         state = "unfinished" if job.deployment.status == "running" else job.deployment.status
-        yield _Phrase(f"its {state} deployment is restored")
+        yield _Phrase(f"gets its {state} deployment back")
 
 
 def _restart_note() -> str:

@@ -23,6 +23,8 @@ from snapkit.restore.screens.plan_table import job_names
 MAX_LISTED = 5  # objects or findings in one warning
 #: Nothing can be done about it before the restore. The outcome reports it as `check.index`.
 WATCHERS = "preflight.watchers"
+#: Their messages name the node, and their location would only add its ID.
+_WITH_NODE_NAME = ("preflight.node-vanishes", "preflight.node-secret", "preflight.node-ghost")
 
 
 def not_shown(findings: Iterable[Finding], jobs: Sequence[JobEffect], effects: Iterable[Effect]) -> list[Finding]:
@@ -62,7 +64,8 @@ def warning_lines(warnings: Iterable[Finding], backup: str) -> Iterator[Line]:
             yield Line(shell_line(["chmod", "600", "--", backup]), "command")
             continue
         for finding in group[:MAX_LISTED]:
-            yield Line(as_sentence(finding.located, capital=False), "warning")
+            text = finding.message if finding.check in _WITH_NODE_NAME else finding.located
+            yield Line(as_sentence(text, capital=False), "warning")
         yield from _rest_and_advice(group)
 
 

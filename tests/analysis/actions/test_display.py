@@ -77,7 +77,7 @@ FIELDS = {
         task(Config={"args": ["-c", "b", "c"]}),
         "args[1] removed, args[1] added, args[2] added",
     ),
-    "Datacenters: dc2 added": ({"Datacenters": ["dc1"]}, {"Datacenters": ["dc1", "dc2"]}, "Datacenters dc2 added"),
+    "dc2 added to Datacenters": ({"Datacenters": ["dc1"]}, {"Datacenters": ["dc1", "dc2"]}, "Datacenters dc2 added"),
     "Env.PASSWORD added": (task(Env=None), task(Env={"PASSWORD": "hunter2"}), "Env changed"),
     'image in task "app" of group "front": 1 → 2': (two_tasks("web:1"), two_tasks("web:2"), "image 1 → 2"),
 }
@@ -145,3 +145,51 @@ def test_an_unknown_author_need_not_have_had_a_token():
 def test_a_field_of_any_service_is_not_the_name_of_one():
     assert field_label("Services.Address") == "Services.Address"
     assert field_label('Services["web"].Address') == 'Address of service "web"'
+
+
+def deleted(table, record):
+    return Action(Verb.DELETED, table, ("x",), (1, 9), before=pack(record))
+
+
+def test_a_deleted_policy_lists_the_access_that_ended():
+    policy = {"Rules": 'node { policy = "read" }', "JobACL": {"Namespace": "shop", "JobID": "web"}}
+    text = text_of(deleted("acl_policies", policy))
+    assert text.details == ("No longer allowed: see nodes", "The policy was attached to job shop/web.")
+
+
+def test_a_deleted_deny_rule_is_not_called_a_loss():
+    [line] = text_of(deleted("acl_policies", {"Rules": 'namespace "shop" { policy = "deny" }'})).details
+    assert "namespace shop" in line
+    assert not line.startswith("No longer allowed")
+
+
+def test_a_binding_rule_says_what_it_grants_and_to_whom():
+    rule = {"AuthMethod": "sso", "BindType": "management", "Selector": "admins in\nlist.groups"}
+    logins = "to every login with auth method sso that matches this selector: admins in list.groups"
+    created = changed("acl_binding_rules", None, rule, Verb.CREATED)
+    assert text_of(created).details == (f"The rule gives management access {logins}",)
+    assert text_of(deleted("acl_binding_rules", rule)).details == (f"The rule gave management access {logins}",)
+
+
+def test_a_write_without_a_difference_is_not_called_a_change():
+    policy = {"Rules": 'node { policy = "read" }'}
+    assert text_of(changed("acl_policies", policy, policy)).sentence == "Policy x was rewritten with the same content."
+
+
+@pytest.mark.parametrize(
+    ("verb", "doubts", "expected"),
+    [
+        (Verb.PURGED, {}, "purged"),
+        (Verb.PURGED, {"is_unclear": True}, "purged or garbage-collected"),
+        (Verb.COLLECTED, {}, "garbage-collected"),
+        (Verb.COLLECTED, {"is_unclear": True, "may_be_purged": True}, "probably garbage-collected"),
+    ],
+)
+def test_a_sentence_is_no_more_certain_than_its_action(verb, doubts, expected):
+    action = replace(deleted("jobs", {"ID": "x"}), action=verb, **doubts)
+    assert text_of(action).sentence == f"Job x was {expected}."
+
+
+def test_an_item_of_a_new_list_is_added_to_that_list():
+    before, after = ({"Capabilities": {"DisabledTaskDrivers": drivers}} for drivers in (None, ["exec"]))
+    assert text_of(changed("namespaces", before, after)).changes == ("exec added to Capabilities.DisabledTaskDrivers",)

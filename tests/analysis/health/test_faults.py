@@ -265,7 +265,7 @@ def pending_for_volume(writers=("a1",), mode="single-node-writer", age=MINUTE, v
 def test_a_pending_allocation_waits_for_the_claim_of_another():
     found = pending_for_volume()
     assert (found.state, found.is_down, found.works) == ("waiting", True, False)
-    assert found.why == "its CSI volume data is claimed by allocation a1 on client1"
+    assert found.why == "CSI volume data is claimed by allocation a1 on client1"
     assert pending_for_volume(volume="data[0]", PerAlloc=True).faults[0].volume == "data[0]"
     assert "no longer exists" in pending_for_volume(writers=["gone"]).detail
 

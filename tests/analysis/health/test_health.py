@@ -51,11 +51,11 @@ def test_the_reasons_have_the_decisive_fact() -> None:
         why = {job: row.Why for (_, job), row in snapkit.health(snapshot).iterrows()}
         proof = snapkit.health(snapshot).Proof["shop", "mail-relay"].split("/")
         assert snapshot.get(*proof)["JobID"] == "mail-relay"
-    assert why["mail-relay"] == "exit code 75; a reschedule was due at 22:03 UTC"
+    assert why["mail-relay"] == "exit code 75; next reschedule at 22:03 UTC"
     assert why["soap-bridge"] == "1 of 3 running; port 25250 is used by shop/soap-bridge"
     assert why["disk-agent"] == "no node meets constraint meta.disk=nvme"
     assert why["db-backup"] == "the last run failed: exit code 3; not rescheduled; next run at 02:30 UTC"
-    assert why["kiosk-feed"] == "node node-b has been unreachable since 20:05 UTC; it may still run"
+    assert why["kiosk-feed"] == "node node-b has been unreachable since 20:05 UTC; the allocation may still run"
 
 
 def job(**fields: Any) -> dict[str, Any]:
@@ -259,10 +259,10 @@ TWO = job(TaskGroups=[{"Name": "app", "Count": 2}])
         (BATCH, [alloc()], "healthy", "1 of 1 running"),
         (job(Stop=True), [], "stopped", "it was stopped"),
         (job(Stop=True), [alloc(DesiredStatus="stop")], "stopped", "it was stopped; 1 allocation still runs"),
-        (job(TaskGroups=[{"Name": "app", "Count": 0}]), [], "scaled down", "its count is 0"),
-        (job(NodePool="gpu"), [], "waiting", "its node pool gpu has no node"),
+        (job(TaskGroups=[{"Name": "app", "Count": 0}]), [], "scaled down", "the count is 0"),
+        (job(NodePool="gpu"), [], "waiting", "node pool gpu has no node"),
         (job(Datacenters=["dc2"]), [], "waiting", "no node is in dc2"),
-        (job(), [alloc(NodeID="gone")], "failed", "its node no longer exists"),
+        (job(), [alloc(NodeID="gone")], "failed", "the allocation's node no longer exists"),
     ],
 )  # fmt: skip
 def test_counts_versions_and_stops(jobs: Any, allocs: Any, state: str, why: str) -> None:
@@ -316,7 +316,7 @@ def test_an_allocation_stays_lost_after_its_node_returns():
     lost = alloc(
         ClientStatus="complete", DesiredStatus="stop", DesiredDescription="alloc is lost since its node is down"
     )
-    assert judged(allocs=[lost]) == ("failed", "its node was lost")
+    assert judged(allocs=[lost]) == ("failed", "an allocation was lost with its node")
     with snapkit.open(samples.archive({"allocs": [lost]})) as snapshot:
         assert list(failures(snapshot)["Why"]) == ["its node was lost"]
 

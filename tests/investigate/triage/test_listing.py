@@ -52,7 +52,8 @@ def test_what_recurs_in_three_intervals_is_only_counted():
     found = triage(*releases(0, 1, 2, 3))
     assert (found.lines, found.routine) == ((), (("registered job", 3),))
     assert found.answer == "Only routine actions were found."
-    assert "(--all):\n  3 actions such as: Version 3 of job" in found.to_text(details=False, hint="--all")
+    text = found.to_text(details=False, hint="--all")
+    assert "(--all):\n  3 similar actions on 1 job. One example: Version 3 of job" in text
     assert "image: 1.2 → 1.3" in found.to_text()
 
 
@@ -60,7 +61,7 @@ def test_each_action_of_a_job_is_under_its_own_heading():
     reconfigured = job("web", by="ci", config={"image": "nginx:1.1", "work_dir": "/srv"})
     text = triage(release(0), release(1), reconfigured, rules=[]).to_text()
     others, _, commonplace = text.partition("Other changes that look like releases")
-    assert "work_dir" in others.partition("Other changes:")[2]
+    assert "work_dir" in others.partition("\nChanges:")[2]
     assert "image: 1.0 → 1.1" in commonplace
 
 
@@ -150,9 +151,9 @@ def test_a_minor_routine_action_does_not_misdate_a_finding():
         (
             [],
             put("acl_binding_rules", ID="b1", AuthMethod="sso", BindType="role", BindName="ops", Selector="a == b"),
-            "Logins with sso get role ops if a == b.",
+            "The rule gives role ops to every login with auth method sso that matches this selector: a == b",
         ),
-        ([], job("new"), 'A task has the image "nginx:1.27".'),
+        ([], job("new"), 'The job is set to run the image "nginx:1.27".'),
     ],
 )
 def test_a_line_has_the_value_that_decides_it(first, write, line):
@@ -189,7 +190,7 @@ def test_only_the_domain_of_a_url_in_a_job_is_unmasked(name, value, shown):
 
 def test_a_host_in_a_variable_stays_masked():
     text = triage(variable(url="https://db.example.com"), variable(url="https://evil.example.net")).to_text()
-    assert 'item "url" has a hostname or IP address that is new in this cluster (masked).' in text
+    assert 'address in item "url" is new in this cluster (masked).' in text
     assert "example.net" not in text
 
 
@@ -246,7 +247,7 @@ def test_what_does_not_fit_is_counted_and_a_rare_kind_stays(monkeypatch):
     assert "NOTE: Variable default/app/db was changed" in text
     assert "Not listed: 2 more findings.\n  A management token was created (2)" in text
     assert "Variable default/new was created" in text
-    assert "Not listed: the actions on 2 more objects.\n  2 actions such as: Job" in text
+    assert "Not listed: the actions on 2 more objects.\n  2 similar actions on 2 jobs. One example: Job" in text
     assert "Not listed" not in found.to_text()
 
 

@@ -70,7 +70,7 @@ def test_a_finding_says_who_did_what_and_when_in_short_lines() -> None:
     assert ("Now allowed" in closed, "No longer allowed" in closed, "This undid" in closed) == (False, True, True)
     miner = found.loc["jobs/default/metrics-agent"]
     assert miner["Who"] == '"svc-backup" (new management token, created 2026-11-23 22:08:55)'
-    assert "  The value of Env.POOL has a hostname or IP address that is new in this cluster (masked)." in miner["What"]
+    assert "  A hostname or IP address in Env.POOL is new in this cluster (masked)." in miner["What"]
     assert "  Env.POOL refers to a cryptominer or a mining pool.\n" in miner["What"]
     assert max(len(line) for what in found["What"] for line in what.splitlines()) < 160
 

@@ -4,6 +4,7 @@ import pytest
 
 import snapkit
 from snapkit.investigate.triage.indicators import INDICATORS, Indicator, public
+from tests.conftest import DATA
 from tests.investigate.triage.builders import env, gone, job, node, put, snapshots, template, token, variable
 from tests.investigate.triage.test_rules import MINER
 
@@ -55,7 +56,7 @@ def test_other_actions_are_in_time_order_after_those_on_permissions():
 @pytest.mark.parametrize(("was", "now", "direction"), [("30", "3", "fell"), ("30", "0", "fell"), ("3", "30", "rose")])
 def test_a_tenfold_change_has_its_direction(was, now, direction):
     [finding] = snapkit.triage(*snapshots(env(KEEP=was), env(KEEP=now))).finding_list
-    assert f"Env.KEEP {direction} by" in finding.what
+    assert f"Env.KEEP changed sharply: it {direction} " in finding.what
 
 
 def test_each_deleted_variable_names_the_job_that_reads_it():
@@ -70,3 +71,19 @@ def test_braces_in_a_field_or_a_value_stay_text():
     for id_, sentence in INDICATORS.items():
         described = Indicator(id_, "Env.{0}", public("{1}")).described("jobs", None)
         assert described == sentence.replace("{field}", "Env.{0}").replace("{value}", "{1}")
+
+
+def test_a_finding_on_several_objects_says_of_each_that_it_was_undone():
+    running = [job("a"), job("b")]
+    stopped = [job("a", Stop=True), job("b", Stop=True)]
+    found = snapkit.triage(*snapshots(running, stopped, running))
+    [finding] = [each for each in found.finding_list if each.check == "triage.job-stopped"]
+    assert "This undid the flagged change." in finding.what
+    assert "This change was undone " in finding.what
+    assert "WARNING: A job was stopped (2 jobs).\n" in found.to_text()
+
+
+def test_a_token_that_only_the_log_has_is_called_a_management_token():
+    with snapkit.open_log(DATA / "who-did-it/server") as log:
+        miner = snapkit.triage(log.snapshots, log=log).finding_list[0]
+    assert '"svc-metrics" is a new management token.' in miner.what

@@ -16,7 +16,7 @@ def series():
     ("job", "reason"),
     [
         ("typo", "driver exce"),
-        ("pooled", "node pool gpu"),
+        ("pooled", "Node pool gpu"),
         ("classy", "meta.role=db"),
         ("cores", "12 cores"),
         ("migrator", 'Task "init" exited with code 1.'),
@@ -40,5 +40,5 @@ def test_one_snapshot_has_the_reason_but_does_not_show_that_a_job_is_new(series)
 def test_a_periodic_job_with_a_count_of_zero_is_scaled_down(series):
     explanation = snapkit.why("paused", *series)
     now = explanation.moments[-1]
-    assert (now.state, now.why) == ("scaled down", "its count is 0, so runs start nothing")
+    assert (now.state, now.why) == ("scaled down", "the count is 0, so runs start nothing")
     assert (explanation.cause.verb, explanation.is_new) == ("scaled", False)

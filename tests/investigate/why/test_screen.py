@@ -53,10 +53,10 @@ def test_a_down_job_has_no_other_state_on_any_screen():
         ("failed failed", None, 0, ["Already failed", "Still failed"]),
         ("healthy failed", 0, 1, ["Last worked", "First failed"]),
         ("healthy failed failed", 0, 1, ["Last worked", "First failed", "Still failed"]),
-        ("healthy degraded failed", 0, 1, ["Last worked", "First degraded", "As of", "History"]),
-        ("healthy absent absent", 0, None, ["Last worked", "As of", "History"]),
+        ("healthy degraded failed", 0, 1, ["Last worked", "First degraded", "Newest snapshot", "History"]),
+        ("healthy absent absent", 0, None, ["Last worked", "Newest snapshot", "History"]),
         ("failed healthy failed", 1, 2, ["Last worked", "Failed again", "History"]),
-        ("failed healthy", 1, None, ["As of", "History"]),
+        ("failed healthy", 1, None, ["Newest snapshot", "History"]),
     ],
 )
 def test_the_history_is_shown_if_it_adds_a_fact(states, last_worked, first_failed, labels):

@@ -223,7 +223,7 @@ def test_a_job_that_fits_on_no_node_is_not_started_again(event, ending):
     cluster.nodes[0]["NodeResources"] = {"Memory": {"MemoryMB": 100}}
     explanation = cluster.why()
     assert explanation.command.endswith(ending)
-    assert "No node" in explanation.advice
+    assert "no node meets the needs" in explanation.advice
 
 
 def test_a_job_whose_variable_is_gone_is_not_started_again():
