@@ -104,7 +104,7 @@ def missing(kind: RecordType) -> Iterator[str]:
         kept.setdefault(struct, []).append(field)
     for line in (f"{struct}: {', '.join(names)}" for struct, names in kept.items()):
         if line not in (ROOT / KEPT_BY_SHARE).read_text(encoding="utf-8").splitlines():
-            yield f"{KEPT_BY_SHARE}: add the line {line}"
+            yield f"{KEPT_BY_SHARE}: add this line, in place of any other for its struct: {line}"
 
 
 @pytest.mark.parametrize("kind", TYPES, ids=lambda kind: kind.table)
@@ -147,6 +147,23 @@ def test_nomad_types_json_has_only_known_marks() -> None:
         for name, definition in known_fields.items():
             for mark in definition.split("; ")[1:]:
                 assert re.fullmatch(known, mark), f"{struct}.{name}: {mark}"
+
+
+def test_each_newer_field_that_a_recovery_sends_has_its_exact_release():
+    """Without `added in`, `recover` would write a field to a release that drops it, and give no warning."""
+    pending = [kind.type for kind in TYPES if kind.api_path]
+    seen, unmarked = set(), []
+    while pending:
+        type_ = pending.pop()
+        if type_.element:
+            pending.append(type_.element)
+        elif type_.struct and type_.struct not in seen:
+            seen.add(type_.struct)
+            sent = [field for field in fields(type_.struct).values() if field.json and not field.set_by_server]
+            unmarked += [f"{type_.struct}.{field.name}" for field in sent if field.since and not field.added]
+            pending += [field.type for field in sent]
+    assert "Task" in seen
+    assert unmarked == []
 
 
 def test_every_type_that_the_schema_names_exists() -> None:
