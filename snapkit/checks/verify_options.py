@@ -82,7 +82,7 @@ def parse_target(target: str | None) -> tuple[tuple[int, ...] | None, bool]:
     if version[:2] not in KNOWN_SERIES:
         message = f"This version of snapkit does not know Nomad {match[1]}, so it can't predict the restore"
         newest = releases()[-1]
-        raise SnapshotError(message, advice=f"Specify a release up to {newest.rpartition('.')[0]}, such as {newest}")
+        raise SnapshotError(message, advice=f"Upgrade snapkit. This version knows the releases up to {newest}")
     return (*version, 0)[:3], match[2] is not None
 
 

@@ -28,8 +28,13 @@ def parse_response(client: Client, path: str, value: object, kind: type[T]) -> T
     try:
         return from_api(value, kind)
     except WrongTypeError as error:
-        message = f"The server's response for {path} has JSON that is not Nomad's: {error}."
-        raise ServerError(message, client.address, PROXY_ADVICE, 200) from error
+        raise wrong_type(client, path, str(error)) from error
+
+
+def wrong_type(client: Client, path: str, problem: str) -> ServerError:
+    """Return the error for a response with JSON of another type than Nomad's."""
+    message = f"The server's response for {path} has JSON that is not Nomad's: {problem}."
+    return ServerError(message, client.address, PROXY_ADVICE, 200)
 
 
 def incomplete_response(client: Client, path: str, missing: str) -> ServerError:
@@ -51,13 +56,16 @@ def find_as(client: Client, path: str, kind: type[T], **query: Parameter) -> T |
 
 
 def find_job(client: Client, job: JobKey) -> Job | None:
+    """Return a job, or None if it does not exist. For a response that is null, it is empty."""
     namespace, name = job
-    return find_as(client, f"/v1/job/{quote(name, safe='')}", Job, namespace=namespace)
+    path = f"/v1/job/{quote(name, safe='')}"
+    response = client.find(path, namespace=namespace)
+    return None if response is None else parse_response(client, path, response.value, Job)
 
 
 def list_jobs(client: Client) -> list[Job]:
-    """List the jobs of all namespaces, without their groups. One without an ID is omitted: no request can name it."""
-    return [job for job in get_as(client, "/v1/jobs", list[Job], namespace="*") if all(job.key)]
+    """List the jobs of all namespaces, without their groups."""
+    return get_as(client, "/v1/jobs", list[Job], namespace="*")
 
 
 def list_nodes(client: Client, **query: Parameter) -> list[NodeStub]:

@@ -17,7 +17,6 @@ from functools import cache, partial
 from typing import Unpack
 
 from snapkit._internal.display.text import capitalized, joined, key_text, listed
-from snapkit._internal.model.responses import JobPlan
 from snapkit._internal.model.scheduling import Metric
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.progress import phase
@@ -33,10 +32,10 @@ from snapkit.client.cluster_errors import (
     PermissionDeniedError,
     ServerError,
 )
-from snapkit.client.typed_reads import parse_response
 from snapkit.diff.compare import compare
 from snapkit.errors import RecordError, SnapshotError, as_sentence
 from snapkit.restore.objects.api_objects import ApiObject, api_objects, parse_source
+from snapkit.restore.objects.api_shapes import checked_object
 from snapkit.restore.objects.comparison import differences, hidden_secrets
 from snapkit.restore.objects.job_notes import (
     note_lost_tags,
@@ -327,12 +326,11 @@ def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) 
         footnote = f"The server can't check {{jobs}} {until}."
         step._add_notes(SharedNote(f"The server can't check the job {until}.", footnote))
         return []
-    failures = parse_response(client, "the job plan", plan, JobPlan).FailedTGAllocs or {}
     # Nomad sends a heading such as `1 warning:`, then a line with a star for each warning.
-    without_heading = re.sub(r"^\s*\d+ warnings?:", "", str(plan.get("Warnings") or ""))
+    without_heading = re.sub(r"^\s*\d+ warnings?:", "", plan.Warnings)
     items = re.split(r"(?:^|\s)\* ", without_heading)
     warnings = [" ".join(item.split()) for item in items if item.strip()]
-    step._add_notes(*_placement_notes(failures, warnings))
+    step._add_notes(*_placement_notes(plan.FailedTGAllocs or {}, warnings))
     return warnings
 
 
@@ -406,7 +404,7 @@ def _write(client: Client, step: Step, snapshot: Snapshot, recovery: Recovery) -
             step.result = "failed"
             message = "The cluster rejected the object."
             if _is_response_lost(error):
-                message = "The cluster did not respond, so the object may have been written."
+                message = "No valid response arrived from the cluster, so the object may have been written."
                 step.result = "unclear"
             step._add_notes(str(error))
             advice = f"{as_sentence(error.advice)} {recovery.progress}".strip()
@@ -421,7 +419,8 @@ def _write(client: Client, step: Step, snapshot: Snapshot, recovery: Recovery) -
 
 def _is_response_lost(error: SnapshotError) -> bool:
     """Whether the server may have written the object, although there was an error."""
-    by_proxy = getattr(error, "status", 0) in (502, 503, 504)  # the proxy got no response from the server
+    # With 200, a proxy has replaced the server's response. With the others, it got none.
+    by_proxy = getattr(error, "status", 0) in (200, 502, 503, 504)
     return by_proxy or isinstance(error, InterruptedStreamError | ClusterTimeoutError)
 
 
@@ -436,12 +435,14 @@ def _is_written(client: Client, obj: ApiObject, snapshot: Snapshot) -> bool:
 def _read_back(client: Client, step: Step) -> None:
     """Compare an object that was written with the live one. The step fails if that is absent."""
     obj = step.obj
-    response = step.answer or {}
-    if obj.table == "acl_binding_rules" and response:  # these have a new ID
-        obj = replace(obj, key=(str(response["ID"]),))
-    elif obj.table == "acl_tokens" and response:
-        obj = replace(obj, target=(str(response["AccessorID"]),))
     try:
+        # These have a new ID.
+        if obj.table == "acl_binding_rules" and step.answer:
+            rule = checked_object(client, "the new binding rule", obj.table, step.answer)
+            obj = replace(obj, key=(rule["ID"],))
+        elif obj.table == "acl_tokens":
+            token = checked_object(client, "the new token", obj.table, step.answer)
+            obj = replace(obj, target=(token["AccessorID"],))
         live = find_live(client, obj)
         changes = list(differences(obj, live, None))
     except SnapshotError as error:

@@ -30,6 +30,7 @@ from snapkit.errors import SourceError
 from snapkit.findings import Finding, findings_frame
 from snapkit.restore.objects.job_validation import validate_jobs
 from snapkit.restore.planning.preflight import limit_findings
+from snapkit.restore.planning.preflight_inputs import region_servers
 from snapkit.snapshot import Snapshot, enter_snapshot, open_snapshot
 from snapkit.snapshot.keyring import Keyring, keyring_of
 from snapkit.snapshot.root_keys import IN_STATE
@@ -130,7 +131,8 @@ def run_rehearsal(
         file = server.folder / "archive.snap"
         archive.write(file, snapshot.archive.meta or archive.BARE_META, snapshot.chunks(), snapshot.meta.size)
         server.wait_for_leader()
-        release = str(server.client.members()[0]["Tags"]["build"])
+        _, members = region_servers(server.client)
+        release = next((member.build for member in members), "")
         started = time.monotonic()
         if failure := _restore(server, file, release):
             return Rehearsal((failure,), release)

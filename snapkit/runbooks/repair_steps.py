@@ -8,6 +8,7 @@ from functools import partial
 from typing import NoReturn
 
 from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.model.statuses import CONNECTED_NODE
 from snapkit._internal.parameters import as_list
 from snapkit._internal.procedures import RESTART_AGENT
 from snapkit.errors import as_sentence
@@ -87,7 +88,7 @@ class RepairSteps(UploadStep):
 
         if ignoring := client_status.ignoring(probes):
             self._fail_for_ignoring(ignoring)
-        if any(not probe.responds and probe.status in ("ready", "initializing") for probe in probes):
+        if any(not probe.responds and probe.status in CONNECTED_NODE for probe in probes):
             advice = (
                 f"See {CLIENT_DOES_NOT_CONNECT}. Then run this cell again. You can run the next cells in the meantime."
             )

@@ -5,9 +5,13 @@ import pytest
 import snapkit
 from snapkit.client.client import ApiResponse
 from snapkit.client.cluster_errors import ClusterError
+from snapkit.restore.clients.dead_addresses import dead_addresses
+from snapkit.restore.clients.eligibility import excluding_nodes
 from snapkit.restore.clients.job_watch import JobWatch
+from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.operator_steps import operator_steps
 from snapkit.restore.journal import Journal, read
+from snapkit.restore.sticky import markers
 from tests.conftest import path_of
 from tests.restore.mock_cluster import MockCluster, simulate_clock
 from tests.restore.test_repair import repairer
@@ -46,9 +50,10 @@ class OddCluster(MockCluster):
 def repair(monkeypatch, tmp_path):
     simulate_clock(monkeypatch)
 
-    def run(cluster, named=()):
+    def run(cluster, named=(), reports=None, **options):
         journal.write("begin", "done")
-        done, workloads = repairer(cluster, journal, JobWatch(cluster, cluster.goals())).run(named, 5)
+        watch = JobWatch(cluster, cluster.goals(), reports)
+        done, workloads = repairer(cluster, journal, watch).run(named, 5, **options)
         operator_steps(cluster, workloads, done.left, 0)
         return workloads
 
@@ -99,8 +104,9 @@ def test_the_allocations_of_a_node_without_an_id_or_a_status_are_unknown(repair,
     assert cluster.writes == []
 
 
-def test_the_data_of_an_allocation_without_its_job_is_handed_on(repair):
-    cluster = OddCluster(without("Job"))
+@pytest.mark.parametrize("field", ["Job", "EphemeralDisk"])
+def test_the_data_of_an_allocation_with_an_unknown_disk_is_handed_on(repair, field):
+    cluster = OddCluster(without(field))
     repair(cluster)
     paths = [path for _, path in cluster.writes if cluster.sticky in path]
     assert paths[0].endswith("/stop"), "a collection before the stop would delete the data"
@@ -112,6 +118,66 @@ def test_a_wrong_type_is_a_cluster_error(repair, field, value):
     with pytest.raises(ClusterError, match=field):
         repair(cluster)
     assert not cluster.stopped
+
+
+def unchanged(value):
+    return value
+
+
+def test_a_task_without_a_state_may_still_run(repair, monkeypatch):
+    cluster = OddCluster(unchanged)
+    allocation = cluster.allocs[cluster.alive]
+    allocation["TaskStates"] = {"t": None, "cleanup": {"State": "pending", "Events": [{"Type": "Received", "Time": 1}]}}
+    list_files = cluster._list
+    monkeypatch.setattr(cluster, "_list", lambda id_, path: [] if path == "cleanup/secrets" else list_files(id_, path))
+    repair(cluster)
+    assert cluster.stopped == {cluster.dead, cluster.sticky}
+
+
+def test_an_allocation_without_task_events_may_have_started_since_its_last_report(repair):
+    cluster = OddCluster(unchanged)
+    cluster.checks.clear()  # Their results would prove that it runs.
+    cluster.allocs[cluster.alive]["TaskStates"] = None
+    repair(cluster, reports=LastReports(ended={cluster.alive: 1}))
+    assert cluster.stopped == {cluster.dead, cluster.sticky}
+
+
+@pytest.mark.parametrize("field", ["ID", "Type"])
+def test_a_failed_job_that_is_listed_without_an_id_or_a_type_is_unknown(repair, field):
+    cluster = OddCluster(without(field), "/v1/jobs")
+    cluster.allocs[cluster.dead]["ClientStatus"] = "failed"
+    assert repair(cluster).jobs["default", "dead"] == "unknown"
+
+
+@pytest.mark.parametrize("change", [lambda _: None, without("TaskGroups")], ids=["null", "no groups"])
+def test_a_job_with_unknown_groups_waits_for_its_data(repair, change):
+    cluster = OddCluster(change, "/v1/job/sticky")
+    repair(cluster, awaits_data=True)
+    assert cluster.stopped == {cluster.dead}
+
+
+def test_no_address_is_deleted_if_no_allocation_is_listed(monkeypatch):
+    cluster = OddCluster(unchanged)
+    answer = cluster._read
+    monkeypatch.setattr(cluster, "_read", lambda path, query: None if "allocations" in path else answer(path, query))
+    assert dead_addresses(cluster, []) == []
+
+
+@pytest.mark.parametrize("listing", [None, [{}]])
+def test_an_unreadable_directory_is_no_proof_that_sticky_data_is_gone(listing, monkeypatch):
+    cluster = OddCluster(unchanged)
+    assert markers._save_states(cluster, [cluster.sticky], ()) == {cluster.sticky: "unsaved"}
+    monkeypatch.setattr(cluster, "_list", lambda *_: listing)
+    assert markers._save_states(cluster, [cluster.sticky], ()) == {}
+
+
+def test_a_node_with_an_unknown_eligibility_is_made_eligible_again(tmp_path):
+    cluster = OddCluster(without("SchedulingEligibility"))
+    with Journal(tmp_path / "restore.jsonl", new=True) as journal:
+        journal.write("begin", "done")
+        with excluding_nodes(cluster, journal, ["n0"]) as exclude:
+            exclude({"n0"})
+    assert cluster.node_stubs["n0"]["SchedulingEligibility"] == "eligible"
 
 
 def with_null_leaves(value):

@@ -42,6 +42,7 @@ from snapkit.restore.recover import RecoverError, recover
 from snapkit.snapshot.edit import Edits, edited
 from tests.client.test_verdicts import token_of
 from tests.conftest import DATA, ORACLES, path_of
+from tests.runbooks.responses import alter
 from tests.support import damage
 from tests.support.agents import binary, bootstrap, release, servers
 from tests.support.damage import FRIDAY as FRIDAY_ARCHIVE

@@ -6,6 +6,8 @@ import pytest
 
 import snapkit
 from snapkit import Client
+from snapkit._internal.model.json_values import from_api
+from snapkit._internal.model.responses import JobPlan
 from snapkit.cli import recover_rebuild
 from snapkit.client.cluster_errors import PermissionDeniedError
 from snapkit.restore import recover as library
@@ -92,7 +94,7 @@ def test_only_an_update_in_place_is_safe(allocations, updates, warns, monkeypatc
     def plan(*_):
         if updates is None:
             raise PermissionDeniedError("Permission denied", status=403)
-        return {"Annotations": {"DesiredTGUpdates": {"g": updates}}}
+        return from_api({"Annotations": {"DesiredTGUpdates": {"g": updates}}}, JobPlan)
 
     monkeypatch.setattr(sticky_jobs, "plan_job", plan)
     monkeypatch.setattr(sticky_jobs, "_count_allocations", lambda *_: allocations)

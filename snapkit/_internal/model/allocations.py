@@ -167,6 +167,12 @@ class Alloc(msgspec.Struct, gc=False):
         hooks = self.hooks
         return {name: task for name, task in self.tasks.items() if name not in hooks}
 
+    @property
+    def has_unknown_tasks(self) -> bool:
+        """Whether it lacks the state of a task, which may then still run."""
+        states = decoded(self.TaskStates, dict[str, TaskRun | None]) or {}
+        return None in states.values() or not self.main_tasks
+
     def last_event_time(self, event_type: str = "") -> int:
         """Return when a task last had an event of this type, or of any, in Unix nanoseconds; 0 for never."""
         return max((task.last_event_time(event_type) for task in self.tasks.values()), default=0)

@@ -8,7 +8,7 @@ from typing import Annotated
 import msgspec
 
 from snapkit._internal.model.decoding import NIL, decoded, nanoseconds
-from snapkit._internal.model.statuses import UNRESPONSIVE_NODE
+from snapkit._internal.model.statuses import CONNECTED_NODE, UNRESPONSIVE_NODE
 from snapkit._internal.model.tasks import Network
 from snapkit._internal.model.volumes import HostVolume
 from snapkit._internal.time_units import SECOND
@@ -169,7 +169,7 @@ class Node(msgspec.Struct, gc=False):
     @property
     def is_connected(self) -> bool:
         """Whether the servers count its agent as connected. After a restore, they only assume that."""
-        return self.Status in ("ready", "initializing")
+        return self.Status in CONNECTED_NODE
 
     @property
     def is_unresponsive(self) -> bool:

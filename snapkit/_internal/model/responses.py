@@ -16,8 +16,32 @@ class WriteResponse(msgspec.Struct, gc=False):
     EvalID: str = ""
 
 
+class DesiredUpdates(msgspec.Struct, gc=False):
+    """How many allocations of a task group the scheduler would treat in each way."""
+
+    InPlaceUpdate: int = 0
+    DestructiveUpdate: int = 0
+    Canary: int = 0
+    Migrate: int = 0
+    Stop: int = 0
+
+    @property
+    def ends_allocations(self) -> bool:
+        return any((self.DestructiveUpdate, self.Canary, self.Migrate, self.Stop))
+
+
+class PlanAnnotations(msgspec.Struct, gc=False):
+    DesiredTGUpdates: dict[str, DesiredUpdates | None] | None = None
+
+
 class JobPlan(msgspec.Struct, gc=False):
+    Annotations: PlanAnnotations = msgspec.field(default_factory=PlanAnnotations)
     FailedTGAllocs: dict[str, Metric | None] | None = None
+    Warnings: str = ""
+
+
+class JobValidation(msgspec.Struct, gc=False):
+    ValidationErrors: list[str] | None = None
 
 
 class JobVersions(msgspec.Struct, gc=False):

@@ -78,6 +78,7 @@ class AutopilotHealth(msgspec.Struct, gc=False):
 
 
 class ServerConfig(msgspec.Struct, gc=False):
+    Enabled: bool = False
     AuthoritativeRegion: str = ""
     DataDir: str = ""
 
@@ -91,7 +92,12 @@ class ClientConfig(msgspec.Struct, gc=False):
         return self.Enabled and self.Drain is not None
 
 
+class AclConfig(msgspec.Struct, gc=False):
+    Enabled: bool | None = None
+
+
 class AgentConfig(msgspec.Struct, gc=False):
+    ACL: AclConfig = msgspec.field(default_factory=AclConfig)
     Server: ServerConfig = msgspec.field(default_factory=ServerConfig)
     Client: ClientConfig = msgspec.field(default_factory=ClientConfig)
     Region: str = ""

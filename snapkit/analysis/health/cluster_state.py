@@ -184,7 +184,7 @@ class ClusterState:
 
     def describe_outage(self, node: Node) -> str:
         """Describe since when a node has been down or unreachable."""
-        state = "down" if node.Status == "down" else "unreachable"
+        state = "down" if node.is_terminal else "unreachable"
         return f"node {node.Name or node.ID[:8]} has been {state} since {clock_time(node.since, self.now)}"
 
 

@@ -140,7 +140,7 @@ def _missing_on_nodes(
 
 def _is_retired(node: Node | None) -> bool:
     """Whether a node has left the cluster for good: it was removed, or it was closed and then shut down."""
-    return node is None or (node.Status == "down" and node.SchedulingEligibility == "ineligible")
+    return node is None or (node.is_terminal and node.SchedulingEligibility == "ineligible")
 
 
 def _count_queued(group: JobGroup, evals: Sequence[Eval]) -> int:
@@ -223,7 +223,7 @@ def live_slot(cluster: ClusterState, alloc: Alloc) -> Slot:
         if node.is_unresponsive:
             contact = cluster.describe_outage(node)
         return _slot("unknown", alloc, Kind.NODE_LOST, reason(contact, "the allocation may still run"))
-    if node.Status == "down":
+    if node.is_terminal:
         return _slot("failed", alloc, Kind.NODE_LOST, cluster.describe_outage(node))
     is_running = alloc.ClientStatus == "running"
     if is_running and alloc.ModifyTime < cluster.now - RECENT and alloc.has_only_running_tasks:

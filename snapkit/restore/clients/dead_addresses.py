@@ -47,6 +47,8 @@ def dead_addresses(client: Client, allocations: Iterable[Allocation]) -> list[Re
     if not registrations:
         return []
     stubs = list_allocations(client)  # They are listed last, so that the list has the one of each registration.
+    if not stubs:  # Nomad deletes a registration with its allocation, so this list is incomplete.
+        return []
     maybe_alive = {stub.ID for stub in stubs if stub.is_live or stub.is_incomplete}
     if "" in maybe_alive:  # An allocation without an ID can be that of any other registration.
         listed_ids = {stub.ID for stub in stubs}

@@ -32,10 +32,11 @@ from functools import cache
 from urllib.parse import quote
 
 from snapkit._internal.model.allocations import Alloc
+from snapkit._internal.model.decoding import NIL
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.model.nodes import Node
 from snapkit._internal.model.responses import WriteResponse
-from snapkit._internal.model.statuses import SYSTEM_TYPES
+from snapkit._internal.model.statuses import LONG_RUNNING_TYPES, SYSTEM_TYPES
 from snapkit._internal.progress import phase
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
@@ -43,7 +44,6 @@ from snapkit.client.polling import poll
 from snapkit.client.typed_reads import find_as, list_allocations, list_evaluations, list_nodes, parse_response
 from snapkit.restore.clients.client_probe import accepts_allocations
 from snapkit.restore.clients.eligibility import excluding_nodes
-from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES
 from snapkit.restore.clients.liveness import has_data_directory
 from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.journal import Journal
@@ -99,7 +99,8 @@ def read_dead_allocations(client: Client, allocations: Sequence[Allocation]) -> 
             pool = job.NodePool or "all"  # Nomad has node pools since 1.6
             datacenters = tuple(job.Datacenters or "*")
             group = job.group(allocation.group)
-            is_sticky = group is None or group.disk.is_sticky  # If that is unknown, its data must not be deleted.
+            # If the disk is unknown, its data must not be deleted.
+            is_sticky = group is None or group.EphemeralDisk == NIL or group.disk.is_sticky
             has_data = is_sticky and (allocation.sign == "silent" or has_data_directory(client, allocation.id))
             dead_allocs.append(DeadAllocation(allocation, pool, datacenters, _is_distinct(job), is_sticky, has_data))
             progress(len(dead_allocs), len(allocations))

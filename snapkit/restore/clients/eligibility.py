@@ -43,7 +43,7 @@ def restore_eligibility(client: Client, journal: Journal) -> list[str]:
         return []
     names = []
     for node in list_nodes(client):
-        is_excluded = node.ID in entry.details.get("nodes", ()) and node.SchedulingEligibility == "ineligible"
+        is_excluded = node.ID in entry.details.get("nodes", ()) and node.SchedulingEligibility != "eligible"
         if is_excluded and not node.is_draining:  # someone may have started a drain since
             _set_eligibility(client, node.ID, "eligible")
             names.append(node.Name)

@@ -10,11 +10,11 @@ from typing import NamedTuple
 
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.model.statuses import LONG_RUNNING_TYPES
 from snapkit._internal.remedies import remedy
 from snapkit.findings import JOB_DATA, JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, NODE_BLOCKED, Finding
 from snapkit.restore.clients.dead_addresses import ADDRESS_KEPT
 from snapkit.restore.clients.displaced_ports import displaced_reasons
-from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.running_jobs import Allocation, Workloads

@@ -9,13 +9,11 @@ from typing import NamedTuple, TypeAlias
 
 from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import Job, JobKey
+from snapkit._internal.model.statuses import LONG_RUNNING_TYPES
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.desired_allocations import slots
 from snapkit.restore.planning.deployments import unfinished_deployments
 from snapkit.snapshot import Snapshot
-
-#: The job types that are restarted by default. A batch job that has finished since would run a second time.
-LONG_RUNNING_TYPES = ("service", "system")
 
 Place: TypeAlias = tuple[str, str]  # a task group and a node. The node is empty if it may be any
 
@@ -71,18 +69,18 @@ class Goals:
     """
 
     def __init__(self, snapshot: Snapshot) -> None:
-        evidence = ClusterState(snapshot)
+        cluster = ClusterState(snapshot)
         self.jobs: dict[JobKey, JobGoal] = {}
         for job in read(snapshot, "jobs", Job):
             if should_always_run(job):
-                self.jobs[job.key] = _goal(evidence, job)
+                self.jobs[job.key] = _goal(cluster, job)
         for deployment in unfinished_deployments(snapshot):
             # Until canaries are promoted, Nomad replaces the other allocations with their own version.
             is_halted = deployment.status == "failed" and not deployment.has_canaries
             if is_halted and deployment.stable_version is not None and deployment.job in self.jobs:
                 self.jobs[deployment.job] = replace(self.jobs[deployment.job], failed_version=deployment.version)
-        self.started = {alloc.ID: alloc.last_event_time("Started") for alloc in evidence.allocs if alloc.is_live}
-        self.ended = {alloc.ID for alloc in evidence.allocs if not alloc.is_live}
+        self.started = {alloc.ID: alloc.last_event_time("Started") for alloc in cluster.allocs if alloc.is_live}
+        self.ended = {alloc.ID for alloc in cluster.allocs if not alloc.is_live}
 
     def of_newer_version(self, job: Job) -> JobGoal:
         """Return the goal of a job from the API that was written since the snapshot."""
@@ -98,10 +96,10 @@ def should_always_run(job: Job) -> bool:
     return job.Type in LONG_RUNNING_TYPES and not job.Stop and not job.is_parent
 
 
-def _goal(evidence: ClusterState, job: Job) -> JobGoal:
-    allocs = evidence.allocs_of.get(job.key, [])
+def _goal(cluster: ClusterState, job: Job) -> JobGoal:
+    allocs = cluster.allocs_of.get(job.key, [])
     groups = [group for group in job.TaskGroups or () if group.Count > 0]
-    job_slots = [slot for group in groups for slot in slots(evidence, job, group, allocs)]
+    job_slots = [slot for group in groups for slot in slots(cluster, job, group, allocs)]
     places = tuple((slot.group, slot.alloc.NodeID if slot.alloc and job.is_system else "") for slot in job_slots)
     working = [slot.alloc for slot in job_slots if slot.works and slot.alloc is not None]
     unproven = [alloc for alloc in working if alloc.DeploymentID and not alloc.was_healthy]

@@ -20,10 +20,11 @@ class JobTraits:
     has_volume: bool = False
     has_csi_volume: bool = False
     consul_checks: tuple[str, ...] = ()  # the names of the services that Consul checks
+    is_unknown: bool = False  # whether Nomad's response lacked the groups, so that any of them may be sticky
 
     @property
     def is_sticky(self) -> bool:
-        return bool(self.sticky_groups)
+        return bool(self.sticky_groups) or self.is_unknown
 
     @property
     def must_run_once(self) -> bool:
@@ -32,7 +33,10 @@ class JobTraits:
 
 
 def live_traits(client: Client, job: JobKey) -> JobTraits:
-    return traits_of(find_job(client, job) or Job())
+    found = find_job(client, job)
+    if found is not None and not found.TaskGroups:
+        return JobTraits(is_unknown=True)
+    return traits_of(found or Job())
 
 
 def saved_traits(snapshot: Snapshot, job: JobKey) -> JobTraits:

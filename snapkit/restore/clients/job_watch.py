@@ -13,12 +13,13 @@ from dataclasses import replace
 from snapkit._internal.model.allocations import AllocStub
 from snapkit._internal.model.jobs import Job, JobKey
 from snapkit._internal.model.nodes import NodeStub
+from snapkit._internal.model.statuses import LONG_RUNNING_TYPES
 from snapkit._internal.progress import phase
 from snapkit.client.client import Client
 from snapkit.client.typed_reads import find_job, list_allocation_details, list_allocations, list_jobs, list_nodes
 from snapkit.restore.clients import held_resources
 from snapkit.restore.clients.held_resources import StaticPort
-from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, Goals, JobCount, JobGoal, should_always_run
+from snapkit.restore.clients.job_goals import Goals, JobCount, JobGoal, should_always_run
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.liveness import Liveness, Observation, observe
 from snapkit.restore.clients.running_jobs import Allocation, DisplacedPort, State, Workloads
@@ -60,7 +61,8 @@ class JobWatch:
     @phase("Reading the allocations")
     def read(self, only: Collection[JobKey] | None = None) -> Workloads:
         """Query the clients for each allocation that Nomad lists as running. `only` selects jobs."""
-        jobs = {job.key: job for job in list_jobs(self._client)}
+        listed_jobs = list_jobs(self._client)
+        jobs = {job.key: job for job in listed_jobs if all(job.key)}
         listed_stubs = [stub for stub in list_allocations(self._client) if all(stub.job_key)]
         if only is not None:
             jobs = {key: job for key, job in jobs.items() if key in only}
@@ -88,6 +90,9 @@ class JobWatch:
             if key in self._elsewhere and job_states[key] in ("lost", "failed"):
                 job_states[key] = "unknown"
                 down.discard(key)
+        for key in self._unaccounted(listed_jobs):
+            if only is None or key in only:
+                job_states.setdefault(key, "unknown")
         allocations: list[Allocation] = []
         for of_job in by_job.values():
             allocations += of_job
@@ -102,6 +107,13 @@ class JobWatch:
             overbooking=_overbooking(allocations, stopped_allocs, ready_nodes),
             elsewhere=self._elsewhere,
         )
+
+    def _unaccounted(self, listed_jobs: Sequence[Job]) -> list[JobKey]:
+        """Return the jobs that should run, and may be among those that Nomad listed without an ID or a type."""
+        complete = {job.key for job in listed_jobs if all(job.key) and job.Type}
+        if len(complete) == len(listed_jobs):
+            return []
+        return [key for key, goal in self._job_goals.items() if goal.places and key not in complete]
 
     def _ready_nodes(self) -> dict[str, NodeStub]:
         nodes = list_nodes(self._client, os="true", resources="true")
@@ -156,8 +168,10 @@ class JobWatch:
     def _goal(self, key: JobKey, job: Job) -> JobGoal:
         known = self._job_goals.get(key)
         if known is None or known.index != job.JobModifyIndex:
-            current = find_job(self._client, key) or job  # As listed, it has no groups.
-            self._job_goals[key] = self._goals.of_newer_version(current)
+            current = find_job(self._client, key)
+            if current is not None and not current.TaskGroups and known is not None:
+                return known  # Without a goal, the job would seem to be scaled to zero.
+            self._job_goals[key] = self._goals.of_newer_version(current or job)  # As listed, it has no groups.
         return self._job_goals[key]
 
     def _judge_all(
@@ -225,7 +239,10 @@ class JobWatch:
 
     def _liveness_from_reports(self, stub: AllocStub) -> Liveness:
         """Decide by the client's last report, from right before the restore or since."""
-        if stub.last_event_time() <= self._reports.ended.get(stub.ID, -1):
+        last_event = stub.last_event_time()
+        if not last_event and stub.ClientStatus != "pending":  # It may have started again since the report.
+            return "unknown"
+        if last_event <= self._reports.ended.get(stub.ID, -1):
             return "ended"
         has_started_since = stub.last_event_time("Started") > self._goals.started.get(stub.ID, 0)
         if stub.ClientStatus == "running" and (has_started_since or stub.ID in self._reports.running):

@@ -152,7 +152,8 @@ class _NomadClient:
         # One task of a batch job can end before the others.
         is_batch = allocation.JobType in BATCH_TYPES
         decisive = [name for name, task in allocation.main_tasks.items() if task.State == "running" and not is_batch]
-        if set(by_task.values()) == {"ended"} or any(by_task[name] == "ended" for name in decisive):
+        have_all_ended = set(by_task.values()) == {"ended"} and not allocation.has_unknown_tasks
+        if have_all_ended or any(by_task[name] == "ended" for name in decisive):
             return "ended"
         return "unknown"
 

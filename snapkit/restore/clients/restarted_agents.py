@@ -5,12 +5,12 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Iterable
 
+from snapkit._internal.model.statuses import LONG_RUNNING_TYPES
 from snapkit._internal.progress import phase
 from snapkit.client.client import Client
 from snapkit.client.polling import poll
 from snapkit.client.typed_reads import list_allocation_details, list_allocations
 from snapkit.restore.clients.client_probe import wait_for_connections
-from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES
 from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
 
 REPORT_TIMEOUT = 15.0  # seconds for a connected client. It passes in full if the agent was not restarted

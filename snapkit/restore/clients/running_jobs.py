@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 from snapkit._compat.modules import with_moved_names
 from snapkit._internal.display.text import listed
 from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.model.statuses import LONG_RUNNING_TYPES
 from snapkit.restore.clients.held_resources import StaticPort
-from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, JobCount
+from snapkit.restore.clients.job_goals import JobCount
 from snapkit.restore.clients.liveness import Liveness
 
 MAX_LISTED = 5  # degraded jobs named in a summary

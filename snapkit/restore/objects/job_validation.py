@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 
+from snapkit._internal.model.responses import JobValidation
 from snapkit._internal.progress import phase
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.checks import CHECKS
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, NoLeaderError, ServerError
+from snapkit.client.typed_reads import incomplete_response, parse_response
 from snapkit.findings import JOB_REJECTED, Finding
 from snapkit.restore.objects.api_objects import Object, job_body
 from snapkit.snapshot import Snapshot
@@ -43,13 +45,16 @@ def validate_jobs(client: Client, snapshot: Snapshot, release: str) -> tuple[lis
 
 def _errors(client: Client, job: Object) -> list[str]:
     """Return the server's reasons to reject a job."""
+    path = "/v1/validate/job"
     try:
-        response = client.put("/v1/validate/job", {"Job": job_body(job)}).value
+        response = client.put(path, {"Job": job_body(job)}).value
     except NoLeaderError:
         raise
     except ServerError as error:  # it can't decode the job, or fails to complete it before the validation
         return [error.body.strip() or error.message]
-    return list(response.get("ValidationErrors") or ())
+    if response is None:
+        raise incomplete_response(client, path, "the result")
+    return parse_response(client, path, response, JobValidation).ValidationErrors or []
 
 
 def _one_line(error: str) -> str:

@@ -6,10 +6,15 @@ from collections import defaultdict
 from collections.abc import Sequence
 from urllib.parse import quote
 
+from snapkit._internal.model.acl import BindingRule
+from snapkit._internal.model.nodes import NodeStub
+from snapkit._internal.model.responses import JobPlan, JobVersions
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.client.client import ApiResponse, Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
+from snapkit.client.typed_reads import find_as, get_as, incomplete_response, parse_response
 from snapkit.restore.objects.api_objects import ApiObject, Object, job_to_send
+from snapkit.restore.objects.api_shapes import checked_object
 
 
 def find_live(client: Client, obj: ApiObject) -> Object | None:
@@ -21,39 +26,48 @@ def find_live(client: Client, obj: ApiObject) -> Object | None:
     namespace = {}
     if obj.table in ("jobs", "variables"):
         namespace = {"namespace": obj.target[0]}
-    response = client.find(_path(obj.table, obj.target[-1]), **namespace)
-    if response is None or not isinstance(response.value, dict):
-        return None
-    if obj.table == "acl_tokens":  # its roles may have other IDs than in the snapshot
-        return response.value | {"Roles": [{"Name": link["Name"]} for link in response.value.get("Roles") or ()]}
-    return response.value
+    live = _find(client, obj.table, obj.target[-1], **namespace)
+    if live is not None and obj.table == "acl_tokens":  # its roles may have other IDs than in the snapshot
+        links = filter(None, live.get("Roles") or ())
+        return live | {"Roles": [{"Name": link.get("Name")} for link in links]}
+    return live
+
+
+def _find(client: Client, table: str, name: str, **query: str) -> Object | None:
+    path = _path(table, name)
+    response = client.find(path, **query)
+    return None if response is None else checked_object(client, path, table, response.value)
 
 
 def _find_last_version(client: Client, namespace: str, job: str) -> Object | None:
     """Return a live job by its versions. Nomad routes the path of a job such as `shop/services` to another endpoint."""
-    response = client.find(f"{_path('jobs', job)}/versions", namespace=namespace)
-    versions: list[Object] = (response and response.value.get("Versions")) or []
-    return max(versions, key=lambda version: version["Version"], default=None)
+    path = f"{_path('jobs', job)}/versions"
+    found = find_as(client, path, JobVersions, namespace=namespace) or JobVersions()
+    versions = [checked_object(client, path, "jobs", version) for version in found.Versions or ()]
+    return max(versions, key=lambda version: version.get("Version") or 0, default=None)
 
 
 def _find_binding_rule(client: Client, obj: ApiObject) -> Object | None:
     """Return the live binding rule with the same ID, or else one with the same content. Recovery gives a new ID."""
-    response = client.find(_path(obj.table, obj.key[0]))
-    if response is not None:
-        return dict(response.value)
-    for stub in client.get("/v1/acl/binding-rules").value or ():
-        rule = client.find(_path(obj.table, stub["ID"]))
-        names = BY_TABLE[obj.table].settable
-        if rule and all((rule.value.get(name) or "") == (obj.body.get(name) or "") for name in names):
-            return dict(rule.value)
+    if rule := _find(client, obj.table, obj.key[0]):
+        return rule
+    path = "/v1/acl/binding-rules"
+    names = BY_TABLE[obj.table].settable
+    for stub in get_as(client, path, list[BindingRule]):
+        if not stub.ID:
+            raise incomplete_response(client, path, "the ID of a binding rule")
+        rule = _find(client, obj.table, stub.ID)
+        if rule and all((rule.get(name) or "") == (obj.body.get(name) or "") for name in names):
+            return rule
     return None
 
 
-def plan_job(client: Client, obj: ApiObject) -> Object:
+def plan_job(client: Client, obj: ApiObject) -> JobPlan:
     """Return what the scheduler would do with a job. This writes nothing."""
     namespace, name = obj.target
     body = {"Job": job_to_send(obj), "Diff": True}
-    return dict(client.put(f"{_path('jobs', name)}/plan", body, namespace=namespace).value)
+    path = f"{_path('jobs', name)}/plan"
+    return parse_response(client, path, client.put(path, body, namespace=namespace).value, JobPlan)
 
 
 def is_live(client: Client, table: str, name: str) -> bool:
@@ -83,13 +97,13 @@ def lacks_csi_volume(client: Client, namespace: str, volume_id: str) -> bool:
 def offered_host_volumes(client: Client) -> dict[str, list[str]] | None:
     """Return the IDs of the host volumes that nodes report, by name. A static one has the ID "". None: unreadable."""
     try:
-        nodes = client.nodes()
+        nodes = get_as(client, "/v1/nodes", list[NodeStub])
     except ServerError:
         return None
     offered = defaultdict(list)
     for node in nodes:
-        for name, volume in (node.get("HostVolumes") or {}).items():
-            offered[name].append((volume or {}).get("ID") or "")
+        for name, volume in node.host_volumes.items():
+            offered[name].append(volume.ID)
     return dict(offered)
 
 

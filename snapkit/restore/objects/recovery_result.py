@@ -149,11 +149,11 @@ class Recovery:
         Returns:
             Index AccessorID (str; the old one); NewAccessorID, SecretID, Name, Type (str).
         """
-        rows = [
-            (step.obj.key[0], token["AccessorID"], token["SecretID"], token["Name"], token["Type"])
-            for step in self._steps
-            if step.obj.table == "acl_tokens" and step.action == "create" and (token := step.answer) is not None
-        ]
+        rows = []
+        for step in self._steps:
+            if step.obj.table == "acl_tokens" and step.action == "create" and step.answer is not None:
+                values = [str(step.answer.get(name) or "") for name in ("AccessorID", "SecretID", "Name", "Type")]
+                rows.append((step.obj.key[0], *values))
         names = ("AccessorID", "NewAccessorID", "SecretID", "Name", "Type")
         frame = typed_frame(names, rows).set_index("AccessorID")
         if not reveal and self._mask is not None:

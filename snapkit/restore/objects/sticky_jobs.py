@@ -15,6 +15,7 @@ from snapkit._internal.display.text import joined
 from snapkit._internal.model.allocations import AllocStub
 from snapkit._internal.model.jobs import JobGroup
 from snapkit._internal.model.json_values import WrongTypeError, from_api
+from snapkit._internal.model.responses import DesiredUpdates, JobPlan
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ServerError
 from snapkit.client.typed_reads import get_as
@@ -28,7 +29,6 @@ STICKY_FILE_NOTE = (
     f"WARNING: if this job is already running, `nomad job run` can lose the data on its sticky disks. {STICKY_LIMIT}."
 )
 _STICKY_SETTING = re.compile(r'\b(sticky|migrate)"?\s*[=:]\s*+(?!false|null|\{)', re.IGNORECASE)  # in HCL or JSON
-_ENDS_ALLOCATIONS = ("DestructiveUpdate", "Canary", "Migrate", "Stop")  # counts in a job plan
 
 
 def is_sticky_job(obj: ApiObject) -> bool:
@@ -67,11 +67,11 @@ def _groups_at_risk(client: Client, step: Step) -> list[str]:
     try:
         allocations = _count_allocations(client, *step.obj.target)
         sticky &= allocations.keys()
-        plan = plan_job(client, step.obj) if sticky else {}
+        plan = plan_job(client, step.obj) if sticky else JobPlan()
     except ServerError:  # The job may need an object that is recovered first. A warning must not stop the recovery.
         return sorted(sticky)
-    updates = (plan.get("Annotations") or {}).get("DesiredTGUpdates") or {}
-    return sorted(name for name in sticky if not _keeps_all(updates.get(name) or {}, allocations[name]))
+    updates = plan.Annotations.DesiredTGUpdates or {}
+    return sorted(name for name in sticky if not _keeps_all(updates.get(name) or DesiredUpdates(), allocations[name]))
 
 
 def _count_allocations(client: Client, namespace: str, job: str) -> Counter[str]:
@@ -80,7 +80,6 @@ def _count_allocations(client: Client, namespace: str, job: str) -> Counter[str]
     return Counter(stub.TaskGroup for stub in stubs if not stub.is_client_terminal)
 
 
-def _keeps_all(updates: Object, allocations: int) -> bool:
+def _keeps_all(updates: DesiredUpdates, allocations: int) -> bool:
     # `Ignore` proves nothing: it also counts what a deployment replaces later.
-    in_place = int(updates.get("InPlaceUpdate") or 0)
-    return in_place >= allocations and not any(updates.get(name) for name in _ENDS_ALLOCATIONS)
+    return updates.InPlaceUpdate >= allocations and not updates.ends_allocations

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from contextlib import suppress
 from functools import cached_property
-from typing import Any
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.model.servers import AgentConfig, AgentSelf
 from snapkit._internal.remedies import remedy
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.access.rules import extra_keys
@@ -14,6 +14,7 @@ from snapkit.analysis.records.packed import REPLICATED
 from snapkit.checks.job_settings import retired_settings
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.typed_reads import get_as
 from snapkit.restore.objects.api_objects import ApiObject
 from snapkit.restore.objects.comparison import unsupported_fields
 from snapkit.restore.planning.preflight_inputs import region_servers, release
@@ -31,7 +32,7 @@ class Target:
         self._client = client
         self.region = client.region or ""
         self.releases: list[tuple[int, ...]] = []  # of its live servers
-        with suppress(ClusterError, AttributeError):
+        with suppress(ClusterError):
             self.region, servers = region_servers(client)
             self.releases = sorted({release(server.build) for server in servers if server.status == "alive"} - {()})
 
@@ -41,18 +42,18 @@ class Target:
         return response is not None and len(response.value or ()) > 1
 
     @cached_property
-    def _agent(self) -> dict[str, Any]:
+    def _agent(self) -> AgentConfig:
         """The configuration of the agent that receives the requests. It may belong to another region."""
-        with suppress(ClusterError, KeyError, TypeError):
-            return dict(self._client.get("/v1/agent/self").value["config"])
-        return {}
+        with suppress(ClusterError):
+            return get_as(self._client, "/v1/agent/self", AgentSelf).config
+        return AgentConfig()
 
     @property
     def _authoritative(self) -> str:
         """The authoritative region. By default, each region is its own."""
-        server = self._agent.get("Server") or {}
-        is_own_server = server.get("Enabled") and self._agent.get("Region") == self.region
-        return str(server.get("AuthoritativeRegion") or (self.region if is_own_server else ""))
+        server = self._agent.Server
+        is_own_server = server.Enabled and self._agent.Region == self.region
+        return server.AuthoritativeRegion or (self.region if is_own_server else "")
 
     def _is_replicated(self, obj: ApiObject) -> bool:
         """Whether this object is written in the authoritative region, and replicated to the others."""
@@ -60,7 +61,7 @@ class Target:
         is_forwarded = is_global_token if obj.table == "acl_tokens" else obj.table in REPLICATED
         if not is_forwarded or not self._is_federated:
             return False
-        has_no_acls = (self._agent.get("ACL") or {}).get("Enabled") is False
+        has_no_acls = self._agent.ACL.Enabled is False
         return not (has_no_acls and min(self.releases, default=()) >= _LOCAL_WITHOUT_ACLS_SINCE)
 
     def unsupported_table(self, table: str) -> str:
@@ -103,7 +104,7 @@ class Target:
             advice = f"If you want that, {remedy('write_to_file')}, and run that file."
             return f"A multiregion job would also start in other regions. {advice}"
         # For a job, Nomad treats `?region=global` as the agent's own region (regionForJob). Reads go to `global`.
-        if self._client.region == "global" and self._is_federated and self._agent.get("Region") != "global":
+        if self._client.region == "global" and self._is_federated and self._agent.Region != "global":
             advice = f"Set {remedy('address')} to an agent of region global, and unset NOMAD_REGION."
             return f"Nomad would register the job in the agent's own region. {advice}"
         return ""

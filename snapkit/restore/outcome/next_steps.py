@@ -211,7 +211,7 @@ def _pending_in_backup(session: RestoreSession, workloads: Workloads) -> list[Jo
     jobs = set()
     for alloc in read(session.sent, "allocs", Alloc):
         if alloc.ID in starting and alloc.ClientStatus == "pending":
-            jobs.add((alloc.Namespace, alloc.JobID))
+            jobs.add(alloc.job_key)
     traits = {job: saved_traits(session.sent, job) for job in sorted(jobs)}
     # Nomad does not hand the disks of a stopped job to its next start.
     return [job for job, of_job in traits.items() if of_job.must_run_once and not of_job.is_sticky]

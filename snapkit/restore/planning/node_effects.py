@@ -224,15 +224,15 @@ def _state(job: Job | None, running: Sequence[Alloc]) -> JobState:
     return "finished" if job.has_completed else "down"
 
 
-def _summary(allocs: Sequence[Alloc], evidence: ClusterState) -> Allocations:
+def _summary(allocs: Sequence[Alloc], cluster: ClusterState) -> Allocations:
     if not allocs:
         return NONE
     versions = sorted({alloc.version[1] for alloc in allocs})
-    return Allocations(len(allocs), tuple(versions), _node_names(allocs, evidence))
+    return Allocations(len(allocs), tuple(versions), _node_names(allocs, cluster))
 
 
-def _sticky_disk(alloc: Alloc, evidence: ClusterState) -> StickyDisk:
-    return StickyDisk(alloc.TaskGroup, alloc.ID, _node_name(alloc, evidence), name=alloc.Name)
+def _sticky_disk(alloc: Alloc, cluster: ClusterState) -> StickyDisk:
+    return StickyDisk(alloc.TaskGroup, alloc.ID, _node_name(alloc, cluster), name=alloc.Name)
 
 
 def deleted_data(replaced: Snapshot, restored: Snapshot, saved: Collection[str] = ()) -> Iterator[Finding]:
@@ -250,13 +250,13 @@ def job_place(job: JobKey, group: str = "") -> str:
     return f"job {key_text(job)}, group {group}" if group else f"job {key_text(job)}"
 
 
-def _node_name(alloc: Alloc, evidence: ClusterState) -> str:
-    node = evidence.nodes.get(alloc.NodeID)
+def _node_name(alloc: Alloc, cluster: ClusterState) -> str:
+    node = cluster.nodes.get(alloc.NodeID)
     return node.Name if node is not None else alloc.NodeID
 
 
-def _node_names(allocs: Iterable[Alloc], evidence: ClusterState) -> tuple[str, ...]:
-    return tuple(sorted({_node_name(alloc, evidence) for alloc in allocs}))
+def _node_names(allocs: Iterable[Alloc], cluster: ClusterState) -> tuple[str, ...]:
+    return tuple(sorted({_node_name(alloc, cluster) for alloc in allocs}))
 
 
 def _by_group(allocs: Iterable[Alloc]) -> Mapping[str, list[Alloc]]:

@@ -15,6 +15,7 @@ from snapkit._internal.display.text import counted, duration_text
 from snapkit._internal.model.decoding import read_intact
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.model.nodes import NodeWithSecret
+from snapkit._internal.model.statuses import UNRESPONSIVE_NODE
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.progress import phase
 from snapkit._internal.raftlog.continuity import RAISED_INDEX
@@ -268,7 +269,7 @@ def _clients(inputs: PreflightInputs, live: Snapshot, backup: Snapshot) -> Itera
             yield CHECKS["preflight.node-secret"].finding(f"node {node_id}", message)
     for node_id, node in backup_nodes.items():
         live_status = live_nodes[node_id].Status if node_id in live_nodes else "missing"
-        if node.is_connected and live_status in ("missing", "down", "disconnected"):
+        if node.is_connected and live_status in ("missing", *UNRESPONSIVE_NODE):
             now = f"is {live_status} now" if node_id in live_nodes else "the live cluster does not have it"
             message = f"Node {node.Name} was {node.Status} when the backup was taken, but {now}."
             yield CHECKS["preflight.node-ghost"].finding(f"node {node_id}", message)

@@ -47,7 +47,7 @@ def read_arrivals(
     for disk in disks:
         if (target := targets.get(disk.target)) is None:
             continue
-        job = target.Namespace, target.JobID
+        job = target.job_key
         # A system job has the same name on each node.
         current = [each for each in by_replica[job, target.Name] if not is_system(each) or each.node == target.NodeID]
         arrivals.append(Arrival(disk, job, *_progress(client, disk, current)))

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from snapkit.client.allocation_files import list_files
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
-from snapkit.client.typed_reads import list_allocations
+from snapkit.client.typed_reads import incomplete_response, list_allocations
 from snapkit.restore.node_requests import for_each_node, is_forgotten, is_missing, with_short_timeout
 from snapkit.restore.planning.job_effect import JobEffect, SaveState
 from snapkit.restore.sticky.disk_list import SavedDisk
@@ -62,9 +62,9 @@ def _save_states(client: Client, allocations: Sequence[str], pending: Collection
 
 
 def _save_state(client: Client, allocation: str, *, is_pending: bool) -> SaveState:
-    names = set(_names(client, allocation, "/"))
+    names = set(_names(client, allocation, "/", can_be_empty=False))
     has_started = bool(names - {"alloc", SAVED})  # Each task gets a directory.
-    if not has_started or "data" not in _names(client, allocation, "alloc"):
+    if not has_started or "data" not in _names(client, allocation, "alloc", can_be_empty=False):
         return "unsaved" if is_pending else "gone"  # A pending one may take the data of its predecessor at any moment.
     return "saved" if SAVED in names else "unsaved"
 
@@ -89,11 +89,14 @@ def uses_saved_directory(client: Client, allocation: str) -> bool:
         return False
 
 
-def _names(client: Client, allocation: str, directory: str) -> list[str]:
+def _names(client: Client, allocation: str, directory: str, *, can_be_empty: bool = True) -> list[str]:
     """Return the names in a directory. It has none if it does not exist."""
     try:
-        return list_files(with_short_timeout(client), allocation, directory)
+        names = list_files(with_short_timeout(client), allocation, directory)
     except ServerError as error:
         if is_missing(error) or is_forgotten(error):
             return []
         raise
+    if not names and not can_be_empty:  # Such a response is no proof that the data is gone.
+        raise incomplete_response(client, f"the files of allocation {allocation[:8]}", "the directories of Nomad")
+    return names

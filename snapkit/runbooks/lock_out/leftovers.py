@@ -10,6 +10,7 @@ from typing import NamedTuple
 from snapkit._internal.model import acl
 from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import JobKey
+from snapkit._internal.model.statuses import LONG_RUNNING_TYPES
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError
 from snapkit.client.typed_reads import list_allocations
@@ -48,7 +49,7 @@ class OldAllocations(NamedTuple):
     @property
     def can_reschedule(self) -> bool:
         """A stop would repeat the work of a batch job, and leave that of a sysbatch job unfinished."""
-        return bool(self.running) and self.type in ("service", "system") and not self.obstacle
+        return bool(self.running) and self.type in LONG_RUNNING_TYPES and not self.obstacle
 
     @property
     def is_blocked(self) -> bool:
