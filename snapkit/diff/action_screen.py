@@ -92,11 +92,11 @@ class ActionScreen:
         if by_users:
             yield f"Users made {counted(by_users, 'change')} {period}.{zone}"
         elif unclear:
-            yield f"{counted(unclear, 'change')} happened {period}, but perhaps without a user.{zone}"
+            yield f"{counted(unclear, 'change')} happened {period}, but may have been automatic.{zone}"
         else:
             yield f"No changes by users were found {period}.{zone}"
         if by_users and unclear:
-            yield f"{counted(unclear, 'more change')} below may have happened without a user."
+            yield f"{counted(unclear, 'additional change')} may have been automatic."
         if by_nomad:
             noun = "more change" if by_users or unclear else "change"
             yield f"Nomad itself made {counted(by_nomad, noun)}."
@@ -111,7 +111,7 @@ class ActionScreen:
         for action, window in zip(actions, self._times.windows(actions), strict=True):
             lines = sections[_HEADINGS.get(action.table, _OTHERS)]
             text = self._texts[action]
-            doubt = " (perhaps not a user)" if _is_uncertain(action) else ""
+            doubt = " (may have been automatic)" if _is_uncertain(action) else ""
             lines += str(text).splitlines()
             lines.append(f"  {time_phrase(*window)}, {author_phrase(action, self._tokens)}{doubt}")
         for heading, lines in sections.items():

@@ -110,7 +110,8 @@ def _change(key: Key, old: bytes, new: bytes, between: tuple[int, int]) -> Actio
         return None
     if any(map(is_configured, change.changes)):
         return change
-    return replace(change, is_unclear=True, note="The client detects these values, so they can change without a user.")
+    note = "The Nomad agent on the node detects these values, so they can change automatically."
+    return replace(change, is_unclear=True, note=note)
 
 
 def _events(period: Period, key: Key, node: bytes, drains: Mapping[Any, ActorReference]) -> Iterator[Action]:

@@ -171,7 +171,7 @@ def _why_absent(cluster: ClusterState, job: Job, group: JobGroup) -> Fault:
         return Fault(Kind.UNPLACED, why)
     if (job.key, group.Name) in cluster.failed_groups:  # the job summary still counts collected allocations
         detail = f'An allocation of task group "{group.Name}" failed, and Nomad has garbage-collected it.'
-        return Fault(Kind.COLLECTED, "its allocation failed, and was garbage-collected", detail, has_full_detail=True)
+        return Fault(Kind.COLLECTED, "an allocation failed, and was garbage-collected", detail, has_full_detail=True)
     earlier = [alloc for alloc in cluster.allocs_of.get(job.key, ()) if alloc.TaskGroup == group.Name]
     if any(alloc.version == job.version and not alloc.is_live for alloc in earlier):
         return Fault(Kind.UNPLACED, "stopped allocations are not replaced yet")

@@ -188,7 +188,7 @@ def _jobs(incident: Incident) -> Answer:
     if incident.jobs_problem:
         return Answer("Jobs", "Unknown", "A record can't be read.", "impaired")
     question = f"{counted(len(incident.present), 'job')}, in the last snapshot"
-    counts = {"failed": len(incident.failed), "impaired": len(incident.impaired)}
+    counts = {"failed": len(incident.failed), **Counter(job.now.word for job in incident.impaired)}
     answer = f"{len(incident.down):,} down" if incident.down else "None down"
     answer = ", ".join([answer, *_counted_words(counts)])
     if incident.in_trouble:

@@ -138,7 +138,8 @@ def _limits(cluster: ClusterActions, skipped: Sequence[Rule]) -> Iterator[str]:
     if skipped:
         by_weight = sorted(skipped, key=lambda rule: rule.weight or POINTS[rule.level], reverse=True)
         names = listed([rule.id for rule in by_weight], MAX_RULES)
-        yield f"{counted(len(skipped), 'rule')} could not run without an earlier snapshot: {names}."
+        count = counted(len(skipped), "more rule")
+        yield f"Only the rules for a single snapshot ran. Add an earlier snapshot to run {count}: {names}."
     elif len(cluster.snapshots) <= RECURRING and len(cluster.actions) > MANY_ACTIONS:
         yield f"The list includes ordinary work. To have routine left out, pass at least {RECURRING + 1} snapshots."
 

@@ -87,7 +87,7 @@ class _Text:
         if not finding.restates_action:
             title = f"{finding.named_title}."
         elif len(objects) > 1:  # Below the first object's sentence, the others would look like its details.
-            title = f"{finding.title} ({counted(len(objects), kind_of(finding.actions[0].table))})."
+            title = f"{finding.title}. This finding covers {counted(len(objects), kind_of(finding.actions[0].table))}:"
         else:
             title = body.pop(0)
         body += finding.remarks

@@ -219,9 +219,9 @@ class NodeHistory:
             reason += f", which {self.describe(change, main, job)}"
         suspect = suspect.because(reason)
         if others := listed([name for name in names if name not in main], MAX_DIFFERENCES):
-            differs = "also differs" if main else "differs"
-            replaced = f"node {change.before.Name}, which it replaced"
-            suspect.links.append(f"Node {change.after.Name} {differs} from {replaced}, in these properties: {others}.")
+            which = "other properties too" if main else "these properties"
+            replacement = f"Node {change.after.Name}, which replaced node {change.before.Name},"
+            suspect.links.append(f"{replacement} differs in {which}: {others}.")
         elif not main and not first:
             suspect.links.append("The old and the new node have the same attributes and metadata.")
         if (count := self._batch_sizes[self._batch(change)]) > 1:

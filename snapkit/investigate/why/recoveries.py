@@ -102,7 +102,7 @@ def _variable_step(outage: Outage, suspects: Sequence[SuspectChange], source: Sn
     if action.key in outage.cluster.snapshot.records("variables"):
         readers = _other_readers(outage, action)
         text = f"If {name} was changed by mistake, recover it from {file}."
-        affected = "No other running job refers to the variable, so the recovery should affect no other job."
+        affected = "No other running job refers to the variable."
         if readers:
             affected = f"The recovery affects {_AFFECTED['variables']}, including {listed(readers, MAX_LISTED)}."
         return NextStep(f"{text} {affected} {_PREVIEW}", _preview(source, action))

@@ -229,7 +229,7 @@ def test_the_schedule_of_a_parameterized_job_applies_to_its_runs() -> None:
 def test_a_failure_counts_after_nomad_has_removed_the_allocation() -> None:
     """It does so after an hour, so most nightly backups have only the summary of the job."""
     summary = {"Namespace": "default", "JobID": "web", "Summary": {"app": {"Failed": 1}}}
-    why = "its allocation failed, and was garbage-collected"
+    why = "an allocation failed, and was garbage-collected"
     assert judged(job_summaries=[summary]) == ("failed", why)
     assert judged(job_summaries=[summary], jobs=[TWO], allocs=[alloc()]) == ("degraded", f"1 of 2 running; {why}")
     assert judged(job_summaries=[summary | {"Summary": {"app": {"Failed": 0}}}])[0] == "waiting"

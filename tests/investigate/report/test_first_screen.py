@@ -195,7 +195,7 @@ def test_the_answer_counts_each_job_once_and_says_how_sure_it_is():
     impaired = job("b", "healthy", "waiting", role="trigger")
     jobs = answers(incident_with(WEB, UNTRACED, failed, impaired, FINE, job("c", "healthy", "absent")), INTACT)[0]
     assert jobs.question.startswith("5 jobs")
-    assert jobs.answer == "2 down, 1 failed, 1 impaired"
+    assert jobs.answer == "2 down, 1 failed, 1 waiting"
     assert jobs.limit == "1 with a known cause, 1 with a likely cause, 1 with no cause found, 1 not examined."
 
 

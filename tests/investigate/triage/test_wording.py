@@ -80,7 +80,7 @@ def test_a_finding_on_several_objects_says_of_each_that_it_was_undone():
     [finding] = [each for each in found.finding_list if each.check == "triage.job-stopped"]
     assert "This undid the flagged change." in finding.what
     assert "This change was undone " in finding.what
-    assert "WARNING: A job was stopped (2 jobs).\n" in found.to_text()
+    assert "WARNING: A job was stopped. This finding covers 2 jobs:\n" in found.to_text()
 
 
 def test_a_token_that_only_the_log_has_is_called_a_management_token():
