@@ -7,9 +7,12 @@ import pytest
 import snapkit
 from snapkit import archive
 from snapkit._internal import progress
+from snapkit.client.cluster_errors import ServerError
 from snapkit.restore.recover import recover
 from snapkit.restore.restore import plan
+from snapkit.restore.state import after_restore
 from tests.restore.restoring import THURSDAY, client_of
+from tests.runbooks.responses import responding
 
 
 def test_a_plan_reads_the_backup_and_the_live_state_once(friday, monkeypatch):
@@ -64,3 +67,17 @@ def test_a_restore_names_its_phases(runs, phases):
 def test_a_recovery_names_its_phases(friday, phases):
     recover(client_of(friday), THURSDAY, ["*/payments/*"])
     assert phases[-2:] == ["Comparing with the live objects", "Writing the objects"]
+
+
+def test_the_keyring_is_read_once_for_all_variables_that_cannot_be_decrypted(monkeypatch):
+    def refuse(*_, **__):
+        raise ServerError("The key is missing.", status=500)
+
+    client = responding({})
+    monkeypatch.setattr(client, "get", refuse)
+    reads = []
+    keyring = snapkit.Snapshot.keyring
+    monkeypatch.setattr(snapkit.Snapshot, "keyring", lambda snapshot: reads.append(snapshot) or keyring(snapshot))
+    with snapkit.open(path_of("v2.0.5/monday")) as snapshot:
+        findings = list(after_restore._variables(client, snapshot, snapshot))
+    assert (len(findings), len(reads)) == (4, 1)

@@ -292,6 +292,7 @@ def _variables(client: Client, expected: Snapshot, live: Snapshot) -> Iterator[F
     is_first = ~keys.duplicated()
     sample = [*keys.index[is_first], *keys.index[~is_first]][: max(MAX_VARIABLES, is_first.sum())]
     live_variables = live.table("variables", ["KeyID"]).index
+    kms_providers = cache(partial(_kms_providers, expected))  # It reads all allocations.
     for namespace, path in sample:
         if (namespace, path) not in live_variables:
             continue  # reported already
@@ -303,14 +304,16 @@ def _variables(client: Client, expected: Snapshot, live: Snapshot) -> Iterator[F
                 # The server did not try to decrypt it, so this says nothing about root keys. Other reads fail too.
                 yield CHECKS["check.unreadable"].finding(place, error.message)
                 return
-            message = as_sentence(error.message) + _about_kms(expected, keys[namespace, path])
+            message = as_sentence(error.message)
+            if providers := kms_providers().get(keys[namespace, path]):
+                message += f" A KMS ({providers}) wraps this key, so the servers need its `keyring` block."
             yield CHECKS["check.variable"].finding(place, message)
 
 
-def _about_kms(snapshot: Snapshot, key_id: str) -> str:
+def _kms_providers(snapshot: Snapshot) -> dict[str, str]:
+    """Return the providers of each root key that a KMS wraps, by the key's ID."""
     keyring = snapshot.keyring()
-    providers = keyring["Providers"][keyring["Material"] == "external"].get(key_id)
-    return f" A KMS ({providers}) wraps this key, so the servers need its `keyring` block." if providers else ""
+    return dict(keyring["Providers"][keyring["Material"] == "external"])
 
 
 def _nodes(live: Snapshot, expected: Snapshot, before: Snapshot | None, silent: Collection[str]) -> Iterator[Finding]:

@@ -42,7 +42,7 @@ class Collected:
         if packed is None or key in self._live.records(table) or not self._was_written(table):
             return False
         if table == "root_keys":  # Nomad also replaces an overdue active key, and can then delete it
-            return key[0] not in key_uses(self._live)
+            return key[0] not in self._needed_keys
         if table == "scaling_policies":
             policy = decoded(packed, ScalingPolicy) or ScalingPolicy()
             return self.includes("jobs", policy.job_key)
@@ -53,6 +53,10 @@ class Collected:
             node = decoded(packed, Node) or Node()
             return node.is_terminal
         return False
+
+    @cached_property
+    def _needed_keys(self) -> set[str]:
+        return set(key_uses(self._live))
 
     @cached_property
     def _tagged_jobs(self) -> set[JobKey]:
