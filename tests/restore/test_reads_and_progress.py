@@ -11,6 +11,7 @@ from snapkit.client.cluster_errors import ServerError
 from snapkit.restore.recover import recover
 from snapkit.restore.restore import plan
 from snapkit.restore.state import after_restore
+from tests.conftest import path_of
 from tests.restore.restoring import THURSDAY, client_of
 from tests.runbooks.responses import responding
 
