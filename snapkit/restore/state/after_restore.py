@@ -290,10 +290,10 @@ def _variables(client: Client, expected: Snapshot, live: Snapshot) -> Iterator[F
     """Read a variable for each root key, which the server has to decrypt."""
     keys = expected.table("variables", ["KeyID"])["KeyID"]
     is_first = ~keys.duplicated()
-    sample = [*keys.index[is_first], *keys.index[~is_first]][: max(MAX_VARIABLES, is_first.sum())]
+    sample = [*keys[is_first].items(), *keys[~is_first].items()][: max(MAX_VARIABLES, is_first.sum())]
     live_variables = live.table("variables", ["KeyID"]).index
     kms_providers = cache(partial(_kms_providers, expected))  # It reads all allocations.
-    for namespace, path in sample:
+    for (namespace, path), key_id in sample:
         if (namespace, path) not in live_variables:
             continue  # reported already
         place = f"variable {namespace}/{path}"
@@ -305,7 +305,7 @@ def _variables(client: Client, expected: Snapshot, live: Snapshot) -> Iterator[F
                 yield CHECKS["check.unreadable"].finding(place, error.message)
                 return
             message = as_sentence(error.message)
-            if providers := kms_providers().get(keys[namespace, path]):
+            if providers := kms_providers().get(key_id):
                 message += f" A KMS ({providers}) wraps this key, so the servers need its `keyring` block."
             yield CHECKS["check.variable"].finding(place, message)
 
