@@ -11,9 +11,9 @@ from snapkit.client.cluster_errors import ServerError
 from snapkit.restore.recover import recover
 from snapkit.restore.restore import plan
 from snapkit.restore.state import after_restore
-from tests.conftest import path_of
 from tests.restore.restoring import THURSDAY, client_of
 from tests.runbooks.responses import responding
+from tests.support import samples
 
 
 def test_a_plan_reads_the_backup_and_the_live_state_once(friday, monkeypatch):
@@ -79,6 +79,7 @@ def test_the_keyring_is_read_once_for_all_variables_that_cannot_be_decrypted(mon
     reads = []
     keyring = snapkit.Snapshot.keyring
     monkeypatch.setattr(snapkit.Snapshot, "keyring", lambda snapshot: reads.append(snapshot) or keyring(snapshot))
-    with snapkit.open(path_of("v2.0.5/monday")) as snapshot:
+    variables = [{"Namespace": "default", "Path": path, "KeyID": "k"} for path in ("a", "b", "twice", "twice")]
+    with snapkit.open(samples.archive({"variables": variables})) as snapshot:
         findings = list(after_restore._variables(client, snapshot, snapshot))
     assert (len(findings), len(reads)) == (4, 1)

@@ -290,7 +290,8 @@ def _variables(client: Client, expected: Snapshot, live: Snapshot) -> Iterator[F
     """Read a variable for each root key, which the server has to decrypt."""
     keys = expected.table("variables", ["KeyID"])["KeyID"]
     is_first = ~keys.duplicated()
-    sample = [*keys[is_first].items(), *keys[~is_first].items()][: max(MAX_VARIABLES, is_first.sum())]
+    in_order: list[tuple[Any, str]] = [*keys[is_first].items(), *keys[~is_first].items()]
+    sample = in_order[: max(MAX_VARIABLES, is_first.sum())]
     live_variables = live.table("variables", ["KeyID"]).index
     kms_providers = cache(partial(_kms_providers, expected))  # It reads all allocations.
     for (namespace, path), key_id in sample:
