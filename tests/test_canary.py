@@ -42,7 +42,7 @@ from tests.support import forge, samples
 
 FORGED, TAG = "FORGED", "<zq>"
 CANARY = re.compile(r"zq(\d{5})qz")
-NEW_DOMAIN = re.compile(r"(?:new host|address that is new in this cluster): zq(\d{5})qz\.example\b")
+NEW_DOMAIN = re.compile(r"(?:new host|IP address in [^:]+ is new in this cluster): zq(\d{5})qz\.example\b")
 PASSWORD = re.compile(r"pw(\d{5})wp")
 #: Fields by which records refer to each other, and states. Output shows them as they are, so that they can be typed.
 IDENTIFIER = re.compile(r"(IDs?|(?<!ACLToken\.)(?<!VersionTag\.)Names?|Label|Namespace|Pool|AuthMethod|Hash|Status)$")

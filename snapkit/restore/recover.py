@@ -402,7 +402,7 @@ def _write(client: Client, step: Step, snapshot: Snapshot, recovery: Recovery) -
             step._add_notes("The server's response was lost, but the object exists.")
         else:
             step.result = "failed"
-            message = "The cluster rejected the object."
+            message = "The object was not written."
             if _is_response_lost(error):
                 message = "No valid response arrived from the cluster, so the object may have been written."
                 step.result = "unclear"

@@ -350,7 +350,8 @@ def test_no_button_leads_to_an_object_that_no_snapshot_has(tmp_path: Path, monke
 def test_another_snapshot_of_the_folder_names_what_was_deleted(tmp_path: Path) -> None:
     files = copied(tmp_path, "tuesday", "thursday")
     unnamed = (
-        "A token that no snapshot holds was deleted. | Perhaps the token had expired, and Nomad itself deleted it."
+        "An unknown token was deleted. | No snapshot contains the token. Only its deletion has left a trace. | "
+        "Perhaps the token had expired, and Nomad itself deleted it."
     )
     assert unnamed in snapkit.browse(*files).grid.frame["What"].tolist()
     copied(tmp_path, "wednesday")

@@ -96,6 +96,13 @@ def job(name, kind="service", *, datacenter="*", seconds=600, **group):
     }
 
 
+def offer_again(client, name):
+    """Make a node available once more. Blocked jobs miss one that registers before the restore has finished."""
+    (node,) = until(lambda: [each for each in client.nodes() if (each["Name"], each["Status"]) == (name, "ready")])
+    for eligibility in ("ineligible", "eligible"):
+        client.put(f"/v1/node/{node['ID']}/eligibility", {"NodeID": node["ID"], "Eligibility": eligibility})
+
+
 def placed_on(client, node, *statuses):
     allocs = [each for each in client.get("/v1/allocations").value if each["NodeName"] == node]
     return {each["JobID"] for each in allocs if not statuses or each["ClientStatus"] in statuses}
@@ -135,6 +142,7 @@ def test_what_nomad_places_on_another_machine_equals_the_plan(tmp_path):
 
         expected = {each.id for each in plan.jobs if each.relocations and each.relocations[0].nodes == ("minipc",)}
         assert expected == {"resolver", "logs", "export", "waiting", "neighbor"}
+        offer_again(new, "minipc")
         until(lambda: placed_on(new, "minipc", "running", "complete") >= expected)
         until(
             lambda: (

@@ -112,5 +112,5 @@ def test_the_plan_shows_a_note_of_several_jobs_once(client):
         assert shown.count("without later changes") == 1
         assert shown.count("the server warns") == 1
         assert "version 1 of the job" in shown
-        assert shown.count("place task groups") == 2
+        assert shown.count("no task will run") == 1
     assert run.recovery.steps["Note"].str.contains("without later changes").all()
