@@ -82,7 +82,8 @@ def parse_target(target: str | None) -> tuple[tuple[int, ...] | None, bool]:
     if version[:2] not in KNOWN_SERIES:
         message = f"This version of snapkit does not know Nomad {match[1]}, so it can't predict the restore"
         newest = releases()[-1]
-        raise SnapshotError(message, advice=f"Upgrade snapkit. This version knows the releases up to {newest}")
+        advice = f"The newest release that it knows is {newest}. For a later one, upgrade snapkit"
+        raise SnapshotError(message, advice=advice)
     return (*version, 0)[:3], match[2] is not None
 
 

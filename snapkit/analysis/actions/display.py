@@ -73,7 +73,8 @@ class ActionFormatter:
         """Return the text of an action. The changes with a path in `first` come before the others."""
         sentence = f"{capitalized(action_clause(action, self._tokens))}."
         text = ActionText(sentence, notes=tuple(self._notes(action)))
-        if action.action == Verb.DELETED and action.before is not None:
+        # A deletion that may have had no effect has ended no access for certain.
+        if action.action == Verb.DELETED and action.before is not None and not action.doubt:
             return self._with_lost_access(text, action.table, action.before)
         has_changes = action.action in _WITH_CHANGES or action.lost_versions  # which a later stop would hide
         if not has_changes or action.after is None or _has_later_content(action):

@@ -348,9 +348,8 @@ def _broken_slot(
         fault = Fault(Kind.PREEMPTED, f"preempted by {by}{where}", detail, has_full_detail=True)
         slot = Slot("waiting", reason(fault.summary, unplaced_reason or "not replaced"), alloc)
     else:
-        fault = Fault(
-            Kind.NODE_LOST, f"node {node_name} was lost" if node_name else "an allocation was lost with its node"
-        )
+        lost_node = f"node {node_name}" if node_name else "its node"
+        fault = Fault(Kind.NODE_LOST, f"an allocation was lost with {lost_node}")
         if node is not None and node.is_unresponsive:
             fault = Fault(Kind.NODE_LOST, cluster.describe_outage(node))
             if unplaced is not None and unplaced_reason == why_ineligible([node]):  # it would only repeat the fault

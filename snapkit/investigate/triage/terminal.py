@@ -212,5 +212,6 @@ def _examples(lines: Sequence[Line]) -> Iterator[str]:
             yield f"{example.clause}."
             continue
         keys = {entry.actions[0].key for entry in entries[kind]}
-        objects = counted(len(keys), kind_of(example.actions[0].table))
-        yield f"{count:,} similar actions on {objects}. One example: {example.clause}."
+        # Without their keys, it is unknown how many objects there are.
+        objects = f" on {counted(len(keys), kind_of(example.actions[0].table))}" if all(keys) else ""
+        yield f"{count:,} similar actions{objects}. One example: {example.clause}."

@@ -157,6 +157,11 @@ def test_a_deleted_policy_lists_the_access_that_ended():
     assert text.details == ("No longer allowed: see nodes", "The policy was attached to job shop/web.")
 
 
+def test_a_deletion_in_doubt_claims_no_loss_of_access():
+    action = replace(deleted("acl_policies", {"Rules": 'node { policy = "read" }'}), doubt="it was rejected")
+    assert text_of(action).details == ("The request may have had no effect (it was rejected).",)
+
+
 def test_a_deleted_deny_rule_is_not_called_a_loss():
     [line] = text_of(deleted("acl_policies", {"Rules": 'namespace "shop" { policy = "deny" }'})).details
     assert "namespace shop" in line

@@ -4,6 +4,7 @@ import pytest
 
 import snapkit
 from snapkit.investigate.triage.indicators import INDICATORS, Indicator, public
+from snapkit.investigate.triage.terminal import _examples
 from tests.conftest import DATA
 from tests.investigate.triage.builders import env, gone, job, node, put, snapshots, template, token, variable
 from tests.investigate.triage.test_rules import MINER
@@ -87,3 +88,9 @@ def test_a_token_that_only_the_log_has_is_called_a_management_token():
     with snapkit.open_log(DATA / "who-did-it/server") as log:
         miner = snapkit.triage(log.snapshots, log=log).finding_list[0]
     assert '"svc-metrics" is a new management token.' in miner.what
+
+
+def test_actions_on_unknown_objects_are_counted_without_their_objects():
+    days = [snapkit.open(DATA / f"v2.0.5/{day}.snap") for day in ("tuesday", "thursday")]
+    [line] = [line for line in snapkit.triage(*days, rules=[]).lines if not line.actions[0].key]
+    assert list(_examples([line, line])) == ["2 similar actions. One example: An unknown token was deleted."]
