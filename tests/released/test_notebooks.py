@@ -61,6 +61,13 @@ RESULTS = {
     "bfa7edd3/06-fleet": {"len(catalog.backups)": 3},
     "bfa7edd3/07-who-did-it": {"len(by_token) > 0": True},
     "bfa7edd3/08-why-is-it-down": {"len(down) > 0": True, "len(answer.changes) > 0": True},
+    "d3273888/00-start-here": {"len(snap.jobs) > 0": True},
+    "d3273888/01-open-and-verify": {"len(snap.jobs) > 0": True},
+    "d3273888/02-explore-state": {"len(running) > 0": True, "len(images) > 0": True},
+    "d3273888/03-compare-snapshots": {"len(changes.objects) > 0": True},
+    "d3273888/05-forensics": {"len(focus.places) > 0": True},
+    "d3273888/06-fleet": {"len(catalog.backups)": 3},
+    "d3273888/07-who-did-it": {"len(log.writes) > 0": True},
 }
 PARAMETERS = {"06-fleet": {"backups": "../data/v2.0.5/[tw]*.snap"}}  # its sample takes long to write
 
