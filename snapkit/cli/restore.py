@@ -177,8 +177,8 @@ def restore(
         if errors := planned.errors([*accepted, DATA_LOST] if is_decided_later else accepted):
             raise _stopped(planned.to_text(), errors)
         if confirm is None:
-            confirm, accepted = prompt_for_restore(
-                client, planned, [file, *keys], accepted, new_journal, dialog, is_saved=apply_ is not None
+            confirm = prompt_for_restore(
+                client, planned, [file, *keys], accepted, new_journal, is_saved=apply_ is not None
             )
             dialog.prompted()
         with _advise_after_interrupt(new_journal, keys), _exit_on_preflight_error(), phase("Restoring"):
@@ -341,6 +341,6 @@ def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) 
     except ConfirmationError as error:
         if confirm is not None or not sys.stdin.isatty():
             raise
-        typed = prompt_for_rollback(error, options["dialog"])
+        typed = prompt_for_rollback(error)
         options["dialog"].prompted()
         return _resume(client, journal, typed, **options)

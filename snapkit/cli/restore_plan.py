@@ -16,14 +16,12 @@ from snapkit.cli.output import echo, width
 from snapkit.cli.restore_dialog import ask_for_id
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError
-from snapkit.restore.dialog import Dialog
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import ConfirmationError, Plan, closing_lines, prompt_of
 from snapkit.restore.screens.plan_screen import has_unknown_clients, plan_screen
 from snapkit.restore.sticky.cancel import CANCEL_ADVICE, cancel_command
 from snapkit.restore.sticky.disk_commands import write_beside
 from snapkit.restore.sticky.markers import with_saves
-from snapkit.restore.sticky.save_check import accept_named_loss
 from snapkit.restore.sticky.script import StickyScript
 
 
@@ -82,11 +80,10 @@ def prompt_for_restore(
     backup: Sequence[str],
     accepted: Sequence[str],
     journal: Path,
-    dialog: Dialog,
     *,
     is_saved: bool,
-) -> tuple[str, list[str]]:
-    """Return the typed confirmation, and the checks whose errors are accepted. A saved plan was shown before."""
+) -> str:
+    """Return the typed confirmation. A saved plan was shown before."""
     if is_saved:
         planned = replace(planned, jobs=with_saves(client, planned.jobs))
     screen = plan_screen(planned, backup=backup, accept=accepted)
@@ -98,11 +95,10 @@ def prompt_for_restore(
     else:
         file = StickyScript.of_restore(planned, journal).write() if screen.commands else None
         echo(*screen.lines(file=file, all_commands=True, width=_width_of(sys.stderr)), err=True)
-    accepted = [*accepted, *accept_named_loss(planned, dialog)]
-    return ask_for_id(f"Type {planned.confirmation} to restore"), accepted
+    return ask_for_id(f"Type {planned.confirmation} to restore")
 
 
-def prompt_for_rollback(error: ConfirmationError, dialog: Dialog) -> str:
+def prompt_for_rollback(error: ConfirmationError) -> str:
     """Show what the rollback that raised this error would do, and return the typed confirmation."""
     shown = prompt_of(error)
     if shown is None:
@@ -111,7 +107,6 @@ def prompt_for_rollback(error: ConfirmationError, dialog: Dialog) -> str:
         echo(error.message, err=True)
     else:
         echo(*shown.screen.lines(file=shown.commands_file, all_commands=True, width=_width_of(sys.stderr)), err=True)
-        dialog.unsaved_disks = shown.screen.unsaved_disks
     return ask_for_id(f"Type {shown.confirmation} to roll back")
 
 

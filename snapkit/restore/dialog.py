@@ -23,7 +23,6 @@ class Dialog:
     was_prompted = False  # whether a person typed the confirmation
     counts_down = False  # whether that person sees a long wait, and can end it
     offers_restart = False  # whether that person is to be asked about the jobs
-    unsaved_disks: frozenset[str] = frozenset()  # the allocations whose sticky data the prompt has named as lost
 
     def passed(self, stage: Stage, detail: str) -> None:
         """Show that a stage is over."""

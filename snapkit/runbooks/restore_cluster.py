@@ -19,12 +19,10 @@ from snapkit.client.upload_result import is_unwritten_since
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import Finding
 from snapkit.restore.clients.client_probe import Probed
-from snapkit.restore.dialog import Dialog
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
 from snapkit.restore.messages import STOPS_NEWER_TASKS
 from snapkit.restore.options import Options, RestoreOptions
 from snapkit.restore.planning.impact import effects
-from snapkit.restore.planning.job_effect import unsaved_allocations
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import ConfirmationError, plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
@@ -38,7 +36,6 @@ from snapkit.restore.state.opening import begin
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.cancel import advising_cancel
 from snapkit.restore.sticky.markers import with_saves
-from snapkit.restore.sticky.save_check import accept_named_loss
 from snapkit.restore.sticky.script import StickyScript
 from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.plan_details import screen_details
@@ -56,7 +53,6 @@ class RestoreCluster(RestoreSteps):
 
     _goal = Goal(("Connect", "Choose the backup", "Plan", REPLACE, *AFTER_REPLACE, "Save a new backup"))
     planned: Plan  #: The plan, after `plan()`
-    _accept: Sequence[str] = ()
     _first: Snapshot | None = None  # the state that `connect()` read, until a step has used it
     _is_raise_confirmed = False  # whether the confirmation of the restore has included it
     _has_lost_objects = False  # whether a practice run has deleted some
@@ -205,19 +201,19 @@ class RestoreCluster(RestoreSteps):
         screen = self._plan_screen()
         file = StickyScript.of_restore(self.planned, self.work / "plan.json").write() if screen.commands else None
         details = [*screen_details(screen, file), effects_table(self.planned.effects, collapsed=True)]
-        # A prompt can accept the loss of sticky data, and a practice cluster has none.
+        # A person can save the sticky data before the prompt, and a practice cluster has none.
         tolerated = [DATA_LOST] if self.practice or self._confirm == "" else []
         if errors := self.planned.errors([*self._accept, *tolerated]):
             first = errors[0]
             advice = first.advice
             if first.check == DATA_LOST:
                 way_out = remedy("accept_data_loss")
-                advice = f"Save it as shown below, and run this cell again. To give it up instead, {way_out}."
+                advice = f"Save it as shown below, and run this cell again. To give up ALL unsaved disks, {way_out}."
             self.fail(f"{first.check}: {first.located}", advice, *details)
         if self._raises_index:
             raised_index.require_raisable(self.planned)
         text = screen.decision
-        if screen.data_loss:
+        if screen.data_loss and DATA_LOST not in self._accept:
             text = f"Save the sticky data before you go on. {text}"
         deletes_objects = deleted_objects(self.planned.effects) and not self.planned.live["empty"]
         alternative = remedy("recover_some") if screen.alternative or deletes_objects else ""
@@ -258,9 +254,7 @@ class RestoreCluster(RestoreSteps):
         may_raise = self._raises_index and self.planned.has_new_servers
         if may_raise:
             change += " If clients ignore the new servers, the next step raises the Raft index."
-        loses_data = bool(unsaved_allocations(self.planned.jobs)) and DATA_LOST not in self._accept
-        self.require_confirmation(change, self.planned.live["cluster_id"] or self.planned.id, prompt=loses_data)
-        accepted = accept_named_loss(self.planned, options.setdefault("dialog", Dialog()))
+        self.require_confirmation(change, self.planned.live["cluster_id"] or self.planned.id)
         self._is_raise_confirmed = may_raise
         self.journal = journal
         with begin(
@@ -270,7 +264,7 @@ class RestoreCluster(RestoreSteps):
             cast("RestoreOptions", options),
             journal=self.journal,
             confirm=self.planned.confirmation,
-            accept={*self._accept, *accepted},
+            accept={*self._accept, DATA_LOST} if self.practice else self._accept,
         ) as session:
             self._replace_state(session)
 

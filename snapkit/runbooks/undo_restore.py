@@ -15,6 +15,7 @@ from snapkit.archive import describe
 from snapkit.restore.journal import CHANGED_NOTHING, moved_with, read, state_of
 from snapkit.restore.planning.lock_outs import INCIDENTS
 from snapkit.restore.restore import apply_restore, plan_restore
+from snapkit.restore.screens.numbering import CheckedDisks
 from snapkit.restore.state.rollback import preview, refuse_empty_state
 from snapkit.restore.sticky.cancel import advising_cancel
 from snapkit.runbooks.plan_details import screen_details
@@ -33,7 +34,6 @@ class UndoRestore(RestoreSteps):
     _goal = Goal(("Connect", "Plan", REPLACE, *AFTER_REPLACE))
     _deleted: Sequence[str] = ()  # the objects that the rollback deletes
     _sticky: Sequence[str] = ()  # the groups whose sticky data it deletes
-    _unsaved: frozenset[str] = frozenset()  # the allocations whose sticky data the plan has named as lost
     _change = ""  # the description of the rollback, for the confirmation
 
     @check_arguments(Runbook)
@@ -105,8 +105,10 @@ class UndoRestore(RestoreSteps):
         if state == "rolled back":
             return self.ok(f"{origin} It has already been rolled back. The next step only checks the cluster.")
         refuse_empty_state(self.client, self._plan, self._wanted)
-        screen, file, changes, jobs = preview(self.client, self._plan, journal, self._wanted_source(), self._wanted)
-        self._unsaved = screen.unsaved_disks
+        checked: CheckedDisks = "all" if self._confirm == "" else "saved before"
+        screen, file, changes, jobs = preview(
+            self.client, self._plan, journal, self._wanted_source(), self._wanted, checked=checked
+        )
         deleted = self._deleted = deleted_objects(changes)
         self._sticky = [key_text(job.key) for job in jobs if job.disks]
         counts = f"The rollback changes {counted(len(changes), 'object')}, and removes {len(deleted):,} of them."
@@ -144,12 +146,9 @@ class UndoRestore(RestoreSteps):
             self.check_again()
             return self.judge_state("The cluster already has the state from before the restore.")
         confirmation = begin_entry(self.journal).details["plan"]["confirmation"]
-        options = self.options()
-        if "dialog" in options:  # A person reads the prompt.
-            options["dialog"].unsaved_disks = self._unsaved
         with advising_cancel(self.journal):
             self.require_confirmation(self._change, self.cluster_id, self._plan.live["cluster_id"] or confirmation)
-            with self._reopened(options, rollback=True) as session:
+            with self._reopened(self.options(), rollback=True) as session:
                 self._replace_state(session, confirmation)
         if self.outcome.status == "unchanged":
             self.fail(self.outcome.message)

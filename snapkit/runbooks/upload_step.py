@@ -75,6 +75,7 @@ class UploadStep(Runbook):
     _successor: Token | None = None  # works after the replacement, if the operator's token does not
     _table_indexes: Mapping[str, int] = {}  # as last seen while the cluster had the expected state
     _checked: CheckResult  # what the steps after the upload have found so far
+    _accept: Sequence[str] = ()  # the checks whose errors don't stop the restore
     _allows_changes = False
     _may_put_back = False  # whether this run has uploaded, and has not yet listed the disks to put back
     _awaits_data = False  # whether this run has uploaded the backup to new servers, and has not yet listed the steps
@@ -194,6 +195,8 @@ class UploadStep(Runbook):
             reopen(self.client, self.journal, cast("RestoreOptions", options), rollback=rollback) as run,
             session_of(run, self._wanted_source(), self._wanted) as session,
         ):
+            if not session.is_rollback:  # An interrupted upload repeats the check of the sticky disks.
+                run.accepts = self._accept
             yield session
 
     @contextmanager

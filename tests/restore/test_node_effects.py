@@ -7,13 +7,12 @@ import pytest
 
 import snapkit
 from snapkit._internal.model.allocations import Alloc
-from snapkit.restore.journal import read
+from snapkit.restore.journal import read, state_of
 from snapkit.restore.planning import impact, preflight
 from snapkit.restore.planning.node_effects import DATA_LOST, job_effects, removed_disks
 from snapkit.restore.planning.node_findings import node_findings
 from snapkit.restore.planning.plan import prompt_of
 from snapkit.restore.restore import ConfirmationError, PreflightError
-from snapkit.runbooks.verdict import StepFailedError
 from tests.conftest import ROOT
 from tests.restore.restoring import CONFIRM, THURSDAY, client_of
 from tests.support import samples
@@ -271,20 +270,56 @@ def test_a_resume_that_has_sent_nothing_needs_the_acceptance_too(runs, monkeypat
 
 @pytest.mark.usefixtures("all_sticky")
 @pytest.mark.parametrize("confirm", [CONFIRM, ""], ids=["parameter", "prompt"])
-def test_only_a_prompt_that_names_the_groups_accepts_the_loss_in_the_runbook(friday, tmp_path, monkeypatch, confirm):
-    prompts = []
-    monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda text: prompts.append(text) or CONFIRM)
+def test_only_the_parameter_accept_gives_up_a_disk_in_the_runbook(friday, tmp_path, monkeypatch, confirm):
+    monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda _: CONFIRM)
     monkeypatch.setenv("NOMAD_TOKEN", friday.token)
-    run = snapkit.RestoreCluster(address=friday.address, backup=THURSDAY, work=tmp_path, confirm=confirm, timeout=0)
+    options = {"address": friday.address, "work": tmp_path, "confirm": confirm, "timeout": 0}
+    run = snapkit.RestoreCluster(backup=THURSDAY, **options)
     run.connect(), run.choose_backup()
+    with pytest.raises(snapkit.SnapshotError, match=DATA_LOST):
+        run.plan(), run.restore()
+    assert list(tmp_path.glob("restore*.jsonl")) == []
+    run.plan([DATA_LOST]), run.restore()
+    assert run.outcome.status == "restored"
+
+    monkeypatch.setattr("snapkit.restore.sticky.undo_disks.with_saves", lambda _, jobs: jobs)  # The tasks have run.
+    undo = snapkit.UndoRestore(**options)
+    undo.connect()
+    assert ("first checks" in repr(undo.plan())) == (not confirm)
     if confirm:
-        with pytest.raises(StepFailedError, match=DATA_LOST):
-            run.plan()
-        return
-    assert run.plan().status == "warning"
-    run.restore()
-    assert "sticky disks of shop/web," in " ".join(prompts[0].split())
-    assert [DATA_LOST] in [entry.about.get("accepted") for entry in read(run.journal)]
+        undo.roll_back()
+    else:
+        with pytest.raises(snapkit.SnapshotError, match=f"--rollback {run.journal} --accept {DATA_LOST}"):
+            undo.roll_back()
+    assert state_of(read(run.journal)) == ("rolled back" if confirm else "restored")
+
+
+@pytest.mark.usefixtures("all_sticky")
+@pytest.mark.parametrize("front_end", ["runbook", "wizard"])
+def test_an_interrupted_upload_can_be_repeated_with_the_acceptance(friday, tmp_path, monkeypatch, front_end):
+    client = client_of(friday)
+    journal = tmp_path / "restore.jsonl"
+    with monkeypatch.context() as killed:
+        killed.setattr("snapkit.restore.state.planned_restore.check_restore", lambda *_: [])  # They were saved then.
+        killed.setattr(snapkit.Client, "restore", mock.Mock(side_effect=KeyboardInterrupt))
+        with pytest.raises(KeyboardInterrupt):
+            snapkit.apply_restore(
+                client, snapkit.plan_restore(client, THURSDAY), THURSDAY, journal=journal, confirm=CONFIRM
+            )
+    if front_end == "wizard":
+        wizard = snapkit.RestoreWizard(client, THURSDAY, journal, timeout=0)
+        wizard.go_on_button.click()
+        assert (state_of(read(journal)), wizard.delete_disks.layout.display) == ("uploading", None)
+        wizard.delete_disks.value = True
+        wizard.go_on_button.click()
+    else:
+        monkeypatch.setenv("NOMAD_TOKEN", friday.token)
+        run = snapkit.RestoreCluster(address=friday.address, backup=THURSDAY, work=tmp_path, confirm=CONFIRM, timeout=0)
+        run.connect(), run.choose_backup(), run.plan()
+        with pytest.raises(snapkit.SnapshotError, match=DATA_LOST):
+            run.restore()
+        run.plan([DATA_LOST]), run.restore()
+    assert state_of(read(journal)) == "restored"
 
 
 def test_a_restore_changes_only_the_record_of_a_volume():

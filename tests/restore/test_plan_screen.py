@@ -16,10 +16,9 @@ from snapkit.checks.registry import CHECKS as FILE_CHECKS
 from snapkit.cli import restore_plan
 from snapkit.findings import Finding, Report
 from snapkit.restore import messages
-from snapkit.restore.dialog import Dialog
 from snapkit.restore.planning import preflight
 from snapkit.restore.planning.impact import MANAGED, VOLUME_MESSAGES, Effect, effects
-from snapkit.restore.planning.node_effects import job_effects
+from snapkit.restore.planning.node_effects import DATA_LOST, job_effects
 from snapkit.restore.planning.node_findings import JOB_CHECKS, node_findings
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.screens.plan_screen import plan_screen, rollback_screen
@@ -305,15 +304,23 @@ def test_at_a_terminal_the_next_command_stands_alone_and_leads_to_the_prompt(bus
 
 
 @pytest.mark.parametrize("is_saved", [True, False])
-def test_a_prompt_accepts_only_a_loss_that_it_has_named(is_saved, tmp_path, capsys, monkeypatch):
+def test_a_prompt_names_the_disks_at_risk(is_saved, tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(restore_plan, "ask_for_id", lambda question: question.split()[1])
     monkeypatch.setattr(restore_plan, "with_saves", lambda _, jobs: jobs)
     client = snapkit.Client("http://127.0.0.1:1")
-    for plan, named in (released(DB), {"new-db"}), (released(job("api")), set()):
-        dialog = Dialog()
-        answer = restore_plan.prompt_for_restore(client, plan, ["n"], [], tmp_path / "j", dialog, is_saved=is_saved)
-        assert (answer, dialog.unsaved_disks) == ((plan.confirmation, []), named)
-        assert ("DELETE" in capsys.readouterr().err) == bool(named)
+    for plan, has_disks in (released(DB), True), (released(job("api")), False):
+        answer = restore_plan.prompt_for_restore(client, plan, ["n"], [], tmp_path / "j", is_saved=is_saved)
+        assert (answer, "DELETE" in capsys.readouterr().err) == (plan.confirmation, has_disks)
+
+
+@pytest.mark.parametrize("are_new_servers", [False, True])
+@pytest.mark.parametrize("is_accepted", [False, True])
+def test_a_plan_promises_only_a_check_that_happens(are_new_servers, is_accepted):
+    plan = plan_of(samples.archive({}), BACKUP, are_new_servers=True) if are_new_servers else released(DB)
+    text = " ".join(plan_screen(plan, accept=[DATA_LOST] if is_accepted else []).lines())
+    assert ("first checks" in text) == (not is_accepted and not are_new_servers)
+    assert ("can't check" in text) == (not is_accepted and are_new_servers)
+    assert ("Unsaved disks are DELETED" in text) == is_accepted
 
 
 def test_new_servers_get_the_recipe_filled_in():

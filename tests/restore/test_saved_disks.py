@@ -180,14 +180,16 @@ def test_the_clients_show_which_disks_are_saved(recovery):
 
 
 @pytest.mark.parametrize(
-    ("named", "accepted", "is_refused"),
-    [((), (), True), (["b"], (), False), (["a", "b"], (), True), (["earlier"], (), True), ((), [DATA_LOST], False)],
-    ids=["script", "prompt", "a save has missed it", "rescheduled", "accepted"],
+    ("at_beginning", "now", "is_refused"),
+    [((), (), True), ([DATA_LOST], (), False), ((), [DATA_LOST], False)],
+    ids=["only confirmed", "accepted", "accepted in a resume"],
 )
-def test_an_unsaved_disk_stops_the_upload_unless_its_loss_was_accepted(saved, named, accepted, is_refused):
+def test_an_unsaved_disk_stops_the_upload_unless_its_loss_was_accepted(saved, at_beginning, now, is_refused):
     session = saved.session
-    session.dialog.unsaved_disks = frozenset(named)
-    session.run.accepted = accepted
+    session.dialog.was_prompted = True
+    session.run.accepted = [DATA_LOST]  # as after a confirmation at the prompt of version 0.10.0
+    session.run.begun.accepted = at_beginning
+    session.run.accepts = now
     jobs = with_disks(StickyDisk("g", "a", "n0", TARGET, save="saved"), StickyDisk("g", "b", "n0"))
     errors = check_restore(session, jobs, session.states["before"])
     assert [error.check for error in errors] == [DATA_LOST] * is_refused

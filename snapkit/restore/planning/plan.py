@@ -184,13 +184,13 @@ class Plan:
     def _repr_html_(self) -> str:
         return self._display(MAX_ROWS)
 
-    def _display(self, limit: int | None, commands_file: Path | None = None) -> str:
+    def _display(self, limit: int | None, commands_file: Path | None = None, accept: Collection[str] = ()) -> str:
         """Return the fragment with the style sheet for a notebook."""
-        return display(self._fragment(limit, commands_file))
+        return display(self._fragment(limit, commands_file, accept))
 
-    def _fragment(self, limit: int | None, commands_file: Path | None = None) -> str:
+    def _fragment(self, limit: int | None, commands_file: Path | None = None, accept: Collection[str] = ()) -> str:
         """Return the plan as an HTML fragment, with at most `limit` objects, or all for None."""
-        screen = plan_screen(self)
+        screen = plan_screen(self, accept=accept)
         return render(
             "plan.html",
             plan=self,

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Literal, TypeAlias
 
 from snapkit._internal.display.text import counted
 from snapkit.restore.messages import SAVE_THE_DATA, STICKY_LIMIT
@@ -17,19 +18,27 @@ SAVE, RESTORE, RESTART_AGENTS, PUT_BACK, RESTART_JOBS = range(1, 6)
 AFTER_SAVED_DISKS = 3
 AFTER_TAR_COMMANDS = 4  # The plans of version 0.9.0 also stopped the jobs.
 
+#: The disks that stop an upload unless they are saved. `saved before` is the rule of a rollback without a prompt.
+CheckedDisks: TypeAlias = Literal["all", "saved before", "none"]
+_ABOUT_CHECK: Mapping[CheckedDisks, str] = {
+    "all": "snapkit first checks that the data is saved.",
+    "saved before": "Unsaved disks are DELETED. snapkit checks only the replicas that you had saved for the restore.",
+    "none": "Unsaved disks are DELETED.",
+}
+
 
 def numbered(number: int | str, text: str) -> Line:
     return Line(f"{number}. {text}", "item")
 
 
-def steps_on_old_servers(jobs: Sequence[JobEffect], upload: str) -> Iterator[Line]:
+def steps_on_old_servers(jobs: Sequence[JobEffect], upload: str, checked: CheckedDisks) -> Iterator[Line]:
     """Yield the steps for the screen of a plan or of a rollback that removes sticky disks."""
     yield Line(f"{STICKY_LIMIT}.")
     if unsaved_allocations(jobs):
         yield from _save_step()
     else:
         yield numbered(SAVE, "Skip this step: no sticky disk is left to save.")
-    yield numbered(RESTORE, f"{upload} snapkit first checks that the data is saved.")
+    yield numbered(RESTORE, f"{upload} {_ABOUT_CHECK[checked]}")
     if any(job.gets_saved_data for job in jobs):
         yield numbered(AFTER_SAVED_DISKS, "Put the saved data back, before you restart any agent.")
         yield numbered(AFTER_SAVED_DISKS + 1, "Restart the lost jobs.")
@@ -50,7 +59,7 @@ def _way_back() -> Iterator[Line]:
     yield Line(f"If you save the data and then decide against step {RESTORE}, run the script again with `cancel`.")
 
 
-def steps_on_new_servers(plan: PlanContent) -> Iterator[Line]:
+def steps_on_new_servers(plan: PlanContent, checked: CheckedDisks) -> Iterator[Line]:
     """Yield the steps for the plan's screen."""
     yield Line("RESTART NO AGENT yet: a restart deletes the data of the tasks on its node.")
     has_script = any(job.possible_disks or job.disks for job in plan.jobs)
@@ -62,8 +71,12 @@ def steps_on_new_servers(plan: PlanContent) -> Iterator[Line]:
         yield numbered(SAVE, f"If {jobs} have sticky data, save it: {SAVE_THE_DATA}")
     names = plan.archive.get("clients") or ["all nodes"]
     nodes = ", ".join(names) if len(names) <= MAX_LISTED else counted(len(names), "node")
-    early_stop = "If the cluster had few writes after the backup, this step already stops the tasks started since."
-    yield numbered(RESTORE, f"Restore. {early_stop}")
+    upload = "Restore. If the cluster had few writes after the backup, this step already stops the tasks started since."
+    if has_script and checked == "none":
+        upload += f" {_ABOUT_CHECK[checked]}"
+    elif any(job.possible_disks for job in plan.jobs):
+        upload += " snapkit can't check that the data is saved."
+    yield numbered(RESTORE, upload)
     yield numbered(RESTART_AGENTS, f"Restart the agents of {nodes}.")
     yield numbered(PUT_BACK, "Put the saved data back.")
     yield numbered(RESTART_JOBS, "Restart the remaining jobs.")

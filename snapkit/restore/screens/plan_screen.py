@@ -19,7 +19,7 @@ from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.node_findings import NEW_SERVERS
 from snapkit.restore.planning.plan_content import PlanContent, location_of
 from snapkit.restore.screens.lines import Line
-from snapkit.restore.screens.numbering import steps_on_new_servers, steps_on_old_servers
+from snapkit.restore.screens.numbering import CheckedDisks, steps_on_new_servers, steps_on_old_servers
 from snapkit.restore.screens.plan_alternative import alternative_lines
 from snapkit.restore.screens.plan_decision import (
     MAX_IN_PROMPT,
@@ -57,7 +57,7 @@ def plan_screen(
     Args:
         plan: The plan. One of an earlier version has no jobs, so all its findings become lines.
         backup: The backup as it was typed, and the options that open it.
-        accept: The checks whose errors are shown as warnings.
+        accept: The checks whose errors the operator has accepted. They are shown as warnings.
         every_job: Give each job its own row.
     """
     location = location_of(plan)
@@ -72,13 +72,14 @@ def plan_screen(
     findings += not_shown(plan.report.finding_list, plan.jobs, plan.effects)
     findings = [finding for finding in findings if finding.check not in expected]
 
+    checked: CheckedDisks = "none" if DATA_LOST in accept else "all"
     steps = list(_agent_check(plan.jobs))
     if has_unknown_clients(plan):
         if is_on_other_machines(plan):
             steps.append(Line("If the backup's nodes will never connect to these servers, only step 2 applies."))
-        steps += steps_on_new_servers(plan)
+        steps += steps_on_new_servers(plan, checked)
     elif any(job.disks for job in plan.jobs):
-        steps += steps_on_old_servers(plan.jobs, "Restore.")
+        steps += steps_on_old_servers(plan.jobs, "Restore.", checked)
     needs_script = any(job.possible_disks or job.unsaved_disks for job in plan.jobs)
     if blocking:
         decision = f"Blocked by {counted(len(blocking), 'error')}."
@@ -116,6 +117,8 @@ def rollback_screen(
     jobs: Sequence[JobEffect],
     script: Sequence[str] = (),
     lock_out: str = "",
+    *,
+    checked: CheckedDisks = "all",
 ) -> PlanScreen:
     """Return the screen for the rollback of a plan's restore. The effects are those of the rollback."""
     table = job_table(jobs)
@@ -128,7 +131,7 @@ def rollback_screen(
         preface.append(Line(f"{needs} snapkit can't see whether they still exist."))
     steps = list(_agent_check(jobs))
     if any(job.disks for job in jobs):
-        steps += steps_on_old_servers(jobs, "Roll back.")
+        steps += steps_on_old_servers(jobs, "Roll back.", checked)
     when = f"{format_time(saved, seconds=False)} UTC, " if saved else ""
     return PlanScreen(
         title=f"Roll back {address} to {when}just before the restore",

@@ -22,9 +22,10 @@ from snapkit.restore.planning.confirmation import confirms_rollback
 from snapkit.restore.planning.impact import Effect, effects
 from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.lock_outs import lock_out_findings, warning_text
-from snapkit.restore.planning.node_effects import client_names, job_effects
+from snapkit.restore.planning.node_effects import DATA_LOST, client_names, job_effects
 from snapkit.restore.planning.plan import ConfirmationError, Plan, RestoreError, RollbackPrompt
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
+from snapkit.restore.screens.numbering import CheckedDisks
 from snapkit.restore.screens.plan_layout import PlanScreen
 from snapkit.restore.screens.plan_screen import rollback_screen
 from snapkit.restore.state.check_result import CheckResult
@@ -176,7 +177,9 @@ class Preview(NamedTuple):
     jobs: tuple[JobEffect, ...]
 
 
-def preview(client: Client, plan: Plan, journal: Path, safety: str, before: Snapshot) -> Preview:
+def preview(
+    client: Client, plan: Plan, journal: Path, safety: str, before: Snapshot, *, checked: CheckedDisks = "all"
+) -> Preview:
     """Predict the rollback of a plan's restore, and write its script. `before` is the opened file `safety`."""
     with client.snapshot() as live:
         changes = tuple(effects(live, before))
@@ -184,7 +187,9 @@ def preview(client: Client, plan: Plan, journal: Path, safety: str, before: Snap
         script = StickyScript.of_rollback(safety, journal, client_names(live))
         lock_out = warning_text(lock_out_findings(before, live, journal.parent))
     jobs = undo_effects(client, jobs, inherited_record(read(journal), before), before)
-    screen = rollback_screen(plan, client.address, before.meta.created, changes, jobs, script.lines(), lock_out)
+    screen = rollback_screen(
+        plan, client.address, before.meta.created, changes, jobs, script.lines(), lock_out, checked=checked
+    )
     return Preview(screen, script.write() if screen.commands else None, changes, jobs)
 
 
@@ -196,8 +201,11 @@ def _not_confirmed(session: RestoreSession, confirm: str | None, saved: Path) ->
         sentences = [f"The confirmation {confirm!r:.40} is wrong."]
     screen = None
     file = None
+    checked: CheckedDisks = "none" if DATA_LOST in run.accepts else "all"  # Only a prompt shows the screen.
     try:
-        screen, file, changes, _ = preview(run.find_client(), run.plan, run.journal.path, run.safety, session.sent)
+        screen, file, changes, _ = preview(
+            run.find_client(), run.plan, run.journal.path, run.safety, session.sent, checked=checked
+        )
     except SnapshotError:
         sentences.append("Its effects are unknown, because the state of the cluster can't be read.")
     else:

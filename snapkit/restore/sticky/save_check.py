@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
+from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import listed
 from snapkit._internal.remedies import remedy
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.findings import Finding
-from snapkit.restore.dialog import Dialog
 from snapkit.restore.planning.job_effect import JobEffect, unsaved_allocations
 from snapkit.restore.planning.node_effects import DATA_LOST, MAX_LISTED, disk_holders, job_effects
 from snapkit.restore.planning.node_findings import lost_disks
-from snapkit.restore.planning.plan import Plan, PlanChangedError
+from snapkit.restore.planning.plan import PlanChangedError
 from snapkit.restore.planning.plan_content import has_tar_commands
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk, merged, without_earlier_disks
@@ -22,10 +22,7 @@ from snapkit.snapshot import Snapshot
 
 def check_restore(session: RestoreSession, jobs: Sequence[JobEffect], live: Snapshot) -> list[Finding]:
     """Return the errors about unsaved disks. If there is none, record the saved ones. `jobs`: see `with_saves()`."""
-    run = session.run
-    if _is_accepted_at_prompt(session, jobs):
-        run.accepts = {*run.accepts, DATA_LOST}
-    elif unsaved_allocations(jobs) and DATA_LOST not in run.accepted:
+    if unsaved_allocations(jobs) and not _is_loss_accepted(session):
         return _errors(session, jobs)
     in_list = session.sticky_script.listed()
     unseen = _unknown_to_servers(in_list, live, has_new_servers=session.has_new_servers)
@@ -44,12 +41,13 @@ def check_rollback(session: RestoreSession, live: Snapshot | None) -> list[Findi
     predicted = job_effects(live, before, ())
     jobs = undo_effects(run.find_client(), predicted, inherited, before)
     in_list = session.sticky_script.listed()
-    if DATA_LOST not in run.accepts and not _is_accepted_at_prompt(session, jobs):
+    at_risk = [job for job in jobs if job.unsaved_disks]
+    if not session.dialog.was_prompted:
         # Scripts have always rolled back without `accept`. So only data that somebody has saved once can stop one.
         valued = {disk.replica for disk in (*inherited.disks, *in_list)}
         at_risk = [job for job in jobs if any((job.namespace, disk.name) in valued for disk in job.unsaved_disks)]
-        if at_risk:
-            return _errors(session, at_risk)
+    if at_risk and not _is_loss_accepted(session):
+        return _errors(session, at_risk)
     disks = list(_saved_disks(jobs, in_list))
     superseded = {disk.target for disk in disks} - inherited.waived
     unused = [disk.without_target() for disk in inherited.disks if disk.source not in superseded]
@@ -68,32 +66,31 @@ def require_no_move(session: RestoreSession) -> None:
         is_checked = holder.ID in record.checked or holder.ID in saved
         if holder.PreviousAllocation in saved and not is_checked:
             moved.append(holder.Name)
-    if moved and DATA_LOST not in (session.run.accepts if session.is_rollback else session.run.accepted):
+    if moved and not _is_loss_accepted(session):
         message = f"Nomad has replaced {listed(moved, MAX_LISTED)} since the save. So the upload was aborted."
         advice = f"Save the sticky data again with `{session.sticky_script.command('save')}`, and repeat this step."
         raise PlanChangedError(f"{message} It changed nothing.", "", advice)
 
 
-def accept_named_loss(plan: Plan, dialog: Dialog) -> list[str]:
-    """Note that a prompt has named the unsaved disks of a plan. Return the checks that this accepts as a whole."""
-    dialog.unsaved_disks = unsaved_allocations(plan.jobs)
-    # No marker shows what the commands of an earlier version have saved.
-    has_loss = any(error.check == DATA_LOST for error in plan.errors())
-    return [DATA_LOST] if has_loss and has_tar_commands(plan) else []
-
-
-def _is_accepted_at_prompt(session: RestoreSession, jobs: Sequence[JobEffect]) -> bool:
-    """Whether a prompt has named exactly the unsaved disks. Whoever has saved some since then has missed the others."""
-    unsaved = unsaved_allocations(jobs)
-    return bool(unsaved) and unsaved == session.dialog.unsaved_disks
+def _is_loss_accepted(session: RestoreSession) -> bool:
+    """Whether the operator has given up the unsaved disks, in this call or at the beginning of this restore."""
+    run = session.run
+    # Not `run.accepted`: version 0.10.0 also recorded a mere confirmation there.
+    at_beginning = () if session.is_rollback else run.begun.accepted
+    return DATA_LOST in (*run.accepts, *at_beginning)
 
 
 def _errors(session: RestoreSession, jobs: Sequence[JobEffect]) -> list[Finding]:
     # The script's file may be older than some of these nodes.
     nodes = sorted({disk.node for job in jobs for disk in job.unsaved_disks})
     save = session.sticky_script.command("save", *nodes)
-    way_out = remedy("accept_loss_in_rollback" if session.is_rollback else "accept_data_loss")
-    advice = f"When its tasks have started, run `{save}`, and try again. To give the data up, {way_out}."
+    way_out = remedy("accept_data_loss")
+    if session.is_rollback:
+        journal = shell_line([str(session.run.journal.path.absolute())])
+        way_out = remedy("accept_loss_in_rollback", journal=journal)
+    advice = f"When its tasks have started, run `{save}`, and try again. To give up ALL unsaved disks, {way_out}."
+    if not session.is_rollback and has_tar_commands(session.run.plan):
+        advice += " Do that too if you have saved them with this plan's tar commands, which snapkit can't check."
     return list(lost_disks(jobs, advice))
 
 
