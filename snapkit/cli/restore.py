@@ -22,6 +22,7 @@ from snapkit.cli.output import echo, print_json, print_text, write_document
 from snapkit.errors import SnapshotError
 
 if TYPE_CHECKING:
+    from snapkit.cli.restore_plan import Request
     from snapkit.client.client import Client
     from snapkit.findings import Finding
     from snapkit.restore.restore import Outcome, Plan
@@ -112,7 +113,7 @@ def restore(
     _require_one_mode([name for name, value in modes.items() if value], file, output)
     from snapkit.cli.restore_dialog import TerminalDialog
     from snapkit.cli.restore_outcome import show_outcome
-    from snapkit.cli.restore_plan import printing_cancel, prompt_for_restore
+    from snapkit.cli.restore_plan import Request, printing_cancel, prompt_for_restore, refused_plan
     from snapkit.client.client import Client
     from snapkit.restore.planning.node_effects import DATA_LOST
     from snapkit.restore.restore import Plan, apply_restore, plan_restore
@@ -163,23 +164,22 @@ def restore(
     if not plan_ and confirm is None and not can_prompt:
         advice = "Add --confirm with the eight characters that --plan shows"
         raise SnapshotError(f"The restore into {client.address} is not confirmed", "", advice)
+    request = Request([file, *keys], accepted, skip_safety_save, restart_lost=bool(restart_lost or restart_job))
     with _rereadable(file) as source_at_start, ExitStack() as stack:
         if apply_ is not None:
             planned = Plan.load(apply_)
         else:
             planned = plan_restore(client, source_at_start(), folder=(safety or new_journal).parent, **preflight)
         if plan_:
-            _show_plan(planned, [file, *keys], output, overwrite, json_, all_)
+            _show_plan(planned, request, output, overwrite, json_, all_)
             return
         require_no_held_jobs(client, new_journal)  # before anybody follows the steps of the plan
         stack.enter_context(printing_cancel(new_journal, planned))
         is_decided_later = confirm is None or apply_ is not None  # The disks may be saved by the time of the upload.
         if errors := planned.errors([*accepted, DATA_LOST] if is_decided_later else accepted):
-            raise _stopped(planned.to_text(), errors)
+            raise _stopped(refused_plan(planned, request), errors)
         if confirm is None:
-            confirm = prompt_for_restore(
-                client, planned, [file, *keys], accepted, new_journal, is_saved=apply_ is not None
-            )
+            confirm = prompt_for_restore(client, planned, request, new_journal, is_saved=apply_ is not None)
             dialog.prompted()
         with _advise_after_interrupt(new_journal, keys), _exit_on_preflight_error(), phase("Restoring"):
             outcome = apply_restore(
@@ -272,12 +272,9 @@ def _rereadable(file: str) -> Iterator[Callable[[], Any]]:
 
 
 def _show_plan(
-    planned: Plan, backup: list[str], output: Path | None, overwrite: bool, json_: bool, details: bool
+    planned: Plan, request: Request, output: Path | None, overwrite: bool, json_: bool, details: bool
 ) -> None:
-    """Print the plan and the next command. Exit with 1 if an error blocks the restore.
-
-    `backup` has the file as it was typed, and the options that open it.
-    """
+    """Print the plan and the next command. Exit with 1 if an error blocks the restore."""
     from snapkit.cli.restore_plan import print_plan, with_script
 
     script = None
@@ -287,7 +284,7 @@ def _show_plan(
     if json_:
         print_json(planned.to_json())
     else:
-        print_plan(planned, backup, output, script, details)
+        print_plan(planned, request, output, script, details)
     if not planned.report.ok:
         raise typer.Exit(1)
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TextIO
+from typing import NamedTuple, TextIO
 
 import typer
 
@@ -18,11 +18,25 @@ from snapkit.client.client import Client
 from snapkit.errors import SnapshotError
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import ConfirmationError, Plan, closing_lines, prompt_of
-from snapkit.restore.screens.plan_screen import has_unknown_clients, plan_screen
+from snapkit.restore.screens.lines import Line, laid_out
+from snapkit.restore.screens.plan_layout import PlanScreen
+from snapkit.restore.screens.plan_screen import VOLUMES_STAY, has_unknown_clients, plan_screen
 from snapkit.restore.sticky.cancel import CANCEL_ADVICE, cancel_command
 from snapkit.restore.sticky.disk_commands import write_beside
 from snapkit.restore.sticky.markers import with_saves
 from snapkit.restore.sticky.script import StickyScript
+
+
+class Request(NamedTuple):
+    """The arguments of the command on which the screen of a plan depends."""
+
+    backup: Sequence[str]  # the file as it was typed, and the options that open it
+    accept: Sequence[str] = ()
+    skip_safety_save: bool = False
+    restart_lost: bool = False
+
+    def screen(self, planned: Plan, *, every_job: bool = False) -> PlanScreen:
+        return plan_screen(planned, every_job=every_job, **self._asdict())
 
 
 def with_script(planned: Plan, output: Path) -> tuple[Plan, Path | None]:
@@ -35,19 +49,20 @@ def with_script(planned: Plan, output: Path) -> tuple[Plan, Path | None]:
     return replace(planned, archive={**planned.archive, "script": str(file.absolute())}), file
 
 
-def print_plan(planned: Plan, backup: Sequence[str], output: Path | None, file: Path | None, details: bool) -> None:
-    """Print the plan and the next command. `backup` has the file as it was typed, and the options that open it.
-
-    `output` is the saved plan, and `file` its script.
-    """
-    screen = plan_screen(planned, backup=backup, every_job=details)
+def print_plan(planned: Plan, request: Request, output: Path | None, file: Path | None, details: bool) -> None:
+    """Print the plan and the next command. `output` is the saved plan, and `file` its script."""
+    gives_up_disks = DATA_LOST in request.accept
+    # The screen describes the next command, which accepts no other error.
+    screen = request._replace(accept=[DATA_LOST] if gives_up_disks else []).screen(planned, every_job=details)
     echo(*screen.lines(file=file, all_commands=details or output is not None, width=_width_of(sys.stdout)))
     echo(*closing_lines(planned, details))
 
     is_terminal = sys.stdout.isatty()
-    will_prompt = is_terminal and sys.stdin.isatty() and backup[0] != "-"
+    will_prompt = is_terminal and sys.stdin.isatty() and request.backup[0] != "-"
     label, options = _next_command(planned, output, will_prompt)
-    command = shell_line(["snapkit", "restore", *backup, *options])
+    if gives_up_disks:
+        options += ["--accept", DATA_LOST]
+    command = shell_line(["snapkit", "restore", *request.backup, *options])
     if is_terminal:
         echo(f"{label}:", f"    {command}")
     else:  # Scripts read this line.
@@ -74,11 +89,16 @@ def _next_command(planned: Plan, output: Path | None, will_prompt: bool) -> tupl
     return "To restore", options
 
 
+def refused_plan(planned: Plan, request: Request) -> str:
+    """Return the text of a plan whose errors have stopped the restore."""
+    lines = [*request.screen(planned).lines(), *closing_lines(planned, details=False)]
+    return "".join(f"{line}\n" for line in lines)
+
+
 def prompt_for_restore(
     client: Client,
     planned: Plan,
-    backup: Sequence[str],
-    accepted: Sequence[str],
+    request: Request,
     journal: Path,
     *,
     is_saved: bool,
@@ -86,12 +106,11 @@ def prompt_for_restore(
     """Return the typed confirmation. A saved plan was shown before."""
     if is_saved:
         planned = replace(planned, jobs=with_saves(client, planned.jobs))
-    screen = plan_screen(planned, backup=backup, accept=accepted)
+    screen = request.screen(planned)
     if is_saved:
-        echo(f"This replaces the whole state of {client.address}, ACL tokens included.", err=True)
-        echo(screen.data_loss or screen.decision, err=True)
-        if screen.lock_out:
-            echo(screen.lock_out, err=True)
+        replaces = f"This replaces the whole state of {client.address}, ACL tokens included. {VOLUMES_STAY}"
+        sentences = [replaces, screen.undo, screen.data_loss or screen.decision, screen.lock_out]
+        echo(*laid_out([Line(text) for text in sentences if text], _width_of(sys.stderr)), err=True)
     else:
         file = StickyScript.of_restore(planned, journal).write() if screen.commands else None
         echo(*screen.lines(file=file, all_commands=True, width=_width_of(sys.stderr)), err=True)

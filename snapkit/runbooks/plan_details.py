@@ -14,7 +14,7 @@ from snapkit.runbooks.verdict import Code, Detail, Table
 
 
 def screen_details(screen: PlanScreen, commands_file: Path | None) -> Iterator[Detail]:
-    """Yield all but the title and the decision. Without a file, the commands are shown."""
+    """Yield all but the title, the alternative and the decision. Without a file, the commands are shown."""
     if screen.lock_out:
         yield screen.lock_out
     yield from _details([*screen.errors, *screen.preface, *screen.losses])
@@ -24,8 +24,8 @@ def screen_details(screen: PlanScreen, commands_file: Path | None) -> Iterator[D
     yield from _details([*screen.relocations, *screen.warnings, *with_recipe_file(screen.steps, commands_file)])
     if commands_file is None and screen.commands:
         yield Code("\n".join(to_paste(screen.commands)))
-    if screen.unsaved_disks and any(line.kind == "command" for line in screen.alternative):
-        yield from _details(screen.alternative)
+    if screen.undo:
+        yield screen.undo
 
 
 def outcome_details(outcome: Outcome) -> Iterator[Detail]:

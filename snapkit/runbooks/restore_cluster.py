@@ -27,6 +27,7 @@ from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import ConfirmationError, plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
 from snapkit.restore.restore import Plan
+from snapkit.restore.screens.plan_alternative import has_sticky_disks
 from snapkit.restore.screens.plan_layout import PlanScreen
 from snapkit.restore.screens.plan_screen import expected_checks, has_unknown_clients, plan_screen
 from snapkit.restore.screens.plan_warnings import WATCHERS
@@ -216,7 +217,8 @@ class RestoreCluster(RestoreSteps):
         if screen.data_loss and DATA_LOST not in self._accept:
             text = f"Save the sticky data before you go on. {text}"
         deletes_objects = deleted_objects(self.planned.effects) and not self.planned.live["empty"]
-        alternative = remedy("recover_some") if screen.alternative or deletes_objects else ""
+        may_recover = (screen.alternative or deletes_objects) and not has_sticky_disks(self.planned)
+        alternative = remedy("recover_some") if may_recover else ""
         return self.ok(text, note, token_note, *details, alternative, warn=self._has_warnings())
 
     def _plan_findings(self) -> tuple[Finding, ...]:

@@ -218,7 +218,7 @@ def test_a_terminal_shows_the_plan_and_asks_for_confirmation(typed: str, friday:
     done = at_a_terminal(typed, THURSDAY, "--journal", "j.jsonl")
     assert re.search(r"payments/payments +purged", done.stderr), "the plan is shown first"
     assert f"into {friday.address}" in done.stderr
-    assert "All newer writes are reverted, ACL tokens included." in done.stderr
+    assert "variables and tokens go back to the time of the backup" in done.stderr
     assert done.returncode == (1 if typed == CONFIRM else 2)
     assert is_(friday, THURSDAY if typed == CONFIRM else FRIDAY)
     if typed == CONFIRM:

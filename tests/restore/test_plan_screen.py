@@ -5,6 +5,7 @@ import re
 import shlex
 from contextlib import chdir
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from html import unescape
 from pathlib import Path
 
@@ -12,8 +13,10 @@ import msgspec
 import pytest
 
 import snapkit
+from snapkit._internal.remedies import advice_for
 from snapkit.checks.registry import CHECKS as FILE_CHECKS
 from snapkit.cli import restore_plan
+from snapkit.cli.restore_plan import Request
 from snapkit.findings import Finding, Report
 from snapkit.restore import messages
 from snapkit.restore.planning import preflight
@@ -71,6 +74,14 @@ def released(*jobs, more=()):
     return plan_of(state([*ended, *new, *more]), state(old))
 
 
+def with_saved_disks(plan):
+    jobs = []
+    for each in plan.jobs:
+        disks = tuple(msgspec.structs.replace(disk, save="saved") for disk in each.disks)
+        jobs.append(msgspec.structs.replace(each, disks=disks))
+    return plan_with(jobs, plan.effects)
+
+
 def rows(plan):
     return {row[1]: row for row in plan_screen(plan).table.rows}
 
@@ -93,10 +104,11 @@ def test_each_job_has_one_row_and_lost_data_comes_first(busy):
         ("!", "search", "1 x v1", "1 x v0", "down until its data is back", "DELETED: sticky disk on two"),
         ("!", "promo", "1 x v0", "PURGED", "stops for good", "logs; job definition"),
         ("!", "ingress", "1 x v1", "1 x v0", "down on ALL NODES until you restart the agent on one (a)", "logs"),
-        ("~", "api", "1 x v1", "1 x v0", "down until restarted (b)", "logs"),
+        ("", "api", "1 x v1", "1 x v0", "down until restarted (b)", "logs"),
     ]
-    *_, decision, _, disclaimer, confirmation = busy.to_text().splitlines()
+    *_, undo, decision, _, disclaimer, confirmation = busy.to_text().splitlines()
     assert decision == "Plan: 4 running jobs are interrupted. 1 job is PURGED. 2 sticky disks are DELETED unless saved."
+    assert undo == "You can undo the restore, but that brings back no logs or unsaved disks."
     assert "changed nothing" in disclaimer
     assert confirmation.startswith("To confirm, type cccccccc")
     assert all("down on ALL NODES until you restart the agent on one (a)" in display for display in displays(busy))
@@ -162,7 +174,7 @@ def test_the_plan_and_the_overview_call_the_same_jobs_down():
 def test_the_summary_counts_each_job_that_the_table_calls_partly_down():
     plan = plan_of(path_of("nightly/intrusion/friday"), path_of("nightly/intrusion/monday"))
     assert sum(" down until restarted" in row[4] for row in rows(plan).values()) == 2
-    assert "1 job loses some allocations. 1 job is partly down until restarted." in plan.to_text()
+    assert "Plan: 2 jobs are partly down until restarted." in plan.to_text()
 
 
 def test_a_job_on_a_disconnected_client_may_run_twice():
@@ -256,11 +268,62 @@ def test_recover_is_printed_only_if_it_reverts_all_that_the_restore_would():
     assert not commands(plan_with(plan.jobs, [*plan.effects, NEW_VARIABLE]))
 
 
-def test_with_a_disk_at_risk_recover_is_printed_with_its_warning_and_what_it_leaves():
-    plan = released(DB)
-    _, command, leaves, warning = plan_screen(plan_with(plan.jobs, [*plan.effects, NEW_VARIABLE])).alternative
-    assert "variables/default/new" in leaves.text
-    assert (command.text, warning.kind) == ("snapkit recover /b/night.snap jobs/default/db --overwrite", "warning")
+def test_a_plan_with_sticky_disks_does_not_name_recover():
+    plan = released(DB, job("api"))
+    for shown in plan, with_saved_disks(plan), replace(plan, jobs=()):
+        assert not any("recover" in display for display in displays(shown))
+
+
+def test_a_step_that_is_over_is_shown_as_done():
+    steps = [line.text for line in plan_screen(with_saved_disks(released(DB))).steps if line.kind == "item"]
+    assert [step.split()[:2] for step in steps] == [
+        ["1.", "Done:"],
+        ["2.", "Restore."],
+        ["3.", "Put"],
+        ["4.", "Restart"],
+    ]
+
+
+def test_a_finished_job_that_is_purged_raises_no_alarm_and_comes_last():
+    cleanup = job("cleanup", kind="batch", Status="dead")
+    plan = released(job("web"), more=[alloc("c", cleanup, runs=False)])
+    assert [row[:4] for row in rows(plan).values()] == [
+        ("", "web", "1 x v1", "1 x v0"),
+        ("", "cleanup", "finished", "PURGED"),
+    ]
+
+
+def test_the_title_has_the_age_of_the_backup():
+    def title(age):
+        created = datetime.now(UTC) - age
+        return plan_screen(replace(plan_with(), archive=ARCHIVE | {"created": created.isoformat()})).title
+
+    assert " UTC, 14 h ago) " in title(timedelta(hours=14, minutes=10))
+    assert "ago" not in title(timedelta(hours=-1))
+
+
+def test_an_undo_is_promised_only_where_there_is_one():
+    plan = released(job("api"))
+    for display in displays(plan):
+        assert ("You can undo" in display, "Data on volumes is not touched" in display) == (True, True)
+    assert "CAN'T be undone" in Request(["n"], skip_safety_save=True).screen(plan).undo
+    on_new_servers = plan_of(samples.archive({}), BACKUP, are_new_servers=True)
+    assert plan_screen(on_new_servers).undo == ""
+    empty = replace(on_new_servers, live=on_new_servers.live | {"empty": True})
+    assert "can't be undone" in plan_screen(empty).undo
+
+
+@pytest.mark.parametrize("restart_lost", [False, True])
+def test_the_command_announces_no_offer_if_it_restarts_the_jobs_unasked(restart_lost):
+    with advice_for("command"):
+        (footnote,) = Request(["n"], restart_lost=restart_lost).screen(released(job("api"))).table.footnotes
+    assert ("offers" in footnote, "--restart-lost" in footnote) == (not restart_lost, False)
+
+
+def test_the_next_command_keeps_an_accepted_loss(capsys):
+    restore_plan.print_plan(released(DB), Request(["night.snap"], [DATA_LOST]), Path("plan.json"), None, False)
+    printed = capsys.readouterr().out
+    assert ("first checks" in printed, printed.split()[-2:]) == (False, ["--accept", DATA_LOST])
 
 
 def test_a_narrow_terminal_wraps_cells_and_sentences_but_no_command(busy):
@@ -269,7 +332,7 @@ def test_a_narrow_terminal_wraps_cells_and_sentences_but_no_command(busy):
     narrow = screen.lines(width=72, all_commands=True)
     assert sorted(" ".join(narrow).split()) == sorted(" ".join(screen.lines(all_commands=True)).split())
     assert set(screen.commands) <= set(narrow)
-    assert max(len(line) for line in narrow if line not in screen.commands and "snapkit recover" not in line) <= 72
+    assert max(len(line) for line in narrow if line not in screen.commands) <= 72
 
 
 def test_a_rollback_names_the_jobs_that_were_stopped_for_the_restore():
@@ -287,7 +350,7 @@ def test_names_stay_text():
 
 def test_the_next_command_accepts_no_loss_and_its_restore_keeps_the_script_of_the_plan(tmp_path, capsys):
     plan, file = restore_plan.with_script(released(DB), tmp_path / "plan.json")
-    restore_plan.print_plan(plan, ["night.snap"], tmp_path / "plan.json", file, False)
+    restore_plan.print_plan(plan, Request(["night.snap"]), tmp_path / "plan.json", file, False)
     assert capsys.readouterr().out.endswith(" --confirm cccccccc\n")
     edited = file.read_text().replace("ssh ", "my-ssh ")
     file.write_text(edited)
@@ -299,7 +362,7 @@ def test_at_a_terminal_the_next_command_stands_alone_and_leads_to_the_prompt(bus
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     monkeypatch.setattr("sys.stdin.isatty", lambda: True)
     with chdir(tmp_path):
-        restore_plan.print_plan(busy, ["night.snap"], Path("plan.json"), None, False)
+        restore_plan.print_plan(busy, Request(["night.snap"]), Path("plan.json"), None, False)
     assert capsys.readouterr().out.splitlines()[-1].strip() == "snapkit restore night.snap --apply plan.json"
 
 
@@ -309,7 +372,7 @@ def test_a_prompt_names_the_disks_at_risk(is_saved, tmp_path, capsys, monkeypatc
     monkeypatch.setattr(restore_plan, "with_saves", lambda _, jobs: jobs)
     client = snapkit.Client("http://127.0.0.1:1")
     for plan, has_disks in (released(DB), True), (released(job("api")), False):
-        answer = restore_plan.prompt_for_restore(client, plan, ["n"], [], tmp_path / "j", is_saved=is_saved)
+        answer = restore_plan.prompt_for_restore(client, plan, Request(["n"]), tmp_path / "j", is_saved=is_saved)
         assert (answer, "DELETE" in capsys.readouterr().err) == (plan.confirmation, has_disks)
 
 

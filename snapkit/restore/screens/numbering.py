@@ -37,7 +37,7 @@ def steps_on_old_servers(jobs: Sequence[JobEffect], upload: str, checked: Checke
     if unsaved_allocations(jobs):
         yield from _save_step()
     else:
-        yield numbered(SAVE, "Skip this step: no sticky disk is left to save.")
+        yield numbered(SAVE, "Done: each sticky disk is saved, or is gone already.")
     yield numbered(RESTORE, f"{upload} {_ABOUT_CHECK[checked]}")
     if any(job.gets_saved_data for job in jobs):
         yield numbered(AFTER_SAVED_DISKS, "Put the saved data back, before you restart any agent.")

@@ -11,9 +11,11 @@ from snapkit.restore.planning.job_effect import JobEffect, unsaved_allocations
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan_content import PlanContent
 from snapkit.restore.screens.plan_relocations import is_on_other_machines
-from snapkit.restore.screens.plan_table import is_purged, job_names
+from snapkit.restore.screens.plan_table import is_purged, job_names, loses_logs
 
 MAX_IN_PROMPT = 20  # jobs that lose data
+_NO_STOP = "No running job stops."
+_PARTLY_DOWN = "partly down until restarted"
 
 
 def count_sentence(count: int, noun: str, singular: str, plural: str = "") -> Iterator[str]:
@@ -59,26 +61,26 @@ def _without_missing_nodes(jobs: Sequence[JobEffect]) -> Iterator[str]:
 
 
 def consequences(jobs: Sequence[JobEffect], effects: Sequence[Effect]) -> str:
-    return " ".join([*_stops(jobs), *_starts(jobs), *_losses(jobs, effects)])
+    return " ".join([*_stops(jobs), *_starts(jobs), *_losses(jobs, effects)]) or _NO_STOP
 
 
 def _stops(jobs: Sequence[JobEffect]) -> Iterator[str]:
     """Count the jobs whose tasks stop. A job that is purged counts only among the losses."""
     disconnected = sum(bool(job.disconnected) for job in jobs)
     if not disconnected and not any(job.stopping for job in jobs):
-        yield "No running job stops."
+        yield _NO_STOP
     stopping = [job for job in jobs if job.stopping and not is_purged(job)]
     entirely = [job for job in stopping if not job.kept]
-    partly = len(stopping) - len(entirely)
     for_good = sum(job.ends for job in entirely)
     interrupted = sum(not job.ends and not job.is_down for job in entirely)
     down_already = [job for job in jobs if (job.is_down or job.now == "down") and not job.ends]
     stay_down = sum(bool(job.dead) and not job.kept for job in down_already)
-    incomplete = sum(bool(job.dead and job.kept) and not job.stopping and not job.is_batch for job in jobs)
+    partly_down = {job.key for job in jobs if job.dead and job.kept and not job.is_batch}
+    partly_stopped = sum(bool(job.kept) and job.key not in partly_down for job in stopping)
     yield from count_sentence(interrupted, "running job", "is interrupted", "are interrupted")
     yield from count_sentence(stay_down, "job", "stays down until restarted", "stay down until restarted")
-    yield from count_sentence(partly, "job", "loses some allocations", "lose some allocations")
-    yield from count_sentence(incomplete, "job", "is partly down until restarted", "are partly down until restarted")
+    yield from count_sentence(len(partly_down), "job", f"is {_PARTLY_DOWN}", f"are {_PARTLY_DOWN}")
+    yield from count_sentence(partly_stopped, "job", "is partly stopped", "are partly stopped")
     yield from count_sentence(for_good, "job", "stops for good", "stop for good")
     yield from count_sentence(disconnected, "job", "may keep running on disconnected nodes, unknown to Nomad")
 
@@ -97,8 +99,19 @@ def _losses(jobs: Sequence[JobEffect], effects: Sequence[Effect]) -> Iterator[st
     yield from count_sentence(disks, "sticky disk", "is DELETED unless saved", "are DELETED unless saved")
     if volumes := sum(effect.table in ("csi_volumes", "host_volumes") for effect in effects):
         yield f"Check the storage of {counted(volumes, 'volume')} first."
-    elif not any(job.disks or job.possible_disks or job.may_lack_disk for job in jobs):
-        yield "No sticky disk is deleted."
+
+
+def about_undo(plan: PlanContent, *, skip_safety_save: bool) -> str:
+    """Say whether the restore can be undone. It has an undo in the same cases as `Outcome.can_roll_back`."""
+    if skip_safety_save:
+        return "Without a safety snapshot, the restore CAN'T be undone."
+    if plan.has_new_servers:
+        return "The restore can't be undone while nodes run the backup's jobs." if plan.live.get("empty") else ""
+    if restore_data_loss(plan):
+        return "You can undo the restore, but that brings back no logs or unsaved disks."
+    if plan.jobs and not any(loses_logs(job) for job in plan.jobs):
+        return "You can undo the restore."
+    return "You can undo the restore, but that brings back no deleted logs."
 
 
 def data_loss(jobs: Sequence[JobEffect], action: str) -> str:

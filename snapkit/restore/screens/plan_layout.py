@@ -38,6 +38,7 @@ class PlanScreen:
     data_loss: str  # for a prompt: sentences that name the jobs whose sticky data is at risk
     unsaved_disks: frozenset[str]  # the allocations whose loss it names
     lock_out: str = ""  # the warning that it undoes a lock-out. It comes last, beside the prompt
+    undo: str = ""  # whether the restore can be undone. It comes before the decision
 
     def lines(self, *, file: Path | None = None, all_commands: bool = False, width: int = 0) -> list[str]:
         """Return the screen as text.
@@ -56,7 +57,8 @@ class PlanScreen:
             [*laid_out(self.relocations, width)],
             [*laid_out(self.warnings, width)],
             self._step_lines(file, all_commands, width),
-            [*laid_out([*self.alternative, Line(self.decision)], width)],
+            [*laid_out(self.alternative, width)],
+            [*laid_out([Line(text) for text in (self.undo, self.decision) if text], width)],
             [*laid_out([Line(self.lock_out, "warning")] if self.lock_out else [], width)],
         ]
         lines = []

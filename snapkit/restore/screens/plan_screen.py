@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from snapkit._internal.display.dates import format_time
-from snapkit._internal.display.text import counted, listed
+from snapkit._internal.display.text import counted, duration_text, listed
 from snapkit._internal.remedies import remedy
 from snapkit.archive import describe
 from snapkit.errors import as_sentence
@@ -23,6 +23,7 @@ from snapkit.restore.screens.numbering import CheckedDisks, steps_on_new_servers
 from snapkit.restore.screens.plan_alternative import alternative_lines
 from snapkit.restore.screens.plan_decision import (
     MAX_IN_PROMPT,
+    about_undo,
     consequences,
     count_sentence,
     data_loss,
@@ -42,6 +43,7 @@ from snapkit.restore.screens.plan_warnings import (
 from snapkit.restore.sticky.script import StickyScript
 
 MAX_LISTED = 5  # names in a step
+VOLUMES_STAY = "Data on volumes is not touched."
 #: These checks always have findings on new servers without jobs and variables. One sentence stands for them.
 _EXPECTED_IF_EMPTY = (
     *("preflight.other-cluster", "preflight.node-ghost", "preflight.watchers"),
@@ -50,7 +52,13 @@ _EXPECTED_IF_EMPTY = (
 
 
 def plan_screen(
-    plan: PlanContent, *, backup: Sequence[str] = (), accept: Collection[str] = (), every_job: bool = False
+    plan: PlanContent,
+    *,
+    backup: Sequence[str] = (),
+    accept: Collection[str] = (),
+    every_job: bool = False,
+    skip_safety_save: bool = False,
+    restart_lost: bool = False,
 ) -> PlanScreen:
     """Return the screen of a plan.
 
@@ -59,13 +67,15 @@ def plan_screen(
         backup: The backup as it was typed, and the options that open it.
         accept: The checks whose errors the operator has accepted. They are shown as warnings.
         every_job: Give each job its own row.
+        skip_safety_save: The restore will not save the current state.
+        restart_lost: It will restart the lost jobs without a question.
     """
     location = location_of(plan)
     source = describe(plan.archive["source"])
     name = describe(backup[0]) if backup else Path(source).name  # a plan stores the absolute path
     backup = backup or [source]
     expected = expected_checks(plan)
-    table = job_table(plan.jobs, every_job=every_job)
+    table = job_table(plan.jobs, every_job=every_job, restart_lost=restart_lost)
     objects = object_lines(plan.effects, plan.jobs, expected)
     blocking = plan.errors([DATA_LOST, *accept])
     findings = [error for error in plan.errors([DATA_LOST]) if error.check in accept]
@@ -106,6 +116,7 @@ def plan_screen(
         data_loss=restore_data_loss(plan),
         unsaved_disks=unsaved_allocations(plan.jobs),
         lock_out=warning_text(plan.report.finding_list),
+        undo="" if blocking else about_undo(plan, skip_safety_save=skip_safety_save),
     )
 
 
@@ -119,11 +130,12 @@ def rollback_screen(
     lock_out: str = "",
     *,
     checked: CheckedDisks = "all",
+    restart_lost: bool = False,
 ) -> PlanScreen:
     """Return the screen for the rollback of a plan's restore. The effects are those of the rollback."""
-    table = job_table(jobs)
+    table = job_table(jobs, restart_lost=restart_lost)
     objects = object_lines(effects, jobs)
-    preface = [Line("The current state, with its ACL tokens, is saved and then replaced.")]
+    preface = [Line(f"The current state, with its ACL tokens, is saved and then replaced. {VOLUMES_STAY}")]
     if any(finding.check == DATA_LOST for finding in plan.report.finding_list):
         preface.append(Line("A sticky disk that the restore deleted comes back only if you had saved it."))
     if any(disk.allocation == disk.to_allocation for job in jobs for disk in job.disks):
@@ -132,9 +144,9 @@ def rollback_screen(
     steps = list(_agent_check(jobs))
     if any(job.disks for job in jobs):
         steps += steps_on_old_servers(jobs, "Roll back.", checked)
-    when = f"{format_time(saved, seconds=False)} UTC, " if saved else ""
+    when = f" ({_time_and_age(saved)})" if saved else ""
     return PlanScreen(
-        title=f"Roll back {address} to {when}just before the restore",
+        title=f"Roll back {address} to the state just before the restore{when}",
         preface=preface,
         errors=(),
         losses=objects.losses,
@@ -194,7 +206,7 @@ def _is_empty_cluster(plan: PlanContent) -> bool:
 def _title(plan: PlanContent, name: str) -> str:
     try:
         created = datetime.fromisoformat(plan.archive["created"] or "").astimezone(UTC)
-        taken = f"{format_time(created, seconds=False)} UTC"
+        taken = _time_and_age(created)
     except (ValueError, OverflowError):
         taken = "age unknown"
     if _is_empty_cluster(plan):
@@ -203,13 +215,25 @@ def _title(plan: PlanContent, name: str) -> str:
     return f"Restore {name} ({taken}) into {plan.live['address']}{cluster}"
 
 
-def _preface(plan: PlanContent) -> Iterator[Line]:
+def _time_and_age(taken: datetime) -> str:
+    when = f"{format_time(taken, seconds=False)} UTC"
+    age = datetime.now(UTC) - taken
+    if age < timedelta(0):  # The clocks differ.
+        return when
+    return f"{when}, {duration_text(age)} ago"
+
+
+def what_is_reverted(plan: PlanContent) -> str:
     if _is_empty_cluster(plan):
-        yield Line("The servers get the backup's cluster ID, nodes, ACLs and keys.")
-    elif plan.live.get("secondary"):
-        yield Line("All newer writes of this region are reverted, local ACL tokens included.")
-    else:
-        yield Line("All newer writes are reverted, ACL tokens included.")
+        return f"The servers get the backup's cluster ID, nodes, ACLs and keys. {VOLUMES_STAY}"
+    objects = "Nomad's jobs, variables and tokens"
+    if plan.live.get("secondary"):
+        objects = "This region's jobs, variables and local tokens"
+    return f"{objects} go back to the time of the backup. {VOLUMES_STAY}"
+
+
+def _preface(plan: PlanContent) -> Iterator[Line]:
+    yield Line(what_is_reverted(plan))
     if has_unknown_clients(plan) and any(job.now != "unknown" or job.relocations for job in plan.jobs):
         yield Line("These servers can't see what the backup's nodes run, so the table shows the worst case there.")
     elif has_unknown_clients(plan):

@@ -17,7 +17,6 @@ from snapkit.restore.planning.node_findings import DISCONNECTED
 
 MAX_ROWS = 25  # Above this, jobs with the same consequences share a row.
 MAX_NAMES = 3  # in a cell
-MARKS = "!~+-"  # loses something or needs the operator, changes, comes back, stops
 _CSI_NOTE = f"An allocation that has ended can still claim the CSI volume. If the job stays down, see {STAYS_DOWN}"
 _UNPLACED_NOTE = "In the restored state, the job should run, but has no allocation. Nomad may place one."
 _MISSING_NODE_NOTE = (
@@ -25,6 +24,8 @@ _MISSING_NODE_NOTE = (
     "They are down until Nomad replaces them on other nodes."
 )
 _SECOND_RESTART_NOTE = "If the agent on the job's node needs a second restart, snapkit says so after the last step."
+_RESTART_NOTE = "Nomad does not restart these tasks by itself."
+_RESTARTED_UNASKED = "As you have asked, snapkit restarts them after the upload, or lists what they wait for."
 _PORT_NOTE = "After the restore, the job's static port stays reserved until you restart the Nomad agent on its node."
 _AGENT_NOTES: Mapping[RestartReason, str] = {
     "pinned-port": _PORT_NOTE,
@@ -64,12 +65,15 @@ class _Phrase(NamedTuple):
 
 
 class _Footnotes:
-    def __init__(self) -> None:
+    def __init__(self, *, restart_lost: bool) -> None:
         self._letters: dict[str, str] = {}
+        self._how_to_restart = _RESTARTED_UNASKED if restart_lost else remedy("restart_after_upload")
 
     def cell(self, phrases: Sequence[_Phrase]) -> str:
         texts = []
         for text, _, footnote in phrases:
+            if footnote == _RESTART_NOTE:
+                footnote = f"{footnote} {self._how_to_restart}"
             if footnote:
                 letter = self._letters.setdefault(footnote, ascii_lowercase[len(self._letters)])
                 text += f" ({letter})"
@@ -87,11 +91,11 @@ def job_names(jobs: Sequence[JobEffect]) -> dict[tuple[str, str], str]:
     return {job.key: key_text(job.key) for job in jobs}
 
 
-def job_table(jobs: Sequence[JobEffect], *, every_job: bool = False) -> JobTable:
+def job_table(jobs: Sequence[JobEffect], *, every_job: bool = False, restart_lost: bool = False) -> JobTable:
     """Return the table. With `every_job`, no jobs share a row, and those that keep running have one too."""
     names = job_names(jobs)
     shown = sorted((job for job in jobs if job.is_affected or (every_job and job.running)), key=_urgency)
-    footnotes = _Footnotes()
+    footnotes = _Footnotes(restart_lost=restart_lost)
     if len(shown) > MAX_ROWS and not every_job:
         rows = list(_shared_rows(shown, names, footnotes))
         return JobTable(("", "Jobs", "After", "Effect", "Data at risk"), rows, footnotes.lines(), is_folded=True)
@@ -125,6 +129,10 @@ def is_purged(job: JobEffect) -> bool:
     return job.definition == "goes away"
 
 
+def loses_logs(job: JobEffect) -> bool:
+    return any((job.stopping, job.disconnected, job.finished, job.dead, job.may_be_replaced))
+
+
 def _without_node(job: JobEffect) -> str:
     kinds = {relocation.kind for relocation in job.relocations if not relocation.doubt}
     doubted = {relocation.kind for relocation in job.relocations if relocation.doubt}
@@ -133,27 +141,28 @@ def _without_node(job: JobEffect) -> str:
 
 
 def _mark(job: JobEffect) -> str:
+    """Return `!` for a job that loses something, or needs the operator."""
     needs_operator = job.deployment or (job.agent_restart and not job.may_be_replaced)
-    if _risks_data(job) or is_purged(job) or needs_operator or _without_node(job):
-        return "!"
-    if job.ends or job.after == "absent":
-        return "-"
-    if job.starts_again or job.now == "absent":
-        return "+"
-    return "~" if job.is_affected else ""
+    return "!" if _risks_data(job) or _is_purged_unfinished(job) or needs_operator or _without_node(job) else ""
+
+
+def _is_purged_unfinished(job: JobEffect) -> bool:
+    return is_purged(job) and job.now != "finished"
 
 
 def _urgency(job: JobEffect) -> tuple[object, ...]:
     reasons = (
         job.disks,
-        is_purged(job),
+        _is_purged_unfinished(job),
         job.possible_disks,
         _risks_data(job),
         _mark(job) == "!",
         job.volumes,
         job.is_affected,
     )
-    return [not reason for reason in reasons], MARKS.find(_mark(job)), job.key
+    stops = job.ends or job.after == "absent"
+    comes_back = job.starts_again or job.now == "absent"
+    return [not reason for reason in reasons], stops, comes_back, job.key
 
 
 def _now(job: JobEffect) -> str:
@@ -192,7 +201,7 @@ def _effects(job: JobEffect) -> Iterator[_Phrase]:
     if job.starts_again and job.after == "down":
         yield _Phrase("MAY START AGAIN", footnote=_UNPLACED_NOTE)
     elif job.starts_again and job.dead:
-        yield _Phrase("STARTS AGAIN in a later step", footnote=_restart_note())
+        yield _Phrase("STARTS AGAIN in a later step", footnote=_RESTART_NOTE)
     elif job.starts_again:
         yield _Phrase("STARTS AGAIN")
     elif job.after == "idle" and job.is_batch and job.now in ("stopped", "absent"):
@@ -220,11 +229,6 @@ def _effects(job: JobEffect) -> Iterator[_Phrase]:
     if job.deployment:
         state = "unfinished" if job.deployment.status == "running" else job.deployment.status
         yield _Phrase(f"gets its {state} deployment back")
-
-
-def _restart_note() -> str:
-    step = remedy("restart_lost_option")
-    return f"Nomad does not restart these tasks by itself. You restart them in a later step, with {step}."
 
 
 def _on_missing_nodes(job: JobEffect) -> _Phrase:
@@ -263,7 +267,7 @@ def _end_of_downtime(job: JobEffect) -> _Phrase | None:
         return _Phrase("until its data is back")
     if job.starts_again or job.disconnected:
         return None
-    return _Phrase("until restarted", footnote=_restart_note())
+    return _Phrase("until restarted", footnote=_RESTART_NOTE)
 
 
 def _until_agents_restart(restart: AgentRestart, waits_for_data: bool) -> _Phrase:
@@ -299,7 +303,7 @@ def _downtime_on_new_servers(job: JobEffect) -> Iterator[_Phrase]:
     elif job.relocations:
         yield _Phrase("down until Nomad moves it or you restart it")
     else:
-        yield _Phrase("down until restarted", footnote=_restart_note())
+        yield _Phrase("down until restarted", footnote=_RESTART_NOTE)
     if job.agent_restart and job.agent_restart.reason != "csi-claim":
         needs = "needs" if job.agent_restart.reason == "pinned-port" else "may need"
         yield _Phrase(f"{needs} a second agent restart", footnote=_SECOND_RESTART_NOTE)
@@ -338,8 +342,7 @@ def _other_data(job: JobEffect) -> list[_Phrase]:
         named = {volume.name for volume in job.volumes}
         if claimed := [name for name in job.csi_claims.volumes if name not in named]:
             phrases.append(_Phrase(f"CSI volume {listed(claimed, MAX_NAMES)}: stale claim", "stale CSI claim"))
-    loses_logs = any((job.stopping, job.disconnected, job.finished, job.dead, job.may_be_replaced))
-    if loses_logs and not (phrases or job.disks or job.possible_disks):
+    if loses_logs(job) and not (phrases or job.disks or job.possible_disks):
         phrases.append(_Phrase("logs"))
     if is_purged(job):
         phrases.append(_Phrase("job definition"))

@@ -178,7 +178,14 @@ class Preview(NamedTuple):
 
 
 def preview(
-    client: Client, plan: Plan, journal: Path, safety: str, before: Snapshot, *, checked: CheckedDisks = "all"
+    client: Client,
+    plan: Plan,
+    journal: Path,
+    safety: str,
+    before: Snapshot,
+    *,
+    checked: CheckedDisks = "all",
+    restart_lost: bool = False,
 ) -> Preview:
     """Predict the rollback of a plan's restore, and write its script. `before` is the opened file `safety`."""
     with client.snapshot() as live:
@@ -188,7 +195,15 @@ def preview(
         lock_out = warning_text(lock_out_findings(before, live, journal.parent))
     jobs = undo_effects(client, jobs, inherited_record(read(journal), before), before)
     screen = rollback_screen(
-        plan, client.address, before.meta.created, changes, jobs, script.lines(), lock_out, checked=checked
+        plan,
+        client.address,
+        before.meta.created,
+        changes,
+        jobs,
+        script.lines(),
+        lock_out,
+        checked=checked,
+        restart_lost=restart_lost,
     )
     return Preview(screen, script.write() if screen.commands else None, changes, jobs)
 
@@ -204,7 +219,13 @@ def _not_confirmed(session: RestoreSession, confirm: str | None, saved: Path) ->
     checked: CheckedDisks = "none" if DATA_LOST in run.accepts else "all"  # Only a prompt shows the screen.
     try:
         screen, file, changes, _ = preview(
-            run.find_client(), run.plan, run.journal.path, run.safety, session.sent, checked=checked
+            run.find_client(),
+            run.plan,
+            run.journal.path,
+            run.safety,
+            session.sent,
+            checked=checked,
+            restart_lost=bool(run.options.restart_lost),
         )
     except SnapshotError:
         sentences.append("Its effects are unknown, because the state of the cluster can't be read.")

@@ -88,7 +88,8 @@ def _errors(session: RestoreSession, jobs: Sequence[JobEffect]) -> list[Finding]
     if session.is_rollback:
         journal = shell_line([str(session.run.journal.path.absolute())])
         way_out = remedy("accept_loss_in_rollback", journal=journal)
-    advice = f"When its tasks have started, run `{save}`, and try again. To give up ALL unsaved disks, {way_out}."
+    advice = f"Run `{save}`, and try again. If the allocation is pending, first wait for its tasks to start."
+    advice += f" To give up ALL unsaved disks, {way_out}."
     if not session.is_rollback and has_tar_commands(session.run.plan):
         advice += " Do that too if you have saved them with this plan's tar commands, which snapkit can't check."
     return list(lost_disks(jobs, advice))
