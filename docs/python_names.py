@@ -17,6 +17,7 @@ SECTIONS = {
             "SourceError ArchiveError RecordError LimitError NotInSnapshotError AmbiguousError TargetExistsError"
         ),
         "snapkit.snapshot.series_arguments": "SeriesWarning",
+        "snapkit.snapshot.condition_notes": "ConditionWarning",
         "snapkit": "Limits",
     },
     "Metadata, findings and salvage": {

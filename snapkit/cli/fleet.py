@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -17,7 +16,7 @@ from snapkit._internal.display.text import counted
 from snapkit.cli.app import App, Group, app
 from snapkit.cli.inputs import moment_of, require_free
 from snapkit.cli.options import Identity, Json, Limit, Overwrite, Target, argument, option
-from snapkit.cli.output import echo, note, print_json, print_prose, write_document
+from snapkit.cli.output import echo, note, print_json, print_prose, warnings_as_notes, write_document
 from snapkit.cli.tables import show_frame
 from snapkit.errors import SnapshotError, requires
 
@@ -56,9 +55,9 @@ def catalog_of(
 ) -> Iterator[Catalog]:
     """Create the catalog of a command, and print its warnings as notes."""
     from snapkit.investigate.fleet.catalog import Catalog, LeftOutWarning
+    from snapkit.snapshot.condition_notes import ConditionWarning
 
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always", LeftOutWarning)
+    with warnings_as_notes(LeftOutWarning, ConditionWarning):
         yield Catalog(
             backups,
             store=store,
@@ -67,7 +66,6 @@ def catalog_of(
             identity=identity,
             target=target,
         )
-    note(*dict.fromkeys(str(warning.message) for warning in caught))
 
 
 @fleet.subcommand(

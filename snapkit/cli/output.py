@@ -11,6 +11,9 @@ import json
 import re
 import shutil
 import sys
+import warnings
+from collections.abc import Iterator
+from contextlib import contextmanager
 from textwrap import fill
 from typing import TYPE_CHECKING, Any
 
@@ -71,6 +74,16 @@ def echo(*lines: object, err: bool = False) -> None:
 def note(*messages: object, kind: str = "note") -> None:
     """Print messages to stderr, one per line."""
     echo(*(f"snapkit: {kind}: {message}" for message in messages), err=True)
+
+
+@contextmanager
+def warnings_as_notes(*categories: type[Warning], kind: str = "note") -> Iterator[None]:
+    """Print the warnings of a block at its end, each once. No filter hides those of these categories."""
+    with warnings.catch_warnings(record=True) as caught:
+        for category in categories:
+            warnings.simplefilter("always", category)
+        yield
+    note(*dict.fromkeys(str(warning.message) for warning in caught), kind=kind)
 
 
 def printable(text: str) -> str:

@@ -90,6 +90,7 @@ def show(
             frame = _variables(snapshot, names, unlocked[ITEMS])
         else:
             frame = snapshot.table(table, names, reveal=reveal, metadata=metadata)
+        _note_empty_paths(frame)
         condition = _condition(where, namespace)
         if condition is not None:
             frame = _matching(snapshot, table, frame, condition, reveal)
@@ -175,16 +176,34 @@ def _variables(snapshot: Snapshot, names: list[str] | None, items: pd.Series[Any
 @with_old_arguments
 def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, reveal: bool) -> pd.DataFrame:
     """Return the rows that meet a condition. It may use columns that the frame lacks."""
+    from snapkit.snapshot.condition_notes import notes_on
     from snapkit.snapshot.conditions import parse_condition
+    from snapkit.snapshot.flat_tables import FLAT_TABLES
 
     kind = table_type(table)
-    condition = parse_condition(where, dict.fromkeys([*snapshot.columns(table), *frame]), kind.struct if kind else "")
-    stored = [name for name in condition.fields if name in snapshot.columns(table)]
+    stored = snapshot.columns(table)
+    item_fields = FLAT_TABLES[table].fields_of_item if kind is None else []
+    plain = frame[[name for name in frame if "." not in name and "[" not in name]]  # the others are paths
+    condition = parse_condition(where, dict.fromkeys([*stored, *item_fields, *plain]), kind.struct if kind else "")
+    needed = [each.path for each in condition.comparisons if each.top_field in item_fields]
+    needed += [name for name in condition.fields if name in stored]
     # Filter on the real values, even if they are shown masked. Both frames have the rows of the snapshot.
-    matches = condition.mask(frame.assign(**snapshot.table(table, stored, reveal=True)))
+    values = plain.assign(**snapshot.table(table, needed, reveal=True))
+    matches = condition.mask(values)
+    note(*notes_on(condition, values))
     if len(frame) and not matches.any():
-        note_unmatched(condition, frame.assign(**snapshot.table(table, stored, reveal=reveal)))
+        note_unmatched(condition, plain.assign(**snapshot.table(table, needed, reveal=reveal)))
     return frame[matches]
+
+
+def _note_empty_paths(frame: pd.DataFrame) -> None:
+    """Print a note for each column that is a path, and has no value in any row."""
+    from snapkit.snapshot.condition_notes import missing_path_note
+
+    for name, column in frame.items():
+        is_path = "." in str(name) or "[" in str(name)
+        if is_path and len(frame) and all(isinstance(value, list) and not value for value in column.dropna()):
+            note(missing_path_note(str(name)))
 
 
 def _show_with_health(snapshot: Snapshot, table: str, frame: pd.DataFrame, limit: int | None) -> None:

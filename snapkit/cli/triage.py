@@ -13,7 +13,7 @@ from snapkit._internal.display.text import counted
 from snapkit.cli.app import app
 from snapkit.cli.inputs import opened_all, opened_log
 from snapkit.cli.options import FILE, Identity, Json, RaftLog, Reveal, argument, option
-from snapkit.cli.output import UNKNOWN_AUTHORS, echo, note, print_json, print_prose
+from snapkit.cli.output import UNKNOWN_AUTHORS, echo, note, print_json, print_prose, warnings_as_notes
 from snapkit.cli.why import why_command
 from snapkit.errors import SnapshotError
 
@@ -45,11 +45,13 @@ def triage(
     from snapkit.analysis.health.job_states import NOT_FINE
     from snapkit.investigate.triage import triage as run_triage
     from snapkit.investigate.triage.rule_files import load_rules
+    from snapkit.snapshot.condition_notes import ConditionWarning
 
     added = load_rules(add_rules) if add_rules else []
     chosen = list({rule.id: rule for rule in (*load_rules(rules), *added)}.values())
     with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
-        report = run_triage(*snapshots, log=raft_log, rules=chosen, reveal=reveal)
+        with warnings_as_notes(ConditionWarning, kind="warning"):
+            report = run_triage(*snapshots, log=raft_log, rules=chosen, reveal=reveal)
         newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
         jobs = []
         with suppress(SnapshotError):  # a damaged record

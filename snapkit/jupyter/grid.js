@@ -311,14 +311,15 @@ function render({ model, el }) {
   }
 
   function say() {
-    status.classList.toggle("snapkit-error", Boolean(view.error));
+    status.classList.toggle("snapkit-error", Boolean(view.error || view.note));
     if (view.error) {
       status.textContent = view.error;
       return;
     }
     const rows = view.total === 1 ? "row" : "rows";
     const all = view.total === 0 ? "no rows" : `${number(view.total)} ${rows}`;
-    status.textContent = view.count === view.total ? all : `${number(view.count)} of ${all}`;
+    const count = view.count === view.total ? all : `${number(view.count)} of ${all}`;
+    status.textContent = view.note ? `${count}. ${view.note}` : count;
   }
 
   box.addEventListener("scroll", () => {

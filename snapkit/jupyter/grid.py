@@ -25,6 +25,7 @@ from snapkit.jupyter.grid_columns import (
     Cell,
     Mask,
     Positions,
+    apply_filter,
     columns,
     matching,
     quoted,
@@ -157,10 +158,11 @@ class Grid:
         """Compute the visible rows and their order."""
         self._version += 1
         self.error = ""
+        self._notes: list[str] = []  # on the comparisons of the filter that can't work
         #: Whether each row of the frame matches the filter.
         self.matches: Mask = np.zeros(len(self.frame), dtype=bool)
         try:
-            self.matches = matching(self._columns, len(self.frame), self._filter)
+            self.matches, self._notes = apply_filter(self._columns, len(self.frame), self._filter)
         except SnapshotError as error:
             self.error = plain_line(shorten(str(error)))
         order = np.arange(len(self.frame))
@@ -210,6 +212,7 @@ class Grid:
                 "sort": self._sort,
                 "filter": self._filter,
                 "error": self.error,
+                "note": plain_line(" ".join(self._notes)),
                 "label": self._label,
                 "height": self._height,
                 "headings": self._headings,

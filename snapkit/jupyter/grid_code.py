@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import Any
 
 import pandas as pd
 
+from snapkit._internal.schema.codec import parse_time
 from snapkit.errors import SnapshotError
-from snapkit.jupyter.grid_columns import Column, Term, columns, is_condition, terms
+from snapkit.jupyter.grid_columns import Column, Term, columns, condition_of, is_condition, terms
+from snapkit.snapshot.condition_operators import quantity_of
 from snapkit.snapshot.conditions import parse_condition
 
-_NUMBER = re.compile(r"-?\d+(\.\d+)?")
 _OPERATORS = {"and": " & ", "or": " | "}
 
 
@@ -50,27 +50,25 @@ class _Writer:
     def term(self, term: Term) -> str:
         """Return the code of a part of a filter, such as `web` or `Priority>50`."""
         if not term.sign:
-            matching = [column for column in self.columns if column.matches("", term.text).any()]
+            matching = [column for column in self.columns if column.contains(term.text).any()]
             return _joined("or", [self._contains(column, term.text) for column in matching or self.columns[:1]])
-        column = self._column(term.column)
-        value: Any = term.text
-        if column.kind == "number" and _NUMBER.fullmatch(number := term.text.replace(",", "")):
-            value = float(number) if "." in number else int(number)
-        elif column.kind == "boolean":
-            value = {"true": True, "false": False}.get(term.text.lower())
-        sign = {"==": "=", "!=": "=", "!~": "~"}.get(term.sign, term.sign)
-        code = self.comparison(column.name, sign, value)
-        return _joined("not", [code]) if term.sign.startswith("!") else code
+        return condition_of(term, self.columns).fold(self.comparison, _joined)
 
     def comparison(self, name: str, sign: str, value: Any) -> str:
-        """Return the code that compares a column with a value. It gives False where a value is missing."""
+        """Return the code that compares a column with a value, with the result of a condition for missing values."""
         column = self._column(name)
         values = self._values(column)
+        if value is None and sign == "=" and column.kind != "object":
+            return f"{values}.isna()"
         kind = {str: "text", int: "number", float: "number", bool: "boolean"}.get(type(value))
         if kind != column.kind or (sign == "~" and kind != "text"):
             raise _NoPandasError
         if sign == "~":
             return f"{values}.str.contains({value!r})"
+        if kind == "text" and (parse_time(value) is not None or (sign != "=" and quantity_of(value) is not None)):
+            raise _NoPandasError  # A condition compares these by value, and pandas as text.
+        if sign == "=" and value == "":
+            values += ".fillna('')"
         code = f"{values} {'==' if sign == '=' else sign} {value!r}"
         if kind != "text" and column.series.hasnans:
             return f"({code}).fillna(False)"

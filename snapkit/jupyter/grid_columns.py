@@ -22,12 +22,14 @@ from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.dates import format_iso, format_iso_exact
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import size_text
-from snapkit._internal.schema.codec import go_duration
+from snapkit._internal.schema.codec import go_duration, parse_time
 from snapkit._internal.shortening import shorten_with_length
 from snapkit._internal.time_units import DAY, MICROSECOND, SECOND
 from snapkit.errors import SnapshotError, suggest
 from snapkit.investigate.overview.health_tables import TONES, Tone
-from snapkit.snapshot.conditions import parse_condition
+from snapkit.snapshot.condition_notes import notes_on, warn
+from snapkit.snapshot.condition_operators import quantity_of
+from snapkit.snapshot.conditions import FIELD, Condition, comparison_of, parse_condition
 
 HEALTH = "Health"  # the column that comes first
 MAX_CELL = 200  # characters of a value in a cell
@@ -104,34 +106,19 @@ class Column:
 
     # -- filter
 
-    def matches(self, sign: str, text: str) -> Mask:
-        """Return the mask for a filter term, such as `>50`. Without an operator, it is a substring search."""
-        match sign:
-            case "":
-                return self._contains(text)
-            case "=" | "==":
-                return self._equals(text)
-            case "!=":
-                return ~self._equals(text)
-        # The other operators mean the same as in `snapkit show --where`.
-        value = "'" + text.replace("'", "\\'") + "'"
-        if self.kind == "number" and re.fullmatch(r"-?\d+(\.\d+)?", self._normalized(text)):
-            value = self._normalized(text)
-        return parse_condition(f"{self.name} {sign} {value}").mask(pd.DataFrame({self.name: self.series}))
-
-    def _contains(self, word: str) -> Mask:
+    def contains(self, word: str) -> Mask:
         """Return for each value whether its text contains a word, ignoring case."""
         if self.kind == "object":  # converting all values at once can use too much memory
             return np.array([word.casefold() in text_of(value).casefold() for value in self.series], dtype=bool)
         return np.asarray(self._strings.str.contains(self._normalized(word), case=False, regex=False), dtype=bool)
 
-    def _equals(self, word: str) -> Mask:
-        """Return for each value whether its text, or one string in a list or map, is this word."""
-        if self.kind == "object":
-            return np.array([word in _leaves(value) for value in self.series], dtype=bool)
-        if self.kind == "time":  # `Time=2026-11-23` finds the whole day
-            return self._contains(word)
-        return np.asarray(self._strings == self._normalized(word), dtype=bool)
+    @cached_property
+    def compared(self) -> pd.Series[Any]:
+        """The values for a condition. A key such as `("shop", "web")` also equals the text of its cell."""
+        if self.kind != "object":
+            return self.series
+        values = [[text_of(value), *value] if isinstance(value, tuple) else value for value in self.series]
+        return pd.Series(values, dtype=object)
 
     @cached_property
     def _strings(self) -> Any:
@@ -166,9 +153,11 @@ class Term(NamedTuple):
     column: str  # empty: any
     sign: str  # empty: search for the text
     text: str
+    is_quoted: bool = False
 
 
-_TERM = re.compile(r"""(?:([A-Za-z_][\w.]*)\s*(!=|!~|<=|>=|==|[=<>~])\s*)?(?:"((?:[^"]|"")*)"|'([^']*)'|(\S+))""")
+_SEARCH_INSTEAD = {"=": "~", "==": "~", "!=": "!~"}
+_TERM = re.compile(rf"""(?:({FIELD})\s*(!=|!~|<=|>=|==|[=<>~])\s*)?(?:"((?:[^"]|"")*)"|'([^']*)'|(\S+))""")
 
 
 def terms(text: str) -> Iterator[Term]:
@@ -178,7 +167,36 @@ def terms(text: str) -> Iterator[Term]:
         if quoted is not None:
             quoted = quoted.replace('""', '"')
         value = next(part for part in (quoted, single, bare) if part is not None)
-        yield Term(column or "", sign or "", value)
+        yield Term(column or "", sign or "", value, is_quoted=bare is None)
+
+
+def condition_of(term: Term, columns: Sequence[Column]) -> Condition:
+    """Return the condition that a term with an operator stands for. Its value needs no quotation marks."""
+    names = [column.name for column in columns]
+    kinds = {column.name.casefold(): column.kind for column in columns if column.name.isidentifier()}
+    kind = kinds.get(term.column.casefold(), "nested")
+    if kind == "nested" and term.column.isidentifier():
+        raise SnapshotError(f"There is no column {term.column!r:.60}", "", suggest(term.column, names))
+    value = _value_of(term, kind)
+    if kind == "time" and term.sign in _SEARCH_INSTEAD and value and parse_time(value) is None:
+        return comparison_of(term.column, _SEARCH_INSTEAD[term.sign], re.escape(value), names)  # such as `2026-11`
+    return comparison_of(term.column, term.sign, value, names)
+
+
+def _value_of(term: Term, kind: str) -> Any:
+    """Return the value of a term, with the type that a condition needs for a column of this kind."""
+    if "~" in term.sign:
+        return term.text
+    if term.text == "null" and not term.is_quoted:
+        return None
+    if kind == "time":
+        return term.text.upper()
+    quantity = quantity_of(term.text.replace(",", "") if kind == "number" else term.text)
+    is_duration = term.text.endswith(("s", "m", "h"))  # It is text in a condition too.
+    needs_quantity = kind in ("number", "boolean") or (kind == "nested" and not term.is_quoted)
+    if needs_quantity and quantity is not None and not is_duration:
+        return quantity
+    return term.text
 
 
 def filter_for(values: Mapping[str, Any]) -> str:
@@ -189,41 +207,66 @@ def filter_for(values: Mapping[str, Any]) -> str:
 def quoted(value: Any) -> str:
     """Return a value for a filter, quoted if necessary."""
     text = str(value).replace('"', '""')
-    if re.fullmatch(r"""[^\s"'=][^\s"]*""", text):
+    if re.fullmatch(r"""[^\s"'=][^\s"]*""", text) and text != "null":
         return text
     return f'"{text}"'
 
 
 def matching(columns: Sequence[Column], count: int, filter: str) -> Mask:
-    """Return for each of `count` rows whether it matches a filter.
+    """Return for each of `count` rows whether it matches a filter. Warn about a comparison that can't work."""
+    matches, notes = apply_filter(columns, count, filter)
+    warn(notes)
+    return matches
+
+
+def apply_filter(columns: Sequence[Column], count: int, filter: str) -> tuple[Mask, list[str]]:
+    """Return for each of `count` rows whether it matches a filter, and the notes on comparisons that can't work.
 
     - `web "my job" Priority>50`: the row has both strings, each in any column, and the comparison is true.
     - `Priority>50 or not Type=batch`: a condition, as in `snapkit show --where`.
     """
-    names = [column.name for column in columns]
     if is_condition(filter):
-        condition = parse_condition(filter, names)
-        frame = pd.DataFrame({column.name: column.series for column in columns})
+        condition = parse_condition(filter, [column.name for column in columns])
+        frame = _frame_for(condition, columns)
         condition.require_unmasked(frame)
-        return condition.mask(frame)
+        return condition.mask(frame), notes_on(condition, frame)
     matches = np.ones(count, dtype=bool)
-    for name, sign, text in terms(filter):
-        searched = [column for column in columns if name.casefold() in ("", column.name.casefold())]
-        if name and not searched:
-            raise SnapshotError(f"There is no column {name!r:.60}", "", suggest(name, names))
-        term_matches = np.zeros(count, dtype=bool)
-        for column in searched:
-            term_matches |= column.matches(sign, text)
-        matches &= term_matches
-    return matches
+    notes = []
+    for term in terms(filter):
+        if not term.sign:
+            matches &= np.logical_or.reduce([column.contains(term.text) for column in columns])
+            continue
+        condition = condition_of(term, columns)
+        frame = _frame_for(condition, columns)
+        is_met = condition.mask(frame)
+        is_found = ~is_met if term.sign.startswith("!") else is_met
+        if not is_found.any():  # a table of changes has both plain and masked values
+            condition.require_unmasked(frame)
+        matches &= is_met
+        notes += notes_on(condition, frame)
+    return matches, notes
+
+
+def _frame_for(condition: Condition, columns: Sequence[Column]) -> pd.DataFrame:
+    """Return the columns that a condition reads."""
+    names = {*condition.fields, *(comparison.path for comparison in condition.comparisons)}
+    return pd.DataFrame({column.name: column.compared for column in columns if column.name in names})
 
 
 def is_condition(filter: str) -> bool:
     """Whether a filter is a condition. Without a comparison or a parenthesis, `or` is only a word to search for."""
     # `not` is not an operator in `do-not-delete`, in quotation marks, or as the value of a comparison.
     words = " ".join(bare for _, sign, _, _, bare in _TERM.findall(filter) if not sign)
+    if not words:
+        return False
     has_operator = re.search(r"(?i)(?<![^\s()])(?:(?:and|or|not)(?![^\s()])|in\s*[(\[])", words)
-    return bool(has_operator) and ("(" in filter or any(term.sign for term in terms(filter)))
+    if has_operator and ("(" in filter or any(term.sign for term in terms(filter))):
+        return True
+    try:
+        parse_condition(filter)  # such as `'ops' in Policies` or `(Priority > 50)`
+    except SnapshotError:
+        return False
+    return True
 
 
 # -- values as text
@@ -268,15 +311,6 @@ def text_of(value: Any) -> str:
     if value is pd.NA or value is pd.NaT:
         return ""
     return plain_line(str(value))
-
-
-def _leaves(value: Any) -> Iterator[str]:
-    """Yield the strings in nested lists and maps. Nomad's values have only a few levels."""
-    if isinstance(value, list | dict):
-        for each in value.values() if isinstance(value, dict) else value:
-            yield from _leaves(each)
-    else:
-        yield text_of(value)
 
 
 def _bytes(value: bytes) -> str:

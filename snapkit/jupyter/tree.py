@@ -13,7 +13,6 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import numpy as np
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
@@ -28,7 +27,7 @@ from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.errors import SnapshotError
 from snapkit.investigate.overview.health_tables import TONES, Tone, failure_reason
 from snapkit.jupyter.browser import is_recoverable
-from snapkit.jupyter.grid_columns import Column, columns
+from snapkit.jupyter.grid_columns import Column, apply_filter, columns, filter_for
 from snapkit.jupyter.summary import Section, Summaries
 from snapkit.snapshot import Snapshot
 
@@ -86,7 +85,7 @@ class RecordReader:
         #: The number of records in each table.
         self.counts = {str(name): int(count) for name, count in snapshot.tables["Count"].items()}
         self._is_file = Path(snapshot.meta.source).is_file()
-        self._related_columns: dict[tuple[str, ...], dict[str, Column]] = {}  # by table and columns, then by name
+        self._related_columns: dict[tuple[str, ...], list[Column]] = {}  # by table and columns
         self._names: dict[str, dict[tuple[str, ...], str]] = {}  # by table and key
 
     def read(self, record: Record, path: str, trail: Iterable[Record]) -> dict[str, Any]:
@@ -145,11 +144,10 @@ class RecordReader:
             return None
         names = (relation.table, *relation.values)
         if names not in self._related_columns:
-            table_columns = columns(self._snapshot.table(relation.table, names[1:]))
-            self._related_columns[names] = {column.name: column for column in table_columns}
-        by_name = self._related_columns[names]
-        matches = [by_name[name].matches("=", value) for name, value in relation.values.items()]
-        return int(np.logical_and.reduce(matches).sum())
+            self._related_columns[names] = columns(self._snapshot.table(relation.table, names[1:]))
+        related = self._related_columns[names]
+        matches, _ = apply_filter(related, len(related[0].series), filter_for(relation.values))
+        return int(matches.sum())
 
     def _find_link(self, record: Record, field: str, value: Any, namespace: str) -> Record | None:
         """Return a link to the record that a value names. None if it names no record, or the open one."""

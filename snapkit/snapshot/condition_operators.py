@@ -1,24 +1,26 @@
 """Compares a field with a value: in single records, and in all rows of a DataFrame at once.
 
 A value is a string, a number, a time, true, false or null. Both ways give the same result, with one exception: a value
-of the wrong type for a DataFrame column raises an error, because an empty result would be misleading.
+of the wrong type for a typed DataFrame column raises an error. In a record, the type can differ from one to the next,
+so `condition_notes.py` reports a value that none can be compared with.
 """
 
 from __future__ import annotations
 
 import operator
 import re
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
-from snapkit._internal.schema.codec import parse_time, text_field
+from snapkit._internal.schema.codec import parse_duration, parse_time, text_field
 from snapkit._internal.schema.credentials import MASKED, Mask
 from snapkit._internal.schema.masking import shown_text
-from snapkit._internal.schema.types import ANY, INTEGER_TIMES, LIST_NAMES, Type
-from snapkit._internal.time_units import SECOND
+from snapkit._internal.schema.types import ANY, INTEGER_TIMES, TEXT_DURATIONS, Type
+from snapkit._internal.time_units import DAY, HOUR, MINUTE, SECOND
 from snapkit.errors import SnapshotError, suggest
+from snapkit.snapshot.paths import locate, names_of
 
 if TYPE_CHECKING:
     import numpy as np
@@ -27,8 +29,6 @@ if TYPE_CHECKING:
 
     RowMask: TypeAlias = npt.NDArray[np.bool_]
 
-#: One step of a path: `["front"]`, `[0]` or `Tasks`.
-STEP = re.compile(r'\[(?:"([^"]*)"|(\d+))\]|([^.\[\]]+)')
 _ORDER: Mapping[str, Callable[[Any, Any], Any]] = {
     "=": operator.eq,
     "<": operator.lt,
@@ -36,13 +36,17 @@ _ORDER: Mapping[str, Callable[[Any, Any], Any]] = {
     ">": operator.gt,
     ">=": operator.ge,
 }
-#: The fields that name an item of a list, as in `TaskGroups["front"]`.
-_ITEM_NAMES = tuple(dict.fromkeys(LIST_NAMES.values()))
 #: The fields with times that are integers -> the nanoseconds of one unit.
 _TIME_UNITS = {place.partition(".")[2]: SECOND if unit == "s" else 1 for place, unit in INTEGER_TIMES.items()}
-
-#: The kind of a value, by its type in Python. Values of different kinds are never equal: in Python, True == 1.
-_KINDS = {int: "number", float: "number", str: "text", bool: "constant", type(None): "constant"}
+#: The fields with durations that are text in Nomad's JSON.
+_DURATION_TEXTS = {place.partition(".")[2] for place in TEXT_DURATIONS}
+#: A time in Nomad's JSON. Other text that reads as a time, such as the name `2026-11-23-01`, only equals itself.
+_JSON_TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)")
+#: The start of a time, with its hour, minute and second.
+_TIME_PARTS = re.compile(r"\d{4}-\d\d-\d\d([T ]\d\d)?(:\d\d)?(:\d\d)?")
+_NUMBER = re.compile(r"-?[0-9]{1,40}(\.[0-9]{1,40})?")
+_ZEROS = ("0", "00", "000")
+_DURATION = re.compile(r"-?[0-9.][0-9.a-zµ]{0,40}[smh]")
 
 
 class ConditionError(SnapshotError):
@@ -75,69 +79,122 @@ class MaskedText(str):
 class FieldComparison:
     """A field compared with a value."""
 
-    def __init__(self, path: str, sign: str, value: Any) -> None:
+    def __init__(self, path: str, sign: str, value: Any, *, is_member: bool = False) -> None:
         self.path = path
         self.top_field = re.split(r"[.\[]", path, maxsplit=1)[0]  # `TaskGroups` for `TaskGroups[0].Name`
         self.sign = sign  # `=`, `<`, `<=`, `>`, `>=` or `~`
         self.value = value  # the value, or the regular expression
+        self.is_member = is_member  # whether it is written `VALUE in FIELD`, which also finds a key of a map
+        self.quantity = quantity_of(value)
         self.moment = parse_time(value)  # the value in Unix nanoseconds. None if it is not a time
-        #: The precision of the time in nanoseconds. Tables show whole seconds, and users copy them.
-        self.precision = 1
-        if self.moment is not None and self.moment % SECOND == 0:
-            self.precision = SECOND
+        self.precision = self._precision()
+        name = path.rpartition(".")[2]
         #: The nanoseconds of one unit, if the field has times as integers. Otherwise 0.
-        self.unit = _TIME_UNITS.get(path.rpartition(".")[2], 0)
+        self.unit = _TIME_UNITS.get(name, 0)
+        #: Whether two texts are compared by their values. Otherwise, `'1.10'` would equal `'1.1'`.
+        self._is_by_value = sign != "=" or name in _DURATION_TEXTS
+
+    def _precision(self) -> int:
+        """Return the precision of the time in nanoseconds. Tables show whole seconds, and users copy them."""
+        if self.moment is None or self.moment % SECOND:
+            return 1
+        parts = _TIME_PARTS.match(self.value)
+        if self.sign != "=" or parts is None:
+            return SECOND
+        written = (DAY, HOUR, MINUTE, SECOND)[parts.lastindex or 0]  # `= '2026-11-23'` is the whole day
+        return SECOND if self.moment % written else written
 
     def matches(self, record: Mapping[str, Any]) -> bool:
         """Whether a record in Nomad's JSON meets the condition."""
+        return any(map(self.test, self.items(record)))
+
+    def items(self, record: Mapping[str, Any]) -> list[Any]:
+        """Return the single values of a record that are compared. [None] if there are none."""
         if self.path in record:  # a top-level field, the most frequent case
-            values = record[self.path]
-            if isinstance(values, list):
-                return any(map(self._test, values or [None]))
-            return self._test(values)
-        return any(map(self._test, select(record, self.path)))
+            return self._items_in(record[self.path]) or [None]
+        return [item for value in locate(record, self.path) for item in self._items_in(value)] or [None]
 
-    def _test(self, item: Any) -> bool:
-        """Whether a single value meets the condition."""
-        if isinstance(item, MaskedText) and isinstance(self.value, str) and "masked:" not in self.value:
-            return self._test_masked(item, self.value)
+    def _items_in(self, value: Any) -> list[Any]:
+        if isinstance(value, dict) and self.is_member:
+            return list(value)
+        if not isinstance(value, list):
+            return [value]
+        if not isinstance(self.value, str):
+            return value
+        return [name for item in value for name in names_of(item) or [item]]  # as in `'ops' in Roles`
+
+    def test(self, item: Any) -> bool | None:
+        """Whether a single value meets the condition. None if the two can't be compared."""
+        if item is None or (self.unit and item == 0 and self.quantity is None):  # a time of 0 is not set
+            return self.sign == "=" and self.value in (None, "")  # Nomad omits some empty strings
+        if self.value is None:
+            return False if self.sign == "=" else None
+        if isinstance(item, MaskedText) and "masked:" not in str(self.value):
+            return self._test_masked(item)
         if self.sign == "~":
-            return isinstance(item, str) and _is_found(str(self.value), item)
-        kind = "text" if isinstance(item, str) else _KINDS.get(type(item), "other")
-        if self.moment is not None:  # times can be written in several ways
-            moment = item * self.unit if self.unit and kind == "number" else parse_time(item)
-            if moment is not None:
-                return bool(_ORDER[self.sign](moment // self.precision, self.moment // self.precision))
-        if kind != _KINDS[type(self.value)]:
-            return False
-        if kind == "constant" and self.sign != "=":  # true, false and null have no order
-            return False
-        return bool(_ORDER[self.sign](item, self.value))
+            return _is_found(str(self.value), item) if isinstance(item, str) else None
+        if self.moment is not None and (moment := self._moment_of(item)) is not None:
+            return bool(_ORDER[self.sign](moment // self.precision, self.moment // self.precision))
+        are_texts = isinstance(item, str) and isinstance(self.value, str)
+        if self.quantity is not None and (self._is_by_value or not are_texts):
+            quantity = quantity_of(item)
+            # In Python, True == 1. Here, true and false only equal themselves, and have no order.
+            booleans = isinstance(quantity, bool) + isinstance(self.quantity, bool)
+            if quantity is not None and (booleans == 0 or (booleans == 2 and self.sign == "=")):
+                return bool(_ORDER[self.sign](quantity, self.quantity))
+        if are_texts:
+            return bool(_ORDER[self.sign](item, self.value))
+        return None
 
-    def _test_masked(self, item: MaskedText, value: str) -> bool:
+    def _moment_of(self, item: Any) -> int | None:
+        """Return the Unix nanoseconds of a value, or None if it is not a time."""
+        if isinstance(item, str):
+            return parse_time(item) if self.sign != "=" or _JSON_TIME.fullmatch(item) else None
+        if self.unit and isinstance(item, int):
+            return item * self.unit
+        return None
+
+    def _test_masked(self, item: MaskedText) -> bool:
         """Whether the value behind a mask meets the condition. Raise an error if that is unknown."""
         if self.sign == "=":
-            return item in item.shown(value)
+            return any(item in item.shown(text) for text in _spellings(self.value))
+        value = str(self.value)
         is_plain_search = self.sign == "~" and "^" not in value and "$" not in value
         if is_plain_search and any(_is_found(value, part) for part in MASKED.split(item) if part):
             return True
         raise masked_error(self.path)
 
+    def column_in(self, frame: pd.DataFrame) -> pd.Series[Any]:
+        """Return the column with the field: the one that has its path as a name, or else its top-level field."""
+        return column_of(frame, self.path if self.path in frame.columns else self.top_field)
+
+    def present_items(self, frame: pd.DataFrame) -> Iterator[Any]:
+        """Yield the single values that are compared in the rows of a DataFrame, without the missing ones."""
+        from snapkit.snapshot.arrow_frames import json_value  # it imports pandas, which is slow
+
+        column = self.column_in(frame)
+        for value in column.dropna().array:
+            items = self.items({str(column.name): json_value(value)})
+            yield from (item for item in items if item is not None)
+
     def mask(self, frame: pd.DataFrame) -> RowMask:
         """Return True for each row that meets the condition."""
         import numpy as np
 
-        column = column_of(frame, self.top_field)
+        from snapkit.snapshot.arrow_frames import json_values
+
+        column = self.column_in(frame)
         mask = None
         if self.top_field == self.path and column.dtype != object:
             mask = self._mask_of_column(column)
         if mask is None:
-            matches = (self.matches({self.top_field: value}) for value in json_values(column))
+            name = str(column.name)
+            matches = (self.matches({name: value}) for value in json_values(column))
             mask = np.fromiter(matches, dtype=bool, count=len(column))
         return mask
 
     def _mask_of_column(self, column: pd.Series[Any]) -> RowMask | None:
-        """Do the same as `_test()` for all values of a column at once. None: they must be compared one by one.
+        """Do the same as `test()` for all values of a column at once. None: they must be compared one by one.
 
         | column | values that can be compared with it | operators |
         | --- | --- | --- |
@@ -145,7 +202,8 @@ class FieldComparison:
         | true and false | true, false | `=` |
         | text | text | all. None for the order of strings, and for strings with times |
         | times | a time | all. None for `~`, which searches the time as text |
-        | durations and numbers | a number | all but `~` |
+        | durations | a number of nanoseconds, or text such as `1h30m` | all but `~` |
+        | numbers | a number | all but `~` |
 
         Other comparisons with such a column are an error. For a column of another type, the result is None.
         """
@@ -168,7 +226,8 @@ class FieldComparison:
             if self.sign == "~":
                 return search(column, self.value)
             if self.sign == "=" and self.moment is None:
-                return column.isin([self.value]).to_numpy(dtype=bool)
+                is_equal = column.isin([self.value]).to_numpy(dtype=bool)
+                return is_equal | missing if self.value == "" else is_equal
             return None
         if types.is_datetime64_any_dtype(column.dtype):
             if self.sign == "~":
@@ -180,7 +239,7 @@ class FieldComparison:
             )
         if types.is_timedelta64_dtype(column.dtype):
             durations = column.to_numpy(dtype="timedelta64[ns]").view("int64")
-            return self._mask_of_numbers(durations, self.value, "a number of nanoseconds") & ~missing
+            return self._mask_of_numbers(durations, self.quantity, "a duration, such as '1h30m'") & ~missing
         if types.is_numeric_dtype(column.dtype):
             return self._mask_of_numbers(column.fillna(0).to_numpy(), self.value, "a number") & ~missing
         return None
@@ -202,6 +261,32 @@ class FieldComparison:
         )
 
 
+def quantity_of(value: Any) -> bool | int | float | None:
+    """Return the boolean, number or nanoseconds that a value stands for, also as text: `true`, `8` or `30s`."""
+    if isinstance(value, bool | int | float):
+        return value
+    if not isinstance(value, str):
+        return None
+    if number := _NUMBER.fullmatch(value):
+        return float(value) if number[1] else int(value)
+    if _DURATION.fullmatch(value):
+        with suppress(SnapshotError):
+            return parse_duration(value)
+    return {"true": True, "false": False}.get(value[:6].lower())
+
+
+def _spellings(value: str | float) -> list[str]:
+    """Return the usual texts that equal a value. Behind a mask, only a whole text can be recognized."""
+    if isinstance(value, str):
+        return [value]
+    text = str(value)
+    if isinstance(value, bool):
+        return [text, text.lower(), text.upper()]
+    text = text.removesuffix(".0")
+    decimal = text if "." in text else f"{text}."
+    return [text, *(f"{zeros}{text}" for zeros in _ZEROS), *(f"{decimal}{zeros}" for zeros in _ZEROS)]
+
+
 def column_of(frame: pd.DataFrame, name: str) -> pd.Series[Any]:
     """Return a column or an index level of a DataFrame."""
     import pandas as pd
@@ -211,38 +296,6 @@ def column_of(frame: pd.DataFrame, name: str) -> pd.Series[Any]:
     if name in frame.index.names:
         return pd.Series(frame.index.get_level_values(name))
     raise ConditionError(f"There is no column {name!r:.60}", "", suggest(name, [str(each) for each in frame.columns]))
-
-
-def json_values(column: pd.Series[Any]) -> list[Any]:
-    """Return the values of a column as in Nomad's JSON."""
-    from snapkit.snapshot import arrow_frames  # it imports pandas, which is slow
-
-    return arrow_frames.json_values(column)
-
-
-def select(record: Mapping[str, Any], path: str) -> list[Any]:
-    """Return the values at a path: several if it passes through lists, and [None] if there are none."""
-    values: list[Any] = [record]
-    for quoted, number, name in STEP.findall(path):
-        values = [inner for value in values for inner in _descend(value, quoted, number, name)]
-    flat = [inner for value in values for inner in (value if isinstance(value, list) else [value])]
-    return flat or [None]
-
-
-def _descend(value: Any, quoted: str, number: str, name: str) -> list[Any]:
-    """Return the values after one more step: `["quoted"]`, `[number]` or `.name`. In a list, a name is of each item."""
-    if isinstance(value, list):
-        if number:
-            return value[int(number) : int(number) + 1]
-        if quoted:
-            return [item for item in value if isinstance(item, dict) and quoted in [item.get(n) for n in _ITEM_NAMES]]
-        return [inner for item in value for inner in _descend(item, quoted, number, name)]
-    if not isinstance(value, Mapping):
-        return [None]
-    key = quoted or number or name
-    if key not in value:
-        key = next((each for each in value if str(each).casefold() == key.casefold()), key)
-    return [value.get(key)]
 
 
 # -- regular expressions

@@ -9,20 +9,14 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, TypeVar
 
 from snapkit._internal.schema.credentials import MASKED
 from snapkit._internal.schema.types import ANY, Type, fields
 from snapkit.errors import suggest
-from snapkit.snapshot.condition_operators import (
-    STEP,
-    ConditionError,
-    FieldComparison,
-    check_pattern,
-    column_of,
-    json_values,
-    select,
-)
+from snapkit.snapshot.condition_operators import ConditionError, FieldComparison, check_pattern
+from snapkit.snapshot.paths import STEP, is_field_of_values, step_text, with_whole_key
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -32,12 +26,14 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 MAX_DEPTH = 50  # of parentheses and `not`
-MASK_SAMPLE = 1_000  # rows that show whether a field is masked: if it is, then in all rows
+MASK_SAMPLE = 1_000  # values that show whether a field is masked: if it is, then in all rows
 ADVICE = "Example: Status = 'failed' and Count >= 3"
 
+#: The path of a field. The keys of a map can have hyphens, as in `Attributes.unique.network.ip-address`.
+FIELD = r"""[A-Za-z_]\w*+(?:\.[\w-]*+|\[(?:"[^"]*"|\d{1,9})\]\w*+)*"""
 _TOKEN = re.compile(
     r"""\s*(?:(?P<text>'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")|(?P<number>-?\d{1,40}(?:\.\d{1,40})?(?![\w.]))"""
-    r"""|(?P<sign>==|!=|<=|>=|!~|[=~<>(),\[\]])|(?P<word>[A-Za-z_](?:[\w.]|\[(?:"[^"]*"|\d{1,9})\])*))"""
+    rf"""|(?P<sign>==|!=|<=|>=|!~|[=~<>(),\[\]])|(?P<word>{FIELD}))"""
 )
 _CONSTANTS: Mapping[str, Any] = {"true": True, "false": False, "null": None}
 _OPERATORS = ("=", "==", "!=", "<=", ">=", "!~", "~", "<", ">", "in")
@@ -47,7 +43,8 @@ class Condition:
     """A parsed condition."""
 
     def __init__(self, node: _Junction) -> None:
-        self.fields = tuple(dict.fromkeys(each.top_field for each in _comparisons(node)))  # top-level only
+        self.comparisons = tuple(_comparisons(node))
+        self.fields = tuple(dict.fromkeys(each.top_field for each in self.comparisons))  # top-level only
         self._node = node
 
     def matches(self, record: Mapping[str, Any]) -> bool:
@@ -73,18 +70,16 @@ class Condition:
     def values_of(self, field: str) -> list[str]:
         """Return the strings that a field is compared with by `=`, `!=` or `in`."""
         # The parser turns `!=` into a negated `=`.
-        compared = [each for each in _comparisons(self._node) if each.path == field and each.sign == "="]
+        compared = [each for each in self.comparisons if each.path == field and each.sign == "="]
         return [each.value for each in compared if isinstance(each.value, str)]
 
     def unmatched(self, frame: pd.DataFrame) -> Iterator[tuple[str, str, set[str]]]:
         """Yield each field and string in `=` or `in` that matches no row, with the actual values of the field."""
-        for each in _comparisons(self._node):
+        for each in self.comparisons:
             if each.sign != "=" or not isinstance(each.value, str) or each.moment is not None:
                 continue
-            name = each.top_field
-            values = (select({name: value}, each.path) for value in json_values(column_of(frame, name)))
-            known = {item for items in values for item in items if isinstance(item, str)}
-            if each.value not in known:
+            known = {item for item in each.present_items(frame) if isinstance(item, str)}
+            if known and not each.mask(frame).any():
                 yield each.path, each.value, known
 
     def fold(self, compare: Callable[[str, str, Any], T], join: Callable[[str, Sequence[T]], T]) -> T:
@@ -98,15 +93,12 @@ class Condition:
         return translated(self._node)
 
     def require_unmasked(self, frame: pd.DataFrame) -> None:
-        """Raise ConditionError if the condition compares a string with masked values. The result would be wrong."""
-        for each in _comparisons(self._node):
-            if not isinstance(each.value, str) or not each.value or "masked:" in each.value:
+        """Raise ConditionError if the condition compares a value with masked ones. The result would be wrong."""
+        for each in self.comparisons:
+            if each.value in (None, "") or "masked:" in str(each.value):
                 continue
-            first = (
-                select({each.top_field: value}, each.path)
-                for value in json_values(column_of(frame, each.top_field).dropna().head(MASK_SAMPLE))
-            )
-            if any(isinstance(item, str) and MASKED.match(item) for items in first for item in items):
+            first = islice(each.present_items(frame), MASK_SAMPLE)
+            if any(isinstance(item, str) and MASKED.match(item) for item in first):
                 advice = "Reveal the secrets, or use `snapkit show FILE TABLE --where CONDITION`."
                 raise ConditionError(f"{each.path} is masked, so it can't be compared here.", "", advice)
 
@@ -116,16 +108,16 @@ class Condition:
 
 
 def parse_condition(text: str, names: Collection[str] = (), struct: str = "") -> Condition:
-    """Parse a condition.
+    """Parse a condition. docs/tables.md has the syntax, and the rules of comparison.
 
-    Fields are dotted paths: `Status`, `Config.Mode`, `TaskGroups["front"].Tasks[0].Driver`. Their case does not matter.
-    A path that leads through a list without an index matches any item. A missing field is null.
-
-    Operators: `=` (or `==`), `!=`, `<`, `<=`, `>`, `>=` (for numbers, times and text), `~` and `!~` (an RE2 regular
-    expression, anywhere in the text), `in` (`Status in ('dead', 'failed')`, `'ops' in Policies`), `and`, `or`, `not`,
-    and parentheses.
+    `names` are those that a path can begin with, or that are a whole path. Default: the fields of the `struct`.
     """
     return _ConditionParser(text, names, struct).parse()
+
+
+def comparison_of(field: str, sign: str, value: Any, names: Collection[str]) -> Condition:
+    """Return the condition that compares a field with a value, which needs no quoting here."""
+    return _ConditionParser(field, names, "").compare_with(sign, value)
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,6 +183,11 @@ class _ConditionParser:
         if token.category != "end":
             raise self._error(f"{token.text!r:.40} is not expected here", token.offset)
         return Condition(node)
+
+    def compare_with(self, sign: str, value: Any) -> Condition:
+        """Parse only a field, and compare it with a value."""
+        path, type_ = self._path(self._take())
+        return Condition(_Junction("and", [self._compare(path, type_, sign, value)]))
 
     def _tokenize(self) -> Iterator[_Token]:
         position = 0
@@ -260,7 +257,7 @@ class _ConditionParser:
                 advice = f"Example: {left.text} = true"
             raise self._error(f"An operator is missing after {left.text!r:.40}", left.offset + len(left.text), advice)
         if sign == "in" and not (bracket := self._accept("(", "[")):  # `'ops' in Policies`
-            return self._compare(*self._path(self._take()), "=", self._value(left))
+            return self._compare(*self._path(self._take()), "in", self._value(left))
         path, type_ = self._path(left)
         if sign == "in":
             values = [self._value(self._take())]
@@ -269,24 +266,23 @@ class _ConditionParser:
             self._close({"(": ")", "[": "]"}[bracket])
             return _Junction("or", [self._compare(path, type_, "=", value) for value in values])
         token = self._take()
-        positive = {"==": "=", "!=": "=", "!~": "~"}.get(sign, sign)  # the negation is added below
-        comparison = self._compare(path, type_, positive, self._value(token), token.offset)
-        if sign in ("!=", "!~"):
-            return _Junction("not", [comparison])
-        return comparison
+        return self._compare(path, type_, sign, self._value(token), token.offset)
 
     def _compare(self, path: str, type_: Type, sign: str, value: Any, offset: int = 0) -> _Node:
         """Return a comparison, or raise an error if the value has the wrong type for the field."""
         is_number = type_.kind.rstrip("0123456789") in ("int", "uint", "float")
-        comparison = FieldComparison(path, sign, value)
+        positive = {"==": "=", "in": "=", "!=": "=", "!~": "~"}.get(sign, sign)  # the negation is added below
+        comparison = FieldComparison(path, positive, value, is_member=sign == "in")
         if is_number and isinstance(value, str) and comparison.moment is None:
             needed = "a time, such as '2026-11-23 22:00'" if comparison.unit else "a number"
             raise self._error(f"{path} can't be compared with text", offset, f"Compare {path} with {needed}")
-        if sign == "~":
+        if positive == "~":
             try:
                 check_pattern(str(value))
             except ValueError as error:
                 raise self._error(f"The regular expression is not valid ({error})", offset) from error
+        if sign in ("!=", "!~"):
+            return _Junction("not", [comparison])
         return comparison
 
     def _value(self, token: _Token) -> Any:
@@ -308,14 +304,20 @@ class _ConditionParser:
         """Return the path of a field, with its names as the schema writes them, and its type."""
         if token.category != "word" or token.text in _CONSTANTS:
             raise self._error(f"A field is expected, not {token.text:.40}", token.offset)
+        for column in self._columns:
+            if STEP.fullmatch(column) is None and column.casefold() == token.text.casefold():  # it is a whole path
+                return column, ANY
         path, type_ = "", self._type
-        for step in STEP.finditer(token.text):
-            name = step[3]
-            if name is None:  # an item of a list, as in `[0]`, or the value of a key in a map, as in `["front"]`
-                path += step[0]
+        steps = STEP.findall(token.text)
+        while steps:
+            steps = with_whole_key(type_, steps)
+            through_items = type_.kind == "list" or is_field_of_values(type_, steps)
+            quoted, number, name = steps.pop(0)
+            if not name:  # an item of a list, as in `[0]`, or the value of a key in a map, as in `["front"]`
+                path += step_text(quoted, number, name)
                 type_ = type_.element or ANY
                 continue
-            if type_.kind == "list":  # a field of each item
+            if through_items:  # a field of each item
                 type_ = type_.element or ANY
             names: Collection[str] = [field.json for field in fields(type_.struct).values() if field.json]
             if not path and self._columns:

@@ -15,8 +15,9 @@ from hypothesis import strategies as st
 import snapkit
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.schema.types import BY_TABLE
-from snapkit.snapshot.condition_operators import ConditionError, select
+from snapkit.snapshot.condition_operators import ConditionError
 from snapkit.snapshot.conditions import parse_condition
+from snapkit.snapshot.paths import select
 
 RECORD: Mapping[str, Any] = {
     "Name": "it's",

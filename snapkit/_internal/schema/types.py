@@ -472,6 +472,8 @@ SENSITIVE = cast("Mapping[str, Sensitivity]", _marked("sensitive: "))
 SECRETS = frozenset(place for place, sensitivity in SENSITIVE.items() if sensitivity in ("always", "may"))
 #: The integer fields that are times: `Struct.Field` -> unit, as in NumPy. The data itself does not show it.
 INTEGER_TIMES: Mapping[str, str] = _marked("time in ")
+#: The durations that are text in Nomad's JSON, as `Struct.Field`.
+TEXT_DURATIONS = frozenset(_marked("text in JSON"))
 #: The fields that identify the items of a list: struct -> field. It is unique in each list that users write.
 LIST_NAMES: Mapping[str, str] = dict(place.rsplit(".", 1) for place in _marked("names the item"))
 

@@ -35,6 +35,7 @@ from snapkit.errors import NotInSnapshotError, suggest
 from snapkit.investigate.fleet.masked_values import comparable
 from snapkit.investigate.fleet.old_masks import with_recovered_strings
 from snapkit.investigate.fleet.schema import require_table
+from snapkit.snapshot.condition_notes import ConditionCheck, warn
 from snapkit.snapshot.conditions import Condition
 from snapkit.snapshot.extract import OTHER
 from snapkit.snapshot.ids import has_names, key_named, split_key
@@ -276,11 +277,16 @@ def find_periods(
     kind = require_table(name)
     _, series = _find(connection, kind, key, mask)
     rows = []
+    check = ConditionCheck(condition.comparisons)
     for versions in series:
-        met = [
-            (point, record is not None and condition.matches(comparable(kind, record, condition.fields, mask)))
-            for point, record in versions
-        ]
+        met = []
+        for point, record in versions:
+            if record is None:
+                met.append((point, False))
+                continue
+            values = comparable(kind, record, condition.fields, mask)
+            check.see(values)
+            met.append((point, condition.matches(values)))
         runs = [(is_met, [point for point, _ in run]) for is_met, run in groupby(met, key=itemgetter(1))]
         for number, (is_met, points) in enumerate(runs):
             if is_met:
@@ -289,6 +295,7 @@ def find_periods(
                 after = runs[number + 1][1][0].created if number + 1 < len(runs) else None
                 times = before, first.created, last.created, after
                 rows.append((first.cluster, *times, len(points), first.file, last.file))
+    warn(check.notes("version of the object"))
     return typed_frame(_PERIODS, rows)
 
 

@@ -3,19 +3,48 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from typing import TypeAlias
 
 from snapkit.analysis.actions import Action
-from snapkit.investigate.triage.rule_files import FactFinder, Facts, Rule
+from snapkit.investigate.triage.rule_files import LIST_FACTS, FactFinder, Facts, Rule, load_rules
 from snapkit.investigate.triage.scoring import Match
+from snapkit.snapshot.condition_notes import ConditionCheck
+from snapkit.snapshot.condition_operators import FieldComparison
 from snapkit.snapshot.conditions import Condition
 
 _Conditions: TypeAlias = Sequence[tuple[Rule, Condition]]
 
 
-def find_matches(finder: FactFinder, actions: Sequence[Action], rules: Sequence[Rule]) -> list[Match]:
+class RuleChecks:
+    """Finds the comparisons in a user's rules that can't work on the actions that they are applied to."""
+
+    def __init__(self, rules: Sequence[Rule]) -> None:
+        built_in = {rule.condition for rule in load_rules()}
+        self._checks = {rule: ConditionCheck(_to_check(rule)) for rule in rules if rule.condition not in built_in}
+        self._applied: dict[Rule, ConditionCheck] = {}
+
+    def see(self, rule: Rule, facts: Facts) -> None:
+        if check := self._checks.get(rule):
+            check.see(facts)
+            self._applied[rule] = check
+
+    def notes(self) -> Iterator[str]:
+        for rule, check in self._applied.items():
+            yield from (f"Rule {rule.id}: {note}" for note in check.notes("action that it applies to"))
+
+
+def _to_check(rule: Rule) -> Iterator[FieldComparison]:
+    """Yield the comparisons of a rule, except those with a list of facts, which is empty for most actions."""
+    for comparison in rule.condition.comparisons:
+        if comparison.path not in LIST_FACTS:
+            yield comparison
+
+
+def find_matches(
+    finder: FactFinder, actions: Sequence[Action], rules: Sequence[Rule], checks: RuleChecks | None = None
+) -> list[Match]:
     """Return the matches of rules on actions.
 
     A rule that matches more than `at_most` objects between two snapshots is ignored there: automation changed them.
@@ -37,6 +66,8 @@ def find_matches(finder: FactFinder, actions: Sequence[Action], rules: Sequence[
             continue
         facts = Facts(action, finder)
         for rule, condition in rules_with(action.table, action.action, frozenset(facts["Indicators"])):
+            if checks is not None:
+                checks.see(rule, facts)
             if condition.matches(facts):
                 matches.append(Match(rule, action))
                 objects[rule, action.between].add((action.table, action.key))

@@ -26,7 +26,7 @@ from snapkit.investigate.triage.lines import Relation
 from snapkit.investigate.triage.links import linked
 from snapkit.investigate.triage.listing import ListWriter
 from snapkit.investigate.triage.logins import token_profile
-from snapkit.investigate.triage.matching import find_matches
+from snapkit.investigate.triage.matching import RuleChecks, find_matches
 from snapkit.investigate.triage.next_steps import find_holders
 from snapkit.investigate.triage.result import Triage
 from snapkit.investigate.triage.returned_objects import lower_returns
@@ -43,6 +43,7 @@ from snapkit.investigate.triage.scoring import (
 )
 from snapkit.investigate.triage.token_trails import Trails
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
+from snapkit.snapshot.condition_notes import warn
 
 MAX_RULES = 4  # that a sentence names
 MANY_ACTIONS = 20  # a shorter list is read faster than more snapshots are found
@@ -97,8 +98,10 @@ def _examine(cluster: ClusterActions, source: str, rules: Sequence[Rule]) -> Tri
     usable = [rule for rule in rules if cluster.baseline or not rule.needs_baseline]
     skipped = [rule for rule in rules if rule.needs_baseline and not cluster.baseline]
     earlier = [action for action in cluster.user_actions if not cluster.is_recent(action)]
-    matches = find_matches(finder, earlier, [rule for rule in usable if not rule.needs_baseline])
-    matches += find_matches(finder, cluster.actions, usable)
+    checks = RuleChecks(usable)
+    matches = find_matches(finder, earlier, [rule for rule in usable if not rule.needs_baseline], checks)
+    matches += find_matches(finder, cluster.actions, usable, checks)
+    warn(checks.notes())
     exposures = Exposures(finder)
     matches = lower_returns(list(map(exposures.as_of_last_snapshot, matches)), cluster)
     matches = discounted(matches, cluster)

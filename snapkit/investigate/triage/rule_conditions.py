@@ -51,7 +51,7 @@ def _comparison(tables: Sequence[str], path: str, sign: str, value: Any) -> _Con
         hint = "Did you mean changed?" if value in ("updated", "modified") else suggest(str(value), ACTIONS)
         return _Constant(False, f"unknown action {value!r:.40}. {hint}")
     if path.startswith("Object.") and (reason := _why_missing(path.removeprefix("Object."), tables)):
-        return _Constant(comparison.matches({}), reason)
+        return _Constant(sign == "=" and value is None, reason)
     return None
 
 

@@ -90,6 +90,7 @@ FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
     "Object": lambda action, _: json_of(action.table, action.after or action.before),
     "Signs": lambda action, find: find.in_words(action, rule_words.SIGNS),
 }
+LIST_FACTS = frozenset({"Indicators", "Changed", "New", "Secrets", "Settings", "Signs"})
 
 #: The placeholders in a rule's `next` command. `file` is the last snapshot that contains the object.
 PLACEHOLDERS = {"file", "files", "first", "following", "last", "table", "key", "namespace", "name", "token"}
