@@ -32,6 +32,10 @@ def split_url(url: str) -> UrlParts:
     scheme, _, rest = url.partition("://")
     marks = (match.start() for match in re.finditer(r"\?", rest))
     end = next((mark for mark in marks if _begins_query(rest[:mark], rest[mark + 1 :])), len(rest))
+    authority, slash, path = rest[:end].partition("/")
+    if not re.search("[:#]", authority) and "?" not in rest[:end]:  # without a password, a path may have an `@`
+        login, _, host = authority.rpartition("@")
+        return UrlParts(scheme, login, host + slash + path, rest[end + 1 :])
     login, _, location = rest[:end].rpartition("@")
     if "?" in login and not re.fullmatch(rf"{_HOST}(/[^&]*)?", location):  # this may be the end of a query
         login, location = rest[:end], "…"

@@ -45,3 +45,9 @@ def test_an_error_keeps_its_reason_but_not_the_decoded_password() -> None:
 def test_an_unexpected_argument_is_quoted_without_its_login() -> None:
     ran = run("save", "a.snap", "http://ops:Zq8@127.0.0.1:1")
     assert (ran.status, "Unexpected argument 'http://127.0.0.1:1'" in ran.err) == (2, True)
+
+
+@pytest.mark.parametrize("login", ["", "ops@"])
+@pytest.mark.parametrize("query", ["", "?versionId=Zq8"])
+def test_an_at_sign_in_a_path_is_shown(login: str, query: str) -> None:
+    assert describe(f"s3://{login}backups/eu/nomad@1.snap{query}") == "s3://backups/eu/nomad@1.snap"
