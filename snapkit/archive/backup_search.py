@@ -74,6 +74,20 @@ class Found:
 
     @property
     def note(self) -> str:
+        """Sentences about the other files, and about directories with the name of a backup. Empty without any."""
+        return f"{self.others_note} {self.directories_note}".strip()
+
+    @property
+    def directories_note(self) -> str:
+        """A sentence for each URL that was read as an object, although the user may have meant a directory."""
+        return " ".join(
+            f"{file.file} is an object. To read the directory of the same name, specify {file.file}/."
+            for file in self.backups
+            if file.is_also_directory
+        )
+
+    @property
+    def others_note(self) -> str:
         """A sentence about the other files. Empty if there are none."""
         count = len(self.others)
         if not count:

@@ -24,6 +24,8 @@ from snapkit.archive.storage import (
     StorageStream,
     describe,
     file_system,
+    is_directory_url,
+    is_forbidden,
     open_remote,
     storage_errors,
 )
@@ -67,6 +69,7 @@ class Location:
     #: `name`: the user named it, also with a pattern. In a directory, `suffix` if it has one of `SUFFIXES`, and
     #: otherwise `content`: only that can show that it is a backup
     found_by: Literal["name", "suffix", "content"] = "name"
+    is_also_directory: bool = False  # whether the user named this object, and a directory has the same name
 
     @property
     def remote(self) -> bool:
@@ -152,7 +155,7 @@ def list_files(sources: Sequence[str], access: BackupAccess, *, recursive: bool 
         list_source = _list_local
         if "://" in source:
             list_source = _list_remote
-        for location in list_source(source, access, "**/*" if recursive else "*"):
+        for location in list_source(source, access, recursive=recursive):
             other = locations.setdefault(location.path, location)
             if location.found_by == "name":
                 locations[location.path] = replace(other, found_by="name")
@@ -213,17 +216,18 @@ def shown(path: str) -> str:
     return os.fsencode(path).decode("utf-8", "backslashreplace")
 
 
-def _list_local(source: str, access: BackupAccess, pattern: str) -> Iterable[Location]:
+def _list_local(source: str, access: BackupAccess, *, recursive: bool) -> list[Location]:
     """Return the files that a local source refers to.
 
-    - A directory, such as `/backups`: the files in it that match `pattern`.
+    - A directory, such as `/backups`: the files in it.
     - A path, such as `/backups/a.old`: this file, whatever its name is. It may contain `*` if there is such a file.
     - A pattern, such as `/backups/prod-*`: all files that match, whatever their names are.
     """
     advice = "Check the path and permissions"
     try:
         if Path(source).is_dir():
-            return map(_in_directory, _matching_files(str(Path(glob.escape(source)) / pattern), access))
+            pattern = Path(glob.escape(source), "**/*" if recursive else "*")
+            return [_in_directory(file) for file in _matching_files(str(pattern), access)]
         if os.path.lexists(source) or not glob.has_magic(source):
             return [_local_location(source, access)]
         return _matching_files(source, access)
@@ -264,49 +268,75 @@ def linked_files(locations: Iterable[Location]) -> frozenset[str]:
     return frozenset(path for paths in by_target.values() for path in paths if path not in kept)
 
 
-def _list_remote(source: str, access: BackupAccess, pattern: str) -> Iterator[Location]:
-    """Yield the files of a URL, which can be a directory or a pattern."""
+def _list_remote(source: str, access: BackupAccess, *, recursive: bool) -> list[Location]:
+    """Return the files of a URL, which can be a file, a directory or a pattern."""
     with storage_errors("listed", source, access.storage_options, describe(source)):
         system, path = file_system(source, access.storage_options)
         system.invalidate_cache()
-        is_one_file = is_directory = False
-        if "*" in path or "[" in path:  # not "?", which begins the query of a URL
-            files: Iterable[Mapping[str, Any]] = system.glob(path, detail=True).values()
-            if not files:
-                _require_bucket(system, re.split(r"[*\[]", path)[0].rpartition("/")[0])
-        else:
-            info = _info(system, path)
-            is_one_file = info.get("type") != "directory"
-            files = [info]
-            if is_directory := not is_one_file:
-                matches = system.glob(f"{path.rstrip('/')}/{pattern}", detail=True)
-                files = [info for name, info in matches.items() if not name.endswith("/")]  # a directory's marker
-        files = sorted((info for info in files if info.get("type") != "directory"), key=lambda info: info["name"])
-        # The names lack the alias of the scheme, and the account or host. The directory in the source has them.
-        folder = source.partition("?")[0].rstrip("/")
-        if "*" in path or "[" in path:
-            folder = re.split(r"[*\[]", source)[0].rpartition("/")[0]
-        prefix = system._strip_protocol(folder).rstrip("/") + "/"
-    for info in files:
-        if is_one_file:
-            address = source
-        elif "://" in folder and info["name"].startswith(prefix):
-            address = f"{folder}/{info['name'].removeprefix(prefix)}"
-        else:
-            address = system.unstrip_protocol(info["name"])
-        location = _remote_location(address, info, access)
-        yield _in_directory(location) if is_directory else location
+        try:
+            return _list_url(system, path, source, access, recursive=recursive)
+        finally:
+            system.invalidate_cache()  # Cached listings confuse an object with a directory of the same name.
 
 
-def _info(system: Any, path: str) -> Mapping[str, Any]:
-    """Return the fsspec info of a path. In object storage, a directory disappears with its last file."""
+def _list_url(system: Any, path: str, source: str, access: BackupAccess, *, recursive: bool) -> list[Location]:
+    if "*" in path or "[" in path:  # not "?", which begins the query of a URL
+        matches = system.glob(path, detail=True).values()
+        if not matches:
+            _require_bucket(system, re.split(r"[*\[]", path)[0].rpartition("/")[0])
+        return _remote_locations(system, re.split(r"[*\[]", source)[0].rpartition("/")[0], matches, access)
+    if not is_directory_url(source) and (info := _object_info(system, path)):
+        file = _remote_location(source, info, access)
+        return [replace(file, is_also_directory=not has_backup_suffix(path) and _has_files(system, path))]
+    files = _files_below(system, path.rstrip("/"), describe(source), recursive=recursive)
+    locations = _remote_locations(system, source.partition("?")[0].rstrip("/"), files, access)
+    return [_in_directory(location) for location in locations]
+
+
+def _object_info(system: Any, path: str) -> Mapping[str, Any] | None:
+    """Return the fsspec info of a path without a final slash. None if it is a directory."""
     try:
-        return dict(system.info(path))
-    except FileNotFoundError:
+        info: Mapping[str, Any] = system.info(path)
+    except Exception as error:
         if has_backup_suffix(path) or "://" in path:  # a file, or a web server
             raise
-        _require_bucket(system, path)
-        return {"type": "directory"}
+        if isinstance(error, FileNotFoundError):  # in object storage, a directory disappears with its last file
+            return None
+        if is_forbidden(error) and _has_files(system, path):  # credentials for `prod/*` do not cover `prod`
+            return None
+        raise
+    return None if info.get("type") == "directory" else info
+
+
+def _has_files(system: Any, path: str) -> bool:
+    """Whether a path is a directory that can be listed, and is not empty."""
+    if "://" in path:  # a web server
+        return False
+    try:
+        return bool(_files_below(system, path, path, recursive=False))
+    except Exception:
+        return False
+
+
+def _files_below(system: Any, folder: str, name: str, *, recursive: bool) -> list[Mapping[str, Any]]:
+    """Return the fsspec infos of what a directory has, and never that of an object with the directory's name."""
+    try:
+        listed = system.ls(folder, detail=True)
+    except FileNotFoundError:
+        _require_bucket(system, folder)
+        return []
+    is_only_object = [(info["name"], info["type"]) for info in listed] == [(folder, "file")]
+    if is_only_object and "abfs" in system.protocol:  # adlfs stops at the object, unless it starts above it
+        parent, _, last = folder.rpartition("/")
+        listed = system.find(parent, prefix=last, detail=True).values()
+    elif recursive and any(info["type"] != "file" for info in listed):
+        listed = system.find(folder, detail=True).values()
+    below = [info for info in listed if info["name"].startswith(f"{folder}/")]
+    if is_only_object and not below:
+        message = f"No file is listed in this directory, but there is an object {name.rstrip('/')}."
+        advice = "Rename that object. On MinIO, it hides the files of the directory."
+        raise SourceError(message, name, advice)
+    return [info for info in below if recursive or "/" not in info["name"].removeprefix(f"{folder}/")]
 
 
 def _require_bucket(system: Any, folder: str) -> None:
@@ -314,7 +344,29 @@ def _require_bucket(system: Any, folder: str) -> None:
     try:
         system.ls(folder)
     except FileNotFoundError:  # also if the bucket exists, and has nothing in this directory
-        system.ls(folder.partition("/")[0])
+        try:
+            system.ls(folder.partition("/")[0])
+        except Exception as error:
+            if not is_forbidden(error):  # credentials can be limited to the directory
+                raise
+
+
+def _remote_locations(
+    system: Any, folder: str, infos: Iterable[Mapping[str, Any]], access: BackupAccess
+) -> list[Location]:
+    """Return the locations of the files among some fsspec infos. `folder` is the URL of a directory above them."""
+    # The names lack the alias of the scheme, and the account or host. The URL has them.
+    prefix = system._strip_protocol(folder).rstrip("/") + "/"
+    locations = []
+    for info in sorted(infos, key=lambda info: info["name"]):
+        name = info["name"]
+        if info.get("type") == "directory" or name.endswith("/"):  # also the marker of a directory
+            continue
+        address = system.unstrip_protocol(name)
+        if "://" in folder and name.startswith(prefix):
+            address = f"{folder}/{name.removeprefix(prefix)}"
+        locations.append(_remote_location(address, info, access))
+    return locations
 
 
 def _remote_location(address: str, info: Mapping[str, Any], access: BackupAccess) -> Location:

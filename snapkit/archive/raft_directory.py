@@ -20,6 +20,7 @@ from snapkit.archive.model import (
     ReadOptions,
 )
 from snapkit.archive.raft_snapshots import PEERS_INFO, copies, newest_copy, read_copy
+from snapkit.archive.storage import directory_error
 from snapkit.errors import ArchiveError, SnapshotError, SourceError
 
 
@@ -99,8 +100,6 @@ def _no_snapshot(folder: Path, unfinished: list[Path]) -> SourceError:
         advice = f"The whole state is in {find_log(folder)}. To extract it, run `snapkit rebuild {folder} OUT.snap`"
     if (folder / STATE).exists():
         advice = f"Without {META}, specify the file: {folder / STATE}"
-    for pattern in ("*/*.snap", "*.snap"):
-        if any(folder.glob(pattern)):
-            message = "This is a directory, not a snapshot file."
-            advice = f"Specify one of its snapshots. To list them, run `snapkit fleet list {shlex.quote(str(folder))}`"
+    if any(folder.glob("*.snap")) or any(folder.glob("*/*.snap")):
+        return directory_error(str(folder))
     return SourceError(message, "", advice)

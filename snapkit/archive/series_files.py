@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import glob
 import os
+import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -11,13 +12,13 @@ from typing import TypeAlias
 
 from snapkit._internal.files import read_errors
 from snapkit.archive.age_encryption import Identity
-from snapkit.archive.backup_search import Found, choose_backups, find_backups, is_server_directory
+from snapkit.archive.backup_search import Found, choose_backups, find_backups, is_server_directory, read_headers
 from snapkit.archive.globbing import matching_paths
 from snapkit.archive.locations import BackupAccess, Location, has_backup_suffix, shown
 from snapkit.archive.model import created_milliseconds
 from snapkit.archive.reading import read_meta
 from snapkit.archive.source import open_decrypted
-from snapkit.archive.storage import describe
+from snapkit.archive.storage import describe, is_directory_url, is_listable
 from snapkit.errors import SnapshotError, SourceError
 
 #: Receives a sentence about files that were left out.
@@ -48,6 +49,13 @@ def is_pattern(name: str) -> bool:
     return glob.has_magic(name) and "://" not in name and not os.path.lexists(name)
 
 
+def has_wildcards(name: str) -> bool:
+    """Whether a name is a pattern, on disk or in a bucket. In a URL, `?` begins the query."""
+    if is_listable(name):
+        return "*" in describe(name) or "[" in describe(name)
+    return is_pattern(name)
+
+
 def paths_matching(pattern: str) -> list[str]:
     """Return all paths that a local pattern matches. A missing directory has none."""
     with read_errors(pattern):
@@ -67,16 +75,11 @@ def _matching_files(pattern: str, identity: Identity | None, on_note: OnNote) ->
 
 
 def _remote_files(url: str, identity: Identity | None, on_note: OnNote) -> list[str]:
-    if url.startswith(("http://", "https://", "unix://")) or "::" in url:  # fsspec chains URLs with `::`
+    if not is_listable(url) or "::" in url:  # fsspec chains URLs with `::`
         return [url]
     path = describe(url)
-    if "*" in path:
+    if "*" in path or is_directory_url(url):
         return _addresses(url, identity, on_note)
-    if path.endswith("/"):
-        files = _addresses(url, identity, on_note)
-        if not files:
-            raise SourceError("There is no backup with this prefix.", path, "Check the URL.")
-        return files
     if has_backup_suffix(path) and "[" not in path:
         return [url]
     try:
@@ -117,9 +120,18 @@ def backups_below(
         doubtful = [file for file in backups if file.found_by == "content" and found.headers[file.path].kind != "nomad"]
         backups = [file for file in backups if file not in doubtful]
         found = replace(found, others=[*doubtful, *found.others] if doubtful or not backups else [])
-    if found.others:
+    if found.note:
         on_note(found.note)
+    if not backups and is_directory_url(directory) and not has_wildcards(directory):
+        raise _no_backup(describe(directory), is_recursive=to_verify)
     return backups
+
+
+def _no_backup(prefix: str, *, is_recursive: bool) -> SourceError:
+    advice = "Check the URL."
+    if not is_recursive:
+        advice += f" To list the backups in its subdirectories, run `snapkit fleet list {shlex.quote(prefix)}`."
+    return SourceError("There is no backup with this prefix.", prefix, advice)
 
 
 def _note_copies(found: Found, on_note: OnNote) -> None:
@@ -128,21 +140,29 @@ def _note_copies(found: Found, on_note: OnNote) -> None:
 
 
 def one_file_of(name: str, identity: Identity | None, on_note: OnNote) -> str:
-    """Return the newest backup in a local directory. Any other name stands for itself."""
-    if "://" in name:
+    """Return the newest backup in a directory, on disk or in a bucket. Any other name stands for itself."""
+    if has_wildcards(name):
         return name
-    files = _addresses(name, identity, on_note)
-    if not files:
+    files = files_of(name, identity, on_note)
+    if files == [name]:
         return name
     return newest_of(files, identity, on_note)
 
 
 def newest_of(files: Sequence[str], identity: Identity | None, on_note: OnNote, advice: str = "") -> str:
     """Return the newest of a directory's backups. If it has several, say so in a note that ends with the advice."""
-    newest = max(files, key=lambda path: time_taken(path, identity))
+    newest = newest_first(files, identity)[0]
     if len(files) > 1:
-        on_note(f"{newest} is the newest of {len(files)} snapshots in the directory. {advice}".rstrip())
+        on_note(f"{describe(newest)} is the newest of {len(files)} snapshots in the directory. {advice}".rstrip())
     return newest
+
+
+def newest_first(files: Sequence[str], identity: Identity | None) -> list[str]:
+    """Sort snapshots by the time when they were taken. Of those in a bucket, only the headers are downloaded."""
+    access = BackupAccess(b"", identity)
+    headers = read_headers([Location(describe(file), file, file, access) for file in files if "://" in file])
+    times = {file: created_milliseconds(str(header.meta.get("ID", ""))) for file, header in headers.items()}
+    return sorted(files, key=lambda file: times.get(file) or time_taken(file, identity), reverse=True)
 
 
 def time_taken(file: str, identity: Identity | None) -> int:
@@ -153,4 +173,4 @@ def time_taken(file: str, identity: Identity | None) -> int:
     except SourceError:  # It names the cause, such as a missing permission.
         raise
     except SnapshotError as error:
-        raise SnapshotError("The time of this snapshot can't be read.", file, "Specify one file.") from error
+        raise SnapshotError("The time of this snapshot can't be read.", describe(file), "Specify one file.") from error

@@ -6,6 +6,7 @@ import errno
 import hashlib
 import os
 import re
+import shlex
 import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
@@ -19,6 +20,7 @@ from snapkit.archive.pipes import read_interruptibly
 from snapkit.errors import SnapshotError, SourceError, requires
 
 REQUEST_BYTES = 8 << 20  # bytes per request to object storage
+MAX_SILENCE = 300  # seconds for which a web server may send nothing
 #: The names of environment variables that may have secrets.
 _SECRET_NAMES = re.compile(r"KEY|SECRET|TOKEN|PASSWORD|CREDENTIAL|CONNECTION_STRING|SAS", re.IGNORECASE)
 _PUBLIC_OPTIONS = ("endpoint_url", "region_name")
@@ -67,6 +69,34 @@ def describe(source: Source) -> str:
     if hasattr(source, "read"):
         return "a stream"
     return f"a {type(source).__name__}"
+
+
+def is_listable(name: str) -> bool:
+    """Whether a name is the URL of a storage with directories, unlike that of a web server or a socket."""
+    return "://" in name and not name.startswith(("http://", "https://", "unix://"))
+
+
+def is_directory_url(url: str) -> bool:
+    """Whether a URL can only mean a directory: it ends with a slash, or is a bucket.
+
+    fsspec drops that slash, and then finds the object `prod` for `prod/`.
+    """
+    if not is_listable(re.sub(r"^(\w+::)+", "", url)):  # such as `simplecache::https://`
+        return False
+    scheme, _, location = describe(url).partition("://")
+    return location.endswith("/") or (scheme in PACKAGES and "/" not in location)
+
+
+def is_forbidden(error: Exception) -> bool:
+    """Whether a storage library reports HTTP 403. s3fs, adlfs and gcsfs each report it differently."""
+    is_403 = 403 in (getattr(error, "status_code", None), getattr(error, "code", None))
+    return isinstance(error, PermissionError) or is_403 or str(error).startswith("Forbidden")
+
+
+def directory_error(directory: str) -> SourceError:
+    """Return the error for a directory of backups where one snapshot is needed."""
+    advice = f"Specify one of its snapshots. To list them, run `snapkit fleet list {shlex.quote(directory)}`"
+    return SourceError("This is a directory, not a snapshot file.", "", advice)
 
 
 def file_system(address: str, options: Mapping[str, Any] = _NO_OPTIONS) -> tuple[Any, str]:
@@ -143,10 +173,27 @@ def open_remote(
 ) -> Iterator[IO[bytes]]:
     """Open a URL for sequential reading. Passing `size` saves a request."""
     with storage_errors("opened", address, options, name):
-        system, path = file_system(address, options)
-        opened = system.open(path, "rb", block_size=REQUEST_BYTES, cache_type="readahead", size=size)
+        opened = _open_object(address, options, size)
     with opened:
         yield StorageStream(opened, address, options, name).stream
+
+
+def _open_object(address: str, options: Mapping[str, Any], size: int | None) -> Any:
+    if is_directory_url(address):
+        raise directory_error(describe(address))
+    system, path = file_system(address, options)
+    if address.startswith(("http://", "https://")):
+        from aiohttp import ClientTimeout
+
+        # One request, because not every web server supports ranges. So only silence may end it, and not its duration.
+        session = {"timeout": ClientTimeout(connect=MAX_SILENCE, sock_read=MAX_SILENCE), **system.client_kwargs}
+        system, path = file_system(address, {**options, "client_kwargs": session})
+        return system.open(path, "rb", block_size=0)
+    opened = system.open(path, "rb", block_size=REQUEST_BYTES, cache_type="readahead", size=size)
+    if size is None and getattr(opened, "details", {}).get("type") == "directory":  # it would read as an empty file
+        opened.close()
+        raise directory_error(f"{describe(address)}/")
+    return opened
 
 
 def upload(system: Any, path: str, file: IO[bytes], *, exclusive: bool = False) -> None:

@@ -106,12 +106,13 @@ def diff(
 
 def _enter_sides(stack: ExitStack, files: list[str], live: bool, stale: bool, identity: str | None) -> list[Snapshot]:
     """Open the snapshots of `diff`, the oldest first. Two arguments keep their order, to compare backwards."""
+    from snapkit.archive.series_files import has_wildcards
     from snapkit.snapshot.series import SeriesOpener, notes_on_copies
 
     names = []
     for file in files:
-        if Path(file).is_dir() and len(files) + live > 1:
-            names.append(file)  # One side of the comparison: `opened()` takes the newest snapshot, and says so.
+        if len(files) + live > 1 and not has_wildcards(file):
+            names.append(file)  # One side of the comparison: `opened()` takes a directory's newest snapshot.
         else:
             names += matching([file], identity)
     _require_two(names, live, stale)

@@ -142,18 +142,18 @@ def recover(
 @contextmanager
 def _last_with(file: str, requested: list[tuple[str, ...]], identity: str | None) -> Iterator[Snapshot]:
     """Open a snapshot. For a directory, use the latest one that has all the objects, or else the newest."""
-    from snapkit.archive.series_files import files_of, time_taken
+    from snapkit.archive.series_files import files_of, has_wildcards, newest_first
     from snapkit.restore.objects.sources import open_first_with
 
     files: list[str] = []
-    if requested and Path(file).is_dir():
+    if requested and not has_wildcards(file):
         files = files_of(file, identity, note)
     if len(files) < 2:
         with opened(files[0] if files else file, identity) as snapshot:
             yield snapshot
         return
-    newest_first = sorted(files, key=lambda path: time_taken(path, identity), reverse=True)
-    with open_first_with(newest_first, requested, partial(opened, identity=identity)) as (snapshot, has_all):
+    files = newest_first(files, identity)
+    with open_first_with(files, requested, partial(opened, identity=identity)) as (snapshot, has_all):
         source = snapshot.meta.source
         if not has_all:
             note(f"{source} is the newest of {len(files)} snapshots in the directory.")

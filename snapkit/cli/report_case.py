@@ -82,17 +82,19 @@ def report(
 
 def _sources_of(file: str, identity: str | None) -> list[Any]:
     """Return the files of a pattern, the oldest first. A directory stands for its newest backup."""
-    from snapkit.archive.series_files import newest_of
+    from snapkit.archive import describe
+    from snapkit.archive.series_files import has_wildcards, newest_of
 
     if file == "-":
         return [sys.stdin.buffer]
     matches = matching([file], identity)
     if len(matches) == 1:
         return [*matches]
-    if not Path(file).is_dir():
+    if has_wildcards(file):
         return sorted(matches, key=lambda path: _time_or_zero(path, identity))
     suffixes = sorted({Path(path).suffix for path in matches})
-    pattern = shlex.join(str(Path(glob.escape(file), f"*{suffix}")) for suffix in suffixes)
+    directory = glob.escape(describe(file)).rstrip("/")
+    pattern = shlex.join(f"{directory}/*{suffix}" for suffix in suffixes)
     # Scheduled reports rely on this: an old file changes neither their exit status nor their duration.
     return [newest_of(matches, identity, note, f"To report on all, pass {pattern}.")]
 

@@ -36,7 +36,6 @@ def save(
     --encrypt-to writes an encrypted file. No plaintext is written to disk.
     """
     from snapkit.client.client import Client
-    from snapkit.client.cluster_errors import NoLeaderWarning
 
     if json_ and dest == "-":
         raise SnapshotError("The snapshot and --json can't both go to standard output.", "", "Specify a file.")
@@ -45,7 +44,7 @@ def save(
     except ValueError:
         raise SnapshotError("--mode needs an octal number.", "", "Example: --mode 640") from None
     with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always", NoLeaderWarning)
+        warnings.simplefilter("always", UserWarning)
         saved = Client.from_env().save(dest, stale=stale, overwrite=overwrite, encrypt_to=encrypt_to or (), mode=bits)
     for warning in caught:
         note(warning.message, kind="warning")

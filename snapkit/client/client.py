@@ -30,7 +30,7 @@ from snapkit._internal.progress import with_progress
 from snapkit.archive import Archive, Progress, Source, age_encryption
 from snapkit.archive.age_encryption import Identity, Recipient
 from snapkit.archive.model import Sink
-from snapkit.archive.storage import HashingReader, file_system
+from snapkit.archive.storage import HashingReader, file_system, is_directory_url
 from snapkit.client.cluster_errors import (  # noqa: F401 - programs import all of these from here
     ClusterError,
     ClusterTimeoutError,
@@ -58,6 +58,7 @@ from snapkit.client.transfer import (
     describe_content,
     how_to_archive,
     is_remote_directory,
+    naming_warning,
     number_in,
     open_from_start,
     put_object,
@@ -250,7 +251,8 @@ class Client:
         Args:
             path: A file, `-` for standard output, or any fsspec URL. In a directory (by default the current one), the
                 file name has the cluster, time and index: `nomad-global-20261123T220821Z-205.snap`. A path that ends in
-                `/` is a directory, which is created if it is missing.
+                `/` is a directory, which is created if it is missing. A new object in a bucket gets a warning if its
+                name has no suffix.
             stale: Save the contacted server's local state. This works without a leader, and may miss recent writes.
                 If the server has no leader, there is a `NoLeaderWarning`.
             overwrite: Whether to replace an existing file.
@@ -331,9 +333,10 @@ class Client:
         with translate_write_errors(url, Exception), tempfile.TemporaryFile(prefix="snapkit-") as file:
             # A separate instance, so that the transaction of the upload does not include other uploads.
             system, path = file_system(url, {"skip_instance_cache": True})
-            is_directory = url.endswith("/") or is_remote_directory(system, path)
+            is_directory = is_directory_url(url) or is_remote_directory(system, path)
             if not (is_directory or overwrite):
                 check_object_absent(system, path, shown)
+            warning = naming_warning(system, path, shown, is_directory=is_directory)
             saved = download(file)
             if is_directory:
                 name = self._file_name(saved)
@@ -341,6 +344,8 @@ class Client:
                 shown = f"{shown.rstrip('/')}/{name}"
             file.seek(0)
             put_object(system, path, shown, file, saved.size, overwrite)
+        if warning:
+            warnings.warn_explicit(warning, UserWarning, "snapkit", 0)
         return replace(saved, path=shown)
 
     @with_progress("Fetching the live state")

@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
+from pathlib import PurePosixPath
 from typing import IO, TYPE_CHECKING, Any, cast
 
 from snapkit import archive
@@ -19,7 +20,7 @@ from snapkit.archive.age_encryption import Identity, Recipient
 from snapkit.archive.model import Sink
 from snapkit.archive.pipes import Consumer
 from snapkit.archive.records import Framer
-from snapkit.archive.storage import HashingReader, NamedStream, upload
+from snapkit.archive.storage import HashingReader, NamedStream, is_forbidden, upload
 from snapkit.client.cluster_errors import ClusterError, DigestError, InterruptedStreamError, NotAnArchiveError
 from snapkit.client.connection import CHUNK, body_of
 from snapkit.errors import ArchiveError, SnapshotError, SourceError, TargetExistsError
@@ -343,8 +344,32 @@ def is_remote_directory(system: Any, path: str) -> bool:
     try:
         return bool(system.isdir(path))
     except Exception as error:
-        if not _is_forbidden(error):
+        if not is_forbidden(error):
             raise
+        return False
+
+
+def naming_warning(system: Any, path: str, shown: str, *, is_directory: bool) -> str:
+    """Return a warning if a save would leave an object that has the name of a directory. Otherwise ""."""
+    path, shown = path.rstrip("/"), shown.rstrip("/")
+    if is_directory and "/" in path and _is_object(system, path):
+        return (
+            f"There is also an object {shown}. Rename it: without the final slash, commands read that object "
+            f"instead of the backups in {shown}/, and MinIO does not list these backups at all."
+        )
+    if not is_directory and not PurePosixPath(path).suffix and not _is_object(system, path):
+        return (
+            f"{shown} was saved as an object, and not in a directory. "
+            f"If you meant a directory, delete this object, and save to {shown}/."
+        )
+    return ""
+
+
+def _is_object(system: Any, path: str) -> bool:
+    """Whether there is a file at a path. False if that is unknown, because a warning must not fail a save."""
+    try:
+        return bool(system.info(path)["type"] == "file")
+    except Exception:
         return False
 
 
@@ -353,7 +378,7 @@ def check_object_absent(system: Any, path: str, shown: str) -> bool:
     try:
         exists = system.exists(path)
     except Exception as error:
-        if not _is_forbidden(error):
+        if not is_forbidden(error):
             raise
         return False
     if exists:
@@ -373,14 +398,8 @@ def put_object(system: Any, path: str, shown: str, file: IO[bytes], size: int, o
     try:
         stored = system.size(path)
     except Exception as error:
-        if not _is_forbidden(error):
+        if not is_forbidden(error):
             raise
         return
     if stored != size:
         raise SourceError(f"The file has {stored} bytes after an upload of {size:,}.", shown, "Save it again.")
-
-
-def _is_forbidden(error: Exception) -> bool:
-    """Whether a storage library reports HTTP 403. s3fs, adlfs and gcsfs each report it differently."""
-    is_403 = 403 in (getattr(error, "status_code", None), getattr(error, "code", None))
-    return isinstance(error, PermissionError) or is_403 or str(error).startswith("Forbidden")

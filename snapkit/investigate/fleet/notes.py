@@ -53,7 +53,9 @@ def listing_notes(catalog: Catalog, clusters: Sequence[Cluster], *, has_rule: bo
     """Yield notes about the files that are no backups, or to which no retention rule applies."""
     found = catalog._inventory.found
     if clusters and len(found.others) > len(found.foreign):
-        yield found.note
+        yield found.others_note
+    if found.directories_note:
+        yield found.directories_note
     if has_rule and found.by_content:
         yield (
             f"Retention does not apply to {counted(len(found.by_content), 'backup')} with another name than *.snap or "

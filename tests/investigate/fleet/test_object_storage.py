@@ -4,14 +4,10 @@ from __future__ import annotations
 
 import io
 import json
-import os
-import subprocess
-import uuid
 from datetime import timedelta
 
 import fsspec
 import pytest
-import requests
 from fsspec.spec import AbstractBufferedFile, AbstractFileSystem
 
 from snapkit import Catalog, Client
@@ -20,58 +16,11 @@ from snapkit.archive.storage import describe, upload
 from snapkit.client.transfer import Saved
 from snapkit.errors import TargetExistsError
 from snapkit.investigate.fleet.check import check
-from tests.support.agents import installed, until
-from tests.support.ports import free_port
 
-from .conftest import KEY_ID, SECRET, Storage
+from .conftest import new_bucket
 from .series import HERE, START, THERE, made
 
 OPTIONS = {"now": START + timedelta(days=1), "max_age": timedelta(days=9)}
-
-
-@pytest.fixture(scope="module")
-def minio(tmp_path_factory):
-    import boto3
-
-    program, folder, address = installed("minio", "minio"), tmp_path_factory.mktemp("minio"), f"127.0.0.1:{free_port()}"
-    variables = {
-        "MINIO_ROOT_USER": KEY_ID,
-        "MINIO_ROOT_PASSWORD": SECRET,
-        "MINIO_UPDATE": "off",
-        "MINIO_BROWSER": "off",
-    }
-    variables |= {"HOME": str(folder), "PATH": os.environ["PATH"]}
-
-    def is_ready():
-        try:
-            return requests.get(f"http://{address}/minio/health/cluster", timeout=5).ok
-        except requests.RequestException:
-            return False
-
-    command = [program, "server", "--quiet", "--address", address, str(folder / "disk")]
-    with subprocess.Popen(command, env=variables, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        try:
-            until(is_ready)
-            keys = {"aws_access_key_id": KEY_ID, "aws_secret_access_key": SECRET, "region_name": "us-east-1"}
-            client = boto3.client("s3", endpoint_url=f"http://{address}", **keys)
-            yield Storage(f"http://{address}", client)
-            client.close()
-        finally:
-            process.kill()
-
-
-@pytest.fixture(params=["s3", pytest.param("minio", marks=pytest.mark.nomad)])
-def storage(request, monkeypatch):
-    found = request.getfixturevalue(request.param)
-    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
-    monkeypatch.setitem(fsspec.config.conf, "s3", found.options)
-    return found
-
-
-def new_bucket(storage):
-    name = f"b{uuid.uuid4().hex}"
-    storage.client.create_bucket(Bucket=name)
-    return name
 
 
 def keys(storage, bucket):
