@@ -54,6 +54,7 @@ class RepairSteps(UploadStep):
             self.outcome = procedure.finish(session, self._checked)
             has_disabled_clients = bool(client_status.silent_on_servers(session, self._checked))
             note = raised_index.about_raise(session.run.journal)
+            without_restart = self._without_restart(session)
         if note != was_raised:
             self._table_indexes = {}  # the second restore has reset them
             self._awaits_data = False  # Whoever raises the index wants the jobs back in one run.
@@ -61,7 +62,7 @@ class RepairSteps(UploadStep):
         if has_disabled_clients:
             self._awaits_data = False
             self._pause("The clients on the servers do not respond.", FOLLOW_THE_LIST, *outcome_details(self.outcome))
-        return self._clients_verdict(note)
+        return self._clients_verdict(note, without_restart)
 
     def _repair_before_restart(self, session: RestoreSession) -> None:
         """Repair the jobs that may run twice, so that each node gets its system jobs back with its restart."""
@@ -75,7 +76,11 @@ class RepairSteps(UploadStep):
         """Return whether to raise the Raft index for clients that ignore the scheduler."""
         return False
 
-    def _clients_verdict(self, note: str) -> Verdict:
+    def _without_restart(self, session: RestoreSession) -> str:
+        """Return a paragraph for an operator who can't restart the clients that ignore the scheduler, or ""."""
+        return ""
+
+    def _clients_verdict(self, note: str, without_restart: str) -> Verdict:
         probes = self._checked.probes
         if probes is None:
             self.fail("The probe failed.", "Run this cell again.", self.findings("Findings", self._findings))
@@ -87,7 +92,7 @@ class RepairSteps(UploadStep):
         details = clients_table(probes), findings
 
         if ignoring := client_status.ignoring(probes):
-            self._fail_for_ignoring(ignoring)
+            self._fail_for_ignoring(ignoring, without_restart)
         if any(not probe.responds and probe.status in CONNECTED_NODE for probe in probes):
             advice = (
                 f"See {CLIENT_DOES_NOT_CONNECT}. Then run this cell again. You can run the next cells in the meantime."
@@ -124,11 +129,11 @@ class RepairSteps(UploadStep):
         back = {f"node {probe.node}" for probe in probes}
         return [finding for finding in self._findings_of("check.node-vanished") if finding.place not in back]
 
-    def _fail_for_ignoring(self, ignoring: Sequence[Probed]) -> NoReturn:
+    def _fail_for_ignoring(self, ignoring: Sequence[Probed], without_restart: str) -> NoReturn:
         problem = self._about_ignoring(ignoring)
         for finding in self._findings_of(client_status.NOT_RAISED):
             problem += f" The index was not raised. {as_sentence(finding.message)} {as_sentence(finding.advice)}"
-        self._pause(problem, FOLLOW_THE_LIST, *outcome_details(self.outcome))
+        self._pause(problem, FOLLOW_THE_LIST, *outcome_details(self.outcome), without_restart)
 
     def _about_ignoring(self, ignoring: Iterable[Probed]) -> str:
         problem = f"These clients respond, but ignore the scheduler: {listed([probe.name for probe in ignoring], 10)}."

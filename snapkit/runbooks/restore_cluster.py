@@ -24,7 +24,7 @@ from snapkit.restore.messages import STOPS_NEWER_TASKS
 from snapkit.restore.options import Options, RestoreOptions
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.node_effects import DATA_LOST
-from snapkit.restore.planning.plan import ConfirmationError, plan_from
+from snapkit.restore.planning.plan import plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
 from snapkit.restore.restore import Plan
 from snapkit.restore.screens.plan_alternative import has_sticky_disks
@@ -75,7 +75,7 @@ class RestoreCluster(RestoreSteps):
         """Take the parameters. See `Runbook` for all but the last.
 
         With `raise_index`, the backup is restored once more with a higher Raft index if clients ignore new servers, so
-        that they need no restart. Nomad does not support this. Without it, a prompt offers this.
+        that they need no restart. Nomad does not support this.
         """
         super().__init__(
             address=address,
@@ -322,23 +322,24 @@ class RestoreCluster(RestoreSteps):
 
     def _confirm_raise(self, session: RestoreSession, ignoring: Sequence[Probed]) -> bool:
         """Return whether to raise the index. Otherwise, the step ends with the numbered list."""
-        if raised_index.refusal(session.run.plan, session.run.journal):
-            return self._raises_index and session.has_new_servers  # The procedure then reports the refusal.
-        problem = self._about_ignoring(ignoring)
-        change = f"restores the backup once more, with a higher Raft index. That {STOPS_NEWER_TASKS}."
-        if self._raises_index:
-            if not self._is_raise_confirmed:
-                self._require_confirmation_again(f"{problem} The next write {change}")
-            return True
-        usual_way = "The usual way is to restart their agents: stop here to get the steps."
-        side_effects = f"Side effects: {raised_index.SIDE_EFFECTS}"
-        try:
-            self._require_confirmation_again(
-                f"{problem} {usual_way} If you confirm instead, snapkit {change} {side_effects}", prompt=True
-            )
-        except ConfirmationError:
+        if not self._raises_index:
             return False
+        if raised_index.refusal(session.run.plan, session.run.journal):
+            return session.has_new_servers  # The procedure then reports the refusal.
+        if not self._is_raise_confirmed:
+            change = (
+                f"The next write restores the backup once more, with a higher Raft index. That {STOPS_NEWER_TASKS}."
+            )
+            self._require_confirmation_again(f"{self._about_ignoring(ignoring)} {change}")
         return True
+
+    def _without_restart(self, session: RestoreSession) -> str:
+        if self._raises_index or raised_index.refusal(session.run.plan, session.run.journal):
+            return ""
+        return (
+            "If you can't restart the agents, set `raise_index = True` (in an old copy, use "
+            f"`{session.run.resume_command} --raise-index`). Nomad does not support this."
+        )
 
     @step("Save a new backup", after=REPLACE)
     def save_backup(self, save_to: str = "", encrypt_to: str | Sequence[str] = ()) -> Verdict:

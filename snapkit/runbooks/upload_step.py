@@ -286,8 +286,8 @@ class UploadStep(Runbook):
         errors = {f.check for f in self._findings if f.severity == "error" and not f.check.startswith("check.job-")}
         return self.practice and self.keystore is None and errors == {"check.variable"}
 
-    def _require_confirmation_again(self, change: str, *, prompt: bool = False) -> None:
+    def _require_confirmation_again(self, change: str) -> None:
         """Require a confirmation. The cluster IDs from before and after the restore are both accepted."""
         plan = self._plan
         ids = self.cluster_id, plan.live["cluster_id"] or plan.id, plan.archive["cluster_id"] or self.cluster_id
-        self.require_confirmation(change, *ids, prompt=prompt)
+        self.require_confirmation(change, *ids)

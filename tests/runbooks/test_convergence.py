@@ -86,21 +86,17 @@ def test_the_index_is_raised_with_acls_and_mutual_tls(tmp_path: Path) -> None:
         assert "rollback-upload" not in steps(cluster)
 
 
-def test_the_prompt_raises_the_index_for_clients_that_know_the_empty_servers(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_index_is_raised_for_clients_that_know_the_empty_servers(monkeypatch: pytest.MonkeyPatch) -> None:
     with PracticeCluster(installed("1.4.9"), servers=1) as cluster:
         steady = pids(cluster, "logs")
         lose_everything(cluster)
         until(lambda: len(api(cluster).nodes()) == 2)
-        given = parameters(cluster)
-        prompts: list[str] = []
         monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
-        monkeypatch.setattr("snapkit.runbooks.inputs.in_notebook", lambda: True)
-        monkeypatch.setattr("builtins.input", lambda prompt: prompts.append(prompt) or given["confirm"])
-        run = snapkit.RestoreCluster(**given)  # as the first released copy of the runbook calls it
+        run = snapkit.RestoreCluster(**parameters(cluster), raise_index=True)
         run.connect(), run.choose_backup()
         assert "will stop" in run.plan().text
         run.restore(), run.wait_for_clients(), run.restart_jobs(), run.compare_servers(), run.save_backup()
-        assert ["not designed to be modified" in " ".join(prompt.split()) for prompt in prompts] == [True]
+        assert "raise-index" in steps(cluster)
         assert_converged(cluster, steady)
 
 

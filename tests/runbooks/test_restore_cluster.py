@@ -165,24 +165,50 @@ def test_an_attended_run_stops_once_for_the_disks_to_unpack(cluster, monkeypatch
 # -- the raised index
 
 
-@pytest.mark.parametrize("raise_index", [True, False], ids=["parameter", "prompt"])
-def test_a_raised_index_keeps_the_state_and_needs_no_seventh_download(
-    cluster: ServedCluster, downloads: list[str], monkeypatch: pytest.MonkeyPatch, raise_index: bool
-) -> None:
+@pytest.fixture
+def prompts(cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The prompts of a run on new servers that the clients ignore. The operator confirms each one."""
+
     def probe(client: Client, *_: object) -> list[Probed]:
         result = "accepts" if cluster.server.restored > RAISED_INDEX else "ignores"
         return [Probed(node["Name"], node["ID"], result) for node in client.nodes()]
 
+    asked: list[str] = []
     monkeypatch.setattr("snapkit.restore.clients.client_probe.probe_clients", probe)
     monkeypatch.setattr("snapkit.restore.planning.plan.are_new_servers", lambda *_: True)
-    monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda _: None if raise_index else CONFIRM)
-    run = planned(cluster, raise_index=raise_index)
+    monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda prompt: asked.append(prompt) or CONFIRM)
+    return asked
+
+
+@pytest.mark.essential
+def test_only_the_parameter_raises_the_index_and_a_resumed_run_confirms_it(
+    cluster: ServedCluster, prompts: list[str]
+) -> None:
+    run = planned(cluster, confirm="")
+    run.restore()
+    with pytest.raises(StepFailedError, match="ignore the scheduler") as stop:
+        run.wait_for_clients()
+    assert (len(prompts), cluster.server.restored < RAISED_INDEX) == (1, True)
+    assert "`raise_index = True`" in repr(stop.value.verdict)
+    assert f"--resume {run.journal} --raise-index" in repr(stop.value.verdict)
+
+    run = planned(cluster, confirm="", raise_index=True)
+    run.restore()
+    assert run.wait_for_clients().status == "ok"
+    assert (len(prompts), cluster.server.restored > RAISED_INDEX) == (2, True)
+
+
+def test_a_raised_index_keeps_the_state_and_needs_no_seventh_download(
+    cluster: ServedCluster, downloads: list[str], prompts: list[str]
+) -> None:
+    run = planned(cluster, raise_index=True)
     run.restore()
     assert run.wait_for_clients().status == "ok"
     assert state(cluster) == state_of(THURSDAY)
     del downloads[-1]
     run.restart_jobs(), run.compare_servers(), run.save_backup()
     assert len(downloads) <= 6
+    assert prompts == []
 
 
 def test_the_index_is_raised_only_on_tested_new_servers_with_work(cluster: ServedCluster) -> None:

@@ -34,11 +34,6 @@ from snapkit.restore.state.safety_save import unused_path
 from snapkit.restore.state.session import REPLICATION_TIMEOUT, RestoreSession
 from snapkit.snapshot import Snapshot, open_snapshot
 
-SIDE_EFFECTS = (
-    "Nomad says that archives are not designed to be modified, and does not support this. The Raft index jumps to "
-    "about 10^12 for good, and `nomad operator raft logs` hangs on a log with that gap. A periodic job may be launched "
-    "twice."
-)
 #: Servers and clients write these tables by themselves after a restore, and do so again after the second one.
 _SELF_WRITTEN = ("nodes", "root_keys", "root_key_meta", "cluster_metadata", "csi_volumes", "host_volumes")
 
