@@ -73,7 +73,7 @@ class RestoreSteps(RepairSteps):
         if not_compared := [finding.message for finding in findings if finding.check == "check.server-not-compared"]:
             text = f"The leader has the restored state, and all {len(rows)} servers have reached its Raft index."
             advice = "To compare their states too, set `servers` to their HTTP addresses, which Nomad does not report."
-            return self.ok(text, f"{not_compared[0]} {advice}", table, warn=True, outcome=text)
+            return self.ok(f"{text} {not_compared[0]}", advice, table, warn=True, outcome=text)
         return self.ok(f"{len(rows)} of {counted(len(rows), 'server')} compared: each has the restored state.", table)
 
     def _compare_states(self, servers: Sequence[str]) -> list[Finding]:

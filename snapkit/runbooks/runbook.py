@@ -115,6 +115,7 @@ class Runbook(StepRunner):
     target_parameter = "address"
     _goal = Goal()
     _open_tasks: Sequence[str] = ()  # They keep the incident open, although their step has no warning.
+    _follow_ups: Sequence[str] = ()  # These tasks don't.
     keeps_files = True  #: Whether the runbook uses the work directory
     chosen: ListedBackup  #: The backup that `choose_backup()` chose
     other_files = ""  #: A sentence about the files that `list_backups()` passed over
@@ -551,7 +552,10 @@ class Runbook(StepRunner):
         """
         if "served" in vars(self) and self.served_backup.encrypted:  # The work directory has decrypted states.
             self._stack.close()
-        summary = summarize(self._goal, self.verdicts, self._about_writes(), self._open_tasks, practice=self.practice)
+        writes = self._about_writes()
+        summary = summarize(
+            self._goal, self.verdicts, writes, self._open_tasks, practice=self.practice, follow_ups=self._follow_ups
+        )
         summary = replace(summary, details=(*summary.details, self._timeline.table(self._name)))
         if summary.status == "failed":
             show(summary)

@@ -23,7 +23,13 @@ class _Summary(Verdict):
     """A verdict whose first sentence is the answer. A notebook shows the other sentences below the open tasks."""
 
     _headline: str = field(default="", kw_only=True)  # the beginning of `text`
+    _is_open: bool = field(default=False, kw_only=True)  # whether a step or a task is left
     _heading: str = field(default=STILL_TO_DO, kw_only=True)  # of `todo`
+
+    @property
+    def _shown_status(self) -> Status:
+        """A warning that has left no task is history. Programs still see it in `status`."""
+        return "ok" if self.status == "warning" and not self._is_open else self.status
 
     @property
     def _todo_heading(self) -> str:
@@ -36,7 +42,13 @@ class _Summary(Verdict):
 
 
 def summarize(
-    goal: Goal, verdicts: Mapping[str, Verdict], writes: str, tasks: Iterable[str], *, practice: bool
+    goal: Goal,
+    verdicts: Mapping[str, Verdict],
+    writes: str,
+    tasks: Iterable[str],
+    *,
+    practice: bool,
+    follow_ups: Iterable[str] = (),
 ) -> Verdict:
     """Return the state of a run.
 
@@ -46,15 +58,17 @@ def summarize(
         writes: A sentence about what was written, or "".
         tasks: Open tasks that belong to no verdict.
         practice: Whether this is a practice run.
+        follow_ups: Tasks that belong to no verdict, and don't keep the run open.
     """
     failed = _titles(verdicts, "failed")
     not_run = [title for title in goal.steps if title not in verdicts]
     open_tasks = [*_tasks_that_keep_it_open(goal, verdicts), *tasks]
+    is_open = bool(not_run or open_tasks)
 
     status: Status = "ok"
     if failed or not verdicts:
         status = "failed"
-    elif not_run or open_tasks or _titles(verdicts, "warning"):
+    elif is_open or _titles(verdicts, "warning"):
         status = "warning"
 
     todo = list(open_tasks)
@@ -63,25 +77,29 @@ def summarize(
     for verdict in verdicts.values():
         if verdict.status != "warning":  # These are follow-ups, which don't keep the run open.
             todo += verdict.todo
+    todo += follow_ups
 
     # A failed step's paragraphs and commands say how to go on. Its tables are too long to repeat.
-    instructions: list[Detail] = []
+    details: list[Detail] = []
     for title in failed:
-        instructions += [detail for detail in verdicts[title].details if not isinstance(detail, Table)]
+        details += [detail for detail in verdicts[title].details if not isinstance(detail, Table)]
+    if warnings := [(title, verdicts[title].text) for title in _warnings_without_task(goal, verdicts)]:
+        details.append(Table("Earlier warnings", ("Step", "Result at that time"), warnings))
 
     headline = _headline(goal, verdicts, not_run, has_open_tasks=bool(open_tasks), practice=practice)
     text = " ".join([headline, *_account(goal, verdicts, writes)])
-    heading = STILL_TO_DO if not_run or open_tasks else FOLLOW_UP
+    heading = STILL_TO_DO if is_open else FOLLOW_UP
     if practice and not failed and not not_run:
         heading = "A real run would leave these tasks to you"
     return _Summary(
         status,
         text,
-        tuple(instructions),
+        tuple(details),
         practice,
         todo=tuple(dict.fromkeys(todo)),
         needs_action=_needs_action(verdicts),
         _headline=headline,
+        _is_open=is_open,
         _heading=heading,
     )
 
@@ -133,13 +151,14 @@ def _account(goal: Goal, verdicts: Mapping[str, Verdict], writes: str) -> list[s
         sentences.append(writes)
     if not_tried := _titles(verdicts, "not tried"):
         sentences.append(f"Not tried: {_quoted(not_tried)}.")
-    without_task = []  # The other warnings appear as tasks.
-    for title in _titles(verdicts, "warning"):
-        if title in goal.steps and not verdicts[title].todo:
-            without_task.append(title)
-    if without_task:
+    if without_task := _warnings_without_task(goal, verdicts):
         sentences.append(f"There were warnings in {_quoted(without_task)}.")
     return sentences
+
+
+def _warnings_without_task(goal: Goal, verdicts: Mapping[str, Verdict]) -> list[str]:
+    """Return the titles of these steps. The other warnings appear as tasks."""
+    return [title for title in _titles(verdicts, "warning") if title in goal.steps and not verdicts[title].todo]
 
 
 def _titles(verdicts: Mapping[str, Verdict], status: Status) -> list[str]:

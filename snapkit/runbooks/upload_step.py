@@ -10,6 +10,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, cast
 
+from snapkit._internal.display.text import listed
 from snapkit._internal.model import acl
 from snapkit._internal.parameters import as_list
 from snapkit.archive import Source
@@ -22,6 +23,7 @@ from snapkit.restore import procedure
 from snapkit.restore.dialog import NotebookDialog
 from snapkit.restore.journal import JournalEntry, moved_with, newest_restore, read
 from snapkit.restore.journal_steps import JournalStep
+from snapkit.restore.messages import DELETE_THE_COPIES
 from snapkit.restore.options import TIMEOUT, RestoreOptions
 from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, Plan
@@ -29,6 +31,7 @@ from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.opening import reopen, session_of
 from snapkit.restore.state.session import RestoreSession
+from snapkit.restore.sticky.disk_list import read_record
 from snapkit.runbooks.live_tokens import OWN_TOKEN_PATH
 from snapkit.runbooks.runbook import Runbook
 from snapkit.runbooks.tokens import Token, management_tokens
@@ -182,11 +185,25 @@ class UploadStep(Runbook):
             self._checked = procedure.check_state(session)
             self.outcome = procedure.finish(session, self._checked)
         self._note_writes(session.run.journal.entries[known:])
+        self._note_copies(session.run.journal.entries)
 
     def _note_writes(self, entries: Iterable[JournalEntry]) -> None:
         for entry in entries:
             if entry.event == "done" and entry.step in _WRITES:
                 self._wrote(_WRITES[entry.step], at=datetime.fromisoformat(entry.time))
+
+    def _note_copies(self, entries: Sequence[JournalEntry]) -> None:
+        """Have the summary name the sticky disks that were saved for the restore, and for its rollback."""
+        copies: list[str] = []
+        for is_rollback in (False, True):
+            if record := read_record(entries, is_rollback=is_rollback):
+                copies += [f"`{disk.source}.keep` on {disk.node}" for disk in record.disks]
+        self._follow_ups = []
+        if copies:
+            self._follow_ups.append(
+                f"The saved sticky disks stay in `$DATA_DIR/alloc` until you delete them: {listed(copies, 10)}. "
+                f"First check each application's data, and read {DELETE_THE_COPIES}"
+            )
 
     @contextmanager
     def _reopened(self, options: dict[str, Any], *, rollback: bool = False) -> Iterator[RestoreSession]:
@@ -216,6 +233,7 @@ class UploadStep(Runbook):
                     journal.repeat_end()
                 self.outcome = replace(self.outcome, head=journal.head)
                 self._note_writes(journal.entries[known:])
+                self._note_copies(journal.entries)
 
     def _may_be_restored_again(self) -> bool:
         """Whether the index of a table has changed in a way that no write explains. Only a download can tell more."""

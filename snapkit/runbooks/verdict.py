@@ -86,8 +86,12 @@ class Verdict:
     @property
     def label(self) -> str:
         """The status as it is shown, such as `OK (practice)`."""
-        label = "ACTION NEEDED" if self.needs_action else self.status.upper()
+        label = "ACTION NEEDED" if self.needs_action else self._shown_status.upper()
         return f"{label} (practice)" if self.practice else label
+
+    @property
+    def _shown_status(self) -> Status:
+        return self.status
 
     @property
     def _todo_heading(self) -> str:
@@ -114,7 +118,7 @@ class Verdict:
                 yield detail
 
     def _repr_html_(self) -> str:
-        colour = AMBER if self.needs_action else _COLORS[self.status]
+        colour = AMBER if self.needs_action else _COLORS[self._shown_status]
         heading = self._todo_heading
         return render("runbook_step.html", verdict=self, colour=colour, todo_heading=heading, open_rows=OPEN_ROWS)
 

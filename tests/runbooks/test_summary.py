@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 import snapkit
+from snapkit._internal.display.html import AMBER
 from snapkit.emulator.cluster import Faults
 from snapkit.emulator.server import ServedCluster
 from snapkit.runbooks.practice import delete
@@ -140,7 +142,17 @@ def test_the_goal_is_reached_only_after_all_steps_and_open_tasks(verdicts, tasks
     )
     for shown in (repr(summary), summary._repr_html_()):
         assert ("Still to do" in shown) != is_over
+        assert bool(re.search(r"\bOK\b", shown)) == is_over
         assert ("Follow-up" in shown) == bool(is_over and todo)
+
+
+def test_a_run_without_open_tasks_is_shown_as_ok_and_lists_its_warnings() -> None:
+    verdicts = {"A": WARNING, "B": OK}
+    summary = summarize(Goal(("A", "B")), verdicts, "", (), practice=False, follow_ups=["Delete the copy."])
+    assert (summary.status, summary.label, summary.todo) == ("warning", "OK", ("Delete the copy.",))
+    assert summary.details[0].rows == [("A", "Odd.")]
+    assert AMBER not in summary._repr_html_()
+    assert summarize(Goal(("A", "B", "C")), verdicts, "", (), practice=False).label == "WARNING"
 
 
 def test_enter_at_a_confirmation_is_no_mistake(cluster: ServedCluster, shown: list[Verdict], monkeypatch) -> None:
