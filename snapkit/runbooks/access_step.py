@@ -19,7 +19,7 @@ from snapkit.runbooks.lock_out.way_back_step import WayBackStep
 from snapkit.runbooks.lock_out.work_files import (
     TOKEN_FILE,
 )
-from snapkit.runbooks.next_runbook import NO_LEADER
+from snapkit.runbooks.next_runbook import without_leader
 from snapkit.runbooks.runbook import step
 from snapkit.runbooks.tokens import Token, management_tokens
 from snapkit.runbooks.verdict import Verdict
@@ -85,7 +85,7 @@ class AccessStep(WayBackStep):
             client = self.management_client([secret] if secret else [])
             if client is None:
                 if not self._leader():  # A server that has restarted without a leader may know no token.
-                    self.fail(f"{message} It has no leader.", NO_LEADER)
+                    self.fail(f"{message} It has no leader.", without_leader(self._name))
                 advice = (
                     "Set `backup`, or reset the ACL bootstrap. Then run this cell again. "
                     "If the servers are new and empty, use the runbook restore-cluster."

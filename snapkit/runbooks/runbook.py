@@ -44,7 +44,7 @@ from snapkit.restore.planning.preflight_inputs import live_server_ids, oldest_re
 from snapkit.runbooks.backups import ListedBackup, filter_by_cluster, newest_first, why_uncertain
 from snapkit.runbooks.inputs import ask, ask_secret, remembered
 from snapkit.runbooks.mode import REAL_PARAMETERS, papermill_parameters, refuse_practice, signs_of_real_run
-from snapkit.runbooks.next_runbook import NO_LEADER
+from snapkit.runbooks.next_runbook import without_leader
 from snapkit.runbooks.practice import sample
 from snapkit.runbooks.screen import clear_cell, scroll_here, show
 from snapkit.runbooks.step_runner import DeclinedError, OutOfOrderError, StepRunner, step_failure
@@ -437,7 +437,7 @@ class Runbook(StepRunner):
             client = self.management_client([secret])
         if client is None:
             if not self._leader():  # A server that has restarted without a leader may know no token.
-                self.fail("The cluster has no leader, and does not accept your token.", NO_LEADER)
+                self.fail("The cluster has no leader, and does not accept your token.", without_leader(self._name))
             advice = (
                 "Set NOMAD_TOKEN, or run this cell again and paste one. On new servers, `nomad acl bootstrap` creates "
                 "the first token. If you have lost it, use the runbook lost-token."

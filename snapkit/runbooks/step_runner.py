@@ -79,7 +79,8 @@ class StepRunner:
         except SnapshotError as error:
             failed = error.verdict if isinstance(error, StepFailedError) else None
             is_declined = isinstance(error, DeclinedError)
-            verdict = record(failed or Verdict("failed", with_next_runbook(error), needs_action=is_declined))
+            text = with_next_runbook(error, self._name)
+            verdict = record(failed or Verdict("failed", text, needs_action=is_declined))
             if isinstance(error, OutOfOrderError):  # The earlier step stays on the screen.
                 show_in_place(verdict)
             else:

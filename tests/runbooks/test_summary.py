@@ -225,6 +225,14 @@ def test_an_error_without_a_server_names_restore_cluster(monkeypatch: pytest.Mon
         run_cells("server-will-not-start", data_dir="lost")
 
 
+@pytest.mark.usefixtures("operator")
+def test_restore_cluster_does_not_refer_to_itself(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("snapkit.client.connection.RETRY_DELAYS", ())
+    with pytest.raises(StepFailedError, match="#start-an-empty-server") as stop:
+        run_cells("restore-cluster", address=closed_address(), backup=THURSDAY)
+    assert "restore-cluster" not in stop.value.verdict.text
+
+
 def test_lost_quorum_does_not_close_another_incident(cluster: ServedCluster) -> None:
     summary = run_cells("lost-quorum", address=cluster.address).finish()
     assert summary.text.startswith("The runbook is not finished")

@@ -286,7 +286,7 @@ class LockOutSteps(Runbook):
                 f"This attempt has deleted {counted(procedure.deleted_tokens, 'token')}. Old tokens and logins may "
                 "still work. When the cluster responds, run all cells again to finish the lock-out."
             )
-            self.fail("The lock-out is HALF DONE.", with_next_runbook(error), state)
+            self.fail("The lock-out is HALF DONE.", with_next_runbook(error, self._name), state)
         finally:
             self.client = procedure.client
         key = "and rotated the root key" if procedure.has_rotated_key else "but this server can't rotate a root key"
