@@ -18,6 +18,7 @@ from snapkit._internal.display.server_status import RaftPeer, ServerStatus
 from snapkit._internal.display.text import counted
 from snapkit._internal.files import read_errors
 from snapkit._internal.model.decoding import read
+from snapkit._internal.model.servers import Member
 from snapkit._internal.model.variables import Variable
 from snapkit._internal.nomad_releases import KNOWN_SERIES
 from snapkit._internal.parameters import as_list, as_path, as_text
@@ -31,6 +32,7 @@ from snapkit.client.cluster_errors import ClusterError, TLSError
 from snapkit.client.connection import shown_address
 from snapkit.client.isolated_server import find_nomad, read_version
 from snapkit.client.polling import poll
+from snapkit.client.typed_reads import list_nodes
 from snapkit.client.upload_result import grew_from
 from snapkit.errors import SnapshotError
 from snapkit.restore.data_directory.server_files import write_server_directory
@@ -96,7 +98,7 @@ class ServerWillNotStart(Runbook):
     _is_usable = False  # whether the directory itself is that reason
     _has_damaged_state = False
     _comparison = BackupComparison("")
-    _instructions: Sequence[Detail] = ()  # what the operator must do on the server before the last step can pass
+    _step_with_instructions = ""  # the title of the step that lists what the operator must do on the server
     _addresses: frozenset[str] = frozenset()  # this server's RPC addresses, as far as they are known
 
     def __init__(self, *, data_dir: str | os.PathLike[str] = "", **parameters: Any) -> None:
@@ -178,7 +180,7 @@ class ServerWillNotStart(Runbook):
         assert report.server is not None
         self.status = report.server
         self._skipped = ""
-        self._instructions = ()
+        self._step_with_instructions = ""
         own = [peer for peer in self.status.peers if peer.id == self.status.node_id]
         self._addresses = frozenset(address for peer in own for address in (peer.address, peer.new_address))
         self.cluster_id = self.status.cluster_id
@@ -273,14 +275,27 @@ class ServerWillNotStart(Runbook):
             with self.client.snapshot() as live:
                 if self.cluster_id not in ("", live.meta.cluster_id):
                     self.fail("`address` belongs to another cluster.", "Set it to a server of this one.")
-        self._addresses |= {member.rpc_address for member in members if member.id == self.status.node_id}
+        own = [member for member in members if member.id == self.status.node_id]
+        self._addresses |= {member.rpc_address for member in own}
         if leader in self._addresses:  # `data_dir` is a copy from before the repair
             self._skipped = "this server is running again"
             return self.ok("This server is the leader, so it is running again.")
         self._skipped = "the other servers have a leader"
-        self._instructions = numbered(REJOIN.instructions({"server": self._server_directory}))
+        facts = self._ruled_out(own[0]) if own else {}
+        instructions = numbered(REJOIN.instructions({"server": self._server_directory}, **facts))
+        self._step_with_instructions = self._step
         text = "The other servers have a leader, from which this server can get the state:"
-        return self.ok(text, *self._instructions, outcome="The other servers have a leader.")
+        return self.ok(text, *instructions, outcome="The other servers have a leader.")
+
+    def _ruled_out(self, own: Member) -> dict[str, bool]:
+        """Return the conditions of a rejoin that don't hold, according to what the cluster knows of this server."""
+        facts = {}
+        if own.bootstrap_expect not in ("", "1"):
+            facts["expects_one"] = False
+        # An agent that is a server and a client has one name for both.
+        if own.Name and own.region and all(f"{node.Name}.{own.region}" != own.Name for node in list_nodes(self.client)):
+            facts |= {"also_client": False, "drains": False}
+        return facts
 
     @step("Rescue the state", after="Check the other servers")
     def rescue(self, release: str = "") -> Verdict:
@@ -342,8 +357,8 @@ class ServerWillNotStart(Runbook):
             removes=bool(removed),
             removes_client=None if removed else False,
         )
-        self._instructions = numbered(instructions)
-        return self.ok(f"Wrote `{new_directory}`. Now install it:", *self._instructions)
+        self._step_with_instructions = self._step
+        return self.ok(f"Wrote `{new_directory}`. Now install it:", *numbered(instructions))
 
     def _own_peer(self) -> RaftPeer:
         """Return this server's member of the Raft configuration."""
@@ -362,8 +377,9 @@ class ServerWillNotStart(Runbook):
             return self.not_tried("A practice run starts no server.")
         if not self.address:
             self._pause("The result can't be checked without `address`.", "Set it to this server's HTTP address.")
-        if self._instructions:
-            show(Verdict("warning", "This step waits for you to repair the server.", tuple(self._instructions)))
+        if title := self._step_with_instructions:
+            text = f"This step waits for you to repair the server. Follow the numbered steps above, under “{title}”."
+            show(Verdict("warning", text, needs_action=True))
         if self.wait_until_empty(lambda: [] if self._leader() else ["no leader"]):
             advice = (
                 "Follow the previous steps, and start Nomad. Then run this cell again. "

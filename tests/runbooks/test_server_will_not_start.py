@@ -59,6 +59,17 @@ def test_a_new_directory_needs_a_confirmation_and_is_one_that_starts(tmp_path: P
     assert files_of(disk) == before
 
 
+def test_the_step_that_waits_does_not_repeat_the_instructions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    shown = []
+    monkeypatch.setattr("snapkit.runbooks.server_will_not_start.show", shown.append)
+    disk = damaged_disk("1.11.3", "state-cut", tmp_path / "disk")
+    with pytest.raises(StepFailedError, match="There is no leader"):
+        run_cells(NAME, data_dir=disk, address=closed_address(), timeout=0, confirm=cluster_id(disk))
+    (waiting,) = shown
+    assert (waiting.label, waiting.details) == ("ACTION NEEDED", ())
+    assert "Prepare a new directory" in waiting.text
+
+
 def test_the_run_stops_where_a_rescue_is_the_wrong_remedy(tmp_path: Path) -> None:
     with pytest.raises(StepFailedError, match="#bring-keys-to-a-server"):
         run_cells(NAME, data_dir=damaged_disk("1.4.9", "key-cut", tmp_path / "key"))

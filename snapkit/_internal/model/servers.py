@@ -30,6 +30,11 @@ class Member(msgspec.Struct, gc=False):
         return self._tag("build")
 
     @property
+    def bootstrap_expect(self) -> str:
+        """That setting of its last start. Empty if it was not set."""
+        return self._tag("expect")
+
+    @property
     def rpc_address(self) -> str:
         """Its host and port. Empty if one of them is unknown."""
         host, port = self._tag("rpc_addr"), self._tag("port")
