@@ -23,7 +23,7 @@ STAGES: dict[Stage, tuple[str, str]] = {
     "saved": ("Saved the state", "NO, so this can't be undone"),
     "uploaded": ("Uploaded", ""),
     "checked": ("Checked the state", ""),
-    "stopped": ("Newer tasks exited", "not checked, because no job is restarted at this point"),
+    "stopped": ("Tasks stopped", "not checked, because no job is restarted at this point"),
 }
 
 

@@ -427,12 +427,12 @@ def finish(session: RestoreSession, checked: CheckResult) -> Outcome:
         run.journal.write(step, "done", **details)
     status: Status = "rolled back" if session.is_rollback else "restored"
     sentences = [(rollback if session.is_rollback else planned_restore).describe_result(session, checked)]
-    if _has_finding(checked, client_status.RESTART_CLIENTS):
+    if _has_finding(checked, client_status.RESTART_CLIENTS) and any(each.restart_nodes for each in steps):
         sentences.append("The servers are new, so the agents need a restart: follow the numbered steps.")
     if not session.is_rollback:
         sentences.append(raised_index.about_raise(run.journal))
     step_list = StepList(session, checked, steps)
-    for_later: dict[str, object] = {"first_step": step_list.first, "next_step": step_list.next}
+    for_later: dict[str, object] = {"first_step": step_list.first}
     if checked.workloads is not None:
         for_later["ended_by_restarts"] = ended_by_restarts(checked.workloads, steps)
     if checked.repair is not None and checked.repair.in_place:

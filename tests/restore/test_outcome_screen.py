@@ -1,6 +1,7 @@
 """What a terminal shows and asks after an upload."""
 
 import io
+import re
 from dataclasses import replace
 
 import pytest
@@ -13,6 +14,8 @@ from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.screens.lines import Line, laid_out
 from snapkit.restore.screens.outcome_screen import finding_lines, outcome_screen
 from snapkit.restore.screens.step_list import StepList
+from snapkit.restore.sticky.arrival import Arrival
+from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk
 from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
 from tests.restore.test_singleton_wait import offered
 
@@ -25,7 +28,7 @@ def shown(recovery, steps, findings=()):
     results = {"ok": report.ok, "state_ok": report.state_ok, "next_steps": tuple(steps), "_routine": routine}
     outcome = Outcome("restored", "", report, None, "j", "HEAD", "", checked.workloads, **results)
     step_list = StepList(recovery.session, checked, steps)
-    recovery.journal.end("restored", "", first_step=step_list.first, next_step=step_list.next)
+    recovery.journal.end("restored", "", first_step=step_list.first)
     screen = outcome_screen(recovery.session, checked, outcome, step_list)
     return [" ".join(line.split()) for line in screen.lines(file="FILE")], "\n".join(screen.commands)
 
@@ -53,12 +56,13 @@ def test_each_job_has_one_row_and_data_comes_before_the_restart(recovery):
     assert all(step.command in commands.splitlines() for step in recovery.steps[:2])
 
 
-@pytest.mark.parametrize("sticky", [True, False])
-def test_on_new_servers_the_steps_keep_the_numbers_of_the_plan(recovery, sticky):
+@pytest.mark.parametrize(("sticky", "count"), [(True, 5), (False, 4)])
+def test_on_new_servers_the_steps_keep_the_numbers_of_the_plan(recovery, sticky, count):
     recovery.lose("db", sticky=sticky)
     recovery.upload()
     lines, _ = shown(recovery, recovery.check(IGNORES))
-    assert [line[0] for line in lines if line[1:2] == "."] == ["3", "4", "5"]
+    assert numbers(lines) == [f"{number}." for number in range(1, count + 1)]
+    assert done(lines) == ["2."], "snapkit does not know whether the data was saved"
     assert recovery.journal.path.with_name("j.disks.txt").exists() is sticky
     assert "0 not running, 0 unknown, 1 may still run in a newer version" in recovery.checked.workloads.summary
     assert "not running" not in recovery.checked.verdict
@@ -75,10 +79,14 @@ def test_a_script_gets_the_command_for_a_sticky_job_with_a_static_port_in_the_fi
 
 
 def numbers(lines):
-    return [line.split()[0] for line in lines[lines.index("Next:") :] if line[:1].isdigit()]
+    return [line.split()[0] for line in lines if re.match(r"[\d.]+\. ", line)]
 
 
-def test_a_repair_continues_the_numbers_and_a_check_repeats_them(recovery):
+def done(lines):
+    return numbers(line for line in lines if " Done: " in line)
+
+
+def test_the_list_after_the_last_step_of_the_plan_begins_at_1(recovery):
     recovery.lose("db", sticky=True, port=5432)
     recovery.lose("queue", sticky=True, port=5672)
     recovery.upload()
@@ -86,14 +94,47 @@ def test_a_repair_continues_the_numbers_and_a_check_repeats_them(recovery):
     lines, _ = shown(recovery, recovery.check(IGNORES))
     script = recovery.session.sticky_script
     assert lines.index(script.command("save")) < lines.index(script.command("put-back")) < lines.index(REPAIR)
-    assert numbers(shown(recovery, recovery.check(FOLLOWS))[0]) == ["6.", "7."]
-    assert numbers(shown(recovery, recovery.check())[0]) == ["6."]
+    assert numbers(shown(recovery, recovery.check(FOLLOWS))[0]) == ["1.", "2."]
+    assert numbers(shown(recovery, recovery.check())[0]) == ["1."]
 
 
 def test_an_unplanned_step_does_not_move_the_numbers_of_the_plan(recovery):
     recovery.upload()
     lines, _ = shown(recovery, recovery.check(silent={"n1"}))
-    assert numbers(lines) == ["3.1.", "3.2.", "4.", "5."]
+    assert numbers(lines) == ["1.", "2.", "3.1.", "3.2.", "4."]
+
+
+@pytest.mark.parametrize(
+    ("progress", "unsaved", "expected"),
+    [
+        ("ready", False, ["1.", "2.", "3.", "4."]),
+        ("unknown", False, ["1.", "2.", "3."]),
+        ("ready", True, ["2.", "3.", "4."]),
+    ],
+)
+def test_a_step_is_done_only_if_that_was_read(recovery, progress, unsaved, expected):
+    recovery.lose("db", sticky=True)
+    (target,) = recovery.cluster.allocs
+    recovery.lose("queue", sticky=unsaved)
+    recovery.upload()
+    disk = SavedDisk("default", "db.g[0]", "n0", "newer", "n0", target)
+    recovery.journal.write("probe", "done", obeying=["n0", "n1"], ignoring=[])
+    repair = recovery.check()[-1]
+    recovery.session.record_disks(DiskRecord((disk,)))
+    recovery.checked = replace(recovery.checked, arrivals=[Arrival(disk, ("default", "db"), progress, "n0")])
+    lines, _ = shown(recovery, [repair])
+    assert (numbers(lines), done(lines)) == (["1.", "2.", "3.", "4.", "5."], expected)
+
+
+def test_only_a_probe_shows_that_an_agent_needs_no_second_restart(recovery):
+    recovery.upload()
+    first = recovery.check()
+    shown(recovery, first)
+    warned = [
+        any("again" in step.text for step in steps if step.restart_nodes)
+        for steps in (first, recovery.check(), recovery.check(IGNORES))
+    ]
+    assert warned == [False, True, False]
 
 
 @pytest.mark.parametrize(

@@ -229,7 +229,8 @@ class NewerTasks:
         duration = f"up to {math.ceil(self._time_left):,} s"
         if task.min_wait == task.seconds:
             duration = f"{math.ceil(task.seconds):,} s"
-        return f"Waiting {duration} for {listed(task.nodes, MAX_LISTED)} to stop the newer {_names(awaited)}."
+        nodes = listed(task.nodes, MAX_LISTED)
+        return f"Waiting {duration} for the running tasks of {_names(awaited)} to stop on {nodes}."
 
 
 def _ending_before(tasks: Mapping[JobKey, NewerTask], limit: float) -> dict[JobKey, NewerTask]:
@@ -240,9 +241,9 @@ def _ending_before(tasks: Mapping[JobKey, NewerTask], limit: float) -> dict[JobK
 def _countdown(awaited: Mapping[JobKey, NewerTask]) -> str:
     task = combined(awaited.values())
     if task.seconds <= 0:
-        return "Waiting for newer tasks that are overdue"
+        return "Waiting for tasks that are overdue to stop"
     bound = "" if task.min_wait == task.seconds else "at most "
-    return f"Waiting for newer tasks ({bound}{math.ceil(task.seconds):,} s left)"
+    return f"Waiting for tasks to stop ({bound}{math.ceil(task.seconds):,} s left)"
 
 
 def _names(jobs: Iterable[JobKey]) -> str:

@@ -24,6 +24,7 @@ from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.operator_steps import drain_caveat, restart_step
 from snapkit.restore.clients.running_jobs import Allocation, OperatorStep, Workloads
 from snapkit.restore.clients.singleton_wait import combined
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.messages import (
     CLIENT_DOES_NOT_CONNECT,
     PUT_THE_DATA_BACK,
@@ -117,7 +118,10 @@ def _with_first_restart(session: RestoreSession, checked: CheckResult, workloads
     if not session.has_new_servers:
         yield from put_back
     if names := [*client_status.to_restart(checked), *disabled]:
-        yield restart_step(names, is_first=True)
+        restart = restart_step(names, is_first=True)
+        if checked.probes is None and session.done_since_upload(JournalStep.END):  # This run can't tell.
+            restart = restart._replace(text=f"{restart.text} Don't restart an agent again if you already have.")
+        yield restart
     yield from _silent_clients(session, checked)
     if session.has_new_servers:
         yield from put_back

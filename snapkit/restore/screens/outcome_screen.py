@@ -55,7 +55,7 @@ def outcome_screen(session: RestoreSession, checked: CheckResult, outcome: Outco
         result=list(_result(session, checked, outcome)),
         jobs=list(job_rows(in_rows, checked, steps)) if in_rows else [],
         warnings=[*finding_lines(warnings), *_token_lines(outcome)],
-        steps=[Line("Next:"), *steps.lines] if steps.lines else [],
+        steps=[*steps.earlier, Line("Next:"), *steps.lines] if steps.lines else [],
         commands=steps.commands,
         closing=list(_closing(outcome, findings, checked)),
         restart_warning=restart_warning(checked.unchecked_data),
@@ -174,4 +174,5 @@ def _still_reserved(workloads: Workloads) -> Iterator[Line]:
     dead = workloads.leftovers
     nodes = listed(sorted({allocation.node_name for allocation in dead}), MAX_LISTED)
     yield Line(f"Nomad still reserves the ports and memory of {counted(len(dead), 'stopped allocation')}.")
-    yield Line(f"To free them, restart the Nomad agent on {nodes}. {RESTART_AGENT.reference}", "detail")
+    restart = f"To free them, restart the Nomad agent on {nodes}. {RESTART_AGENT.reference}"
+    yield Line(f"This can wait unless a job can't be placed. {restart}", "detail")

@@ -49,7 +49,7 @@ def _advice(job: JobKey, checked: CheckResult, workloads: Workloads, steps: Step
     if restart and checked.repair is not None and any(dead.job == job for dead in checked.repair.in_place):
         return "has its data, and starts with the agent restart"
     if job in checked.outlasting:
-        return "waiting for its newer task to stop"
+        return "waiting for its running task to stop"
     if workloads.jobs[job] in ("lost", "failed") and (checked.repair is None or job in checked.repair.held):
         return _restarted_at(repair, job, workloads)
     if (

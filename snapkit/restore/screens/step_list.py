@@ -1,8 +1,8 @@
-"""Numbers the steps of an outcome, after those of the plan and of earlier outcomes. Long commands go into a file."""
+"""Numbers the steps of an outcome. Long commands go into a file."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby, pairwise
 from typing import TypeAlias
 
@@ -10,18 +10,9 @@ from snapkit._internal.display.text import counted, listed
 from snapkit._internal.remedies import remedy
 from snapkit.restore.clients.running_jobs import OperatorStep, StepKind
 from snapkit.restore.journal_steps import JournalStep
-from snapkit.restore.planning.plan_content import has_tar_commands
+from snapkit.restore.screens import plan_progress
 from snapkit.restore.screens.lines import Line
-from snapkit.restore.screens.numbering import (
-    AFTER_SAVED_DISKS,
-    AFTER_TAR_COMMANDS,
-    PUT_BACK,
-    RESTART_AGENTS,
-    RESTART_JOBS,
-    RESTORE,
-    SAVE,
-    numbered,
-)
+from snapkit.restore.screens.numbering import RESTART_AGENTS, RESTORE, numbered
 from snapkit.restore.state import client_status
 from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.session import RestoreSession
@@ -30,60 +21,73 @@ from snapkit.restore.sticky.disk_commands import NodeCommand, caption, node_bloc
 MAX_COMMAND = 200  # characters on the screen
 MAX_LISTED = 10  # nodes in a step
 _UNNUMBERED = ("save data", "caveat")
-_NUMBERS_IN_PLAN: Mapping[StepKind, int] = {"repair first": RESTORE, "put data back": PUT_BACK}
+_AFTER_AGENTS = ("put data back", "repair")
 
 _Group: TypeAlias = Sequence[OperatorStep]  # steps of one kind that share a number
 
 
 class StepList:
-    """The steps of one outcome.
+    """The steps of one outcome. They have the plan's numbers until its last step has run, and then begin at 1.
 
     Attributes:
-        lines: The list on the screen.
+        earlier: What is known of the plan's steps before the first open one.
+        lines: The list on the screen, from its first open step.
         commands: The lines for the file.
         numbers: The number of the first step of each kind, such as `3` or `3.1`.
-        first: The number with which the list begins.
-        next: The number with which the outcome of the next repair begins.
+        first: The number that follows the upload if the list continues the plan, and otherwise 1.
     """
 
     def __init__(self, session: RestoreSession, checked: CheckResult, steps: Sequence[OperatorStep]) -> None:
         self._session = session
+        self.earlier: list[Line] = []
         self.lines: list[Line] = []
         self.commands: list[str] = []
         self.numbers: dict[StepKind, str] = {}
-        self.first = self.next = _first_number(session, checked, steps)
+        self.first = self._next = 1
         groups = list(_grouped(steps))
-        kinds = [group[0].kind for group in groups]
-        continues_plan = session.has_new_servers and self.first == RESTART_AGENTS
-        if continues_plan and "repair" in kinds:
-            position = kinds.index("repair")
-            self._add_with_numbers_of_plan(groups[:position])
-            self._add_last_step_of_plan(groups[position][0])
-            groups = groups[position + 1 :]
+        if _continues_plan(session, checked, steps):
+            self.first = RESTORE + 1
+            groups = self._add_steps_of_plan(checked, groups)
         for group in groups:
-            self._add(str(self.next), group)
+            self._add(str(self._next), group)
             if group[0].kind not in _UNNUMBERED:
-                self.next += 1
+                self._next += 1
 
-    def _add_with_numbers_of_plan(self, groups: Sequence[_Group]) -> None:
-        """Add the steps before the repair on new servers. A step that the plan lacks is a part of the agents' step."""
-        agent_steps = [group for group in groups if _is_part_of_agent_step(group[0])]
-        if not agent_steps:
-            self.lines.append(numbered(RESTART_AGENTS, "Skip this step: no agent needs a restart now."))
+    def _add_steps_of_plan(self, checked: CheckResult, groups: list[_Group]) -> list[_Group]:
+        """Add the steps that need more than the next number, and return the others."""
+        session = self._session
+        self._add_progress(plan_progress.about_save(session, checked))
+        self._add_progress(plan_progress.about_upload(session))
+        kinds = [group[0].kind for group in groups]
+        if session.has_new_servers:
+            last = kinds.index("repair")
+            same_repair = remedy("same_repair_after_restart" if last else "same_repair")
+            groups[last] = [groups[last][0]._replace(text=f"Restart the remaining jobs. {same_repair}".strip())]
+            end = next(position for position, kind in enumerate(kinds) if kind in _AFTER_AGENTS)
+            self._add_agent_step(checked, groups[:end])
+            groups = groups[end:]
+        has_script = any(job.possible_disks or job.disks for job in session.run.plan.jobs)
+        if "put data back" not in kinds and (checked.arrivals or (session.has_new_servers and has_script)):
+            self._add_progress(plan_progress.about_put_back(checked))
+        return groups
+
+    def _add_agent_step(self, checked: CheckResult, groups: Sequence[_Group]) -> None:
+        """Add the step that restarts the agents on new servers. A step that the plan lacks is a part of it."""
+        parts = [group for group in groups if group[0].kind not in _UNNUMBERED]
+        if not parts:
+            self._add_progress(plan_progress.about_agents(self._session, checked))
         for group in groups:
-            if len(agent_steps) > 1 and group in agent_steps:
-                part = agent_steps.index(group) + 1
-                number = f"{RESTART_AGENTS}.{part}"
+            if len(parts) > 1 and group in parts:
+                self._add(f"{RESTART_AGENTS}.{parts.index(group) + 1}", group)
             else:
-                number = str(_NUMBERS_IN_PLAN.get(group[0].kind, RESTART_AGENTS))
-            self._add(number, group)
-        if "put data back" not in self.numbers:
-            self.lines.append(numbered(PUT_BACK, "Skip this step: no job waits for sticky data."))
+                self._add(str(RESTART_AGENTS), group)
+        self._next = RESTART_AGENTS + 1
 
-    def _add_last_step_of_plan(self, repair: OperatorStep) -> None:
-        text = f"Restart the remaining jobs. {remedy('same_repair_after_restart')}".strip()
-        self._add(str(RESTART_JOBS), [repair._replace(text=text)])
-        self.next = RESTART_JOBS + 1
+    def _add_progress(self, text: str) -> None:
+        """Add a step of the plan that asks for nothing now."""
+        lines = self.lines or self.earlier
+        lines.append(numbered(self._next, text))
+        self._next += 1
 
     def _add(self, number: str, group: _Group) -> None:
         step = group[0]
@@ -92,7 +96,7 @@ class StepList:
             case "caveat":
                 self._show(Line(step.text, "warning"))
             case "save data":
-                reminder = Line(f"If you have skipped step {SAVE}, save the sticky data NOW:", "warning")
+                reminder = Line("If you have not saved the sticky data, save it NOW:", "warning")
                 self._show(reminder, self._session.sticky_script.command("save"))
             case "put data back" if not step.command:
                 put_back = self._session.sticky_script.command("put-back")
@@ -119,10 +123,6 @@ class StepList:
         self.commands += ["", caption(title), *commands]
 
 
-def _is_part_of_agent_step(step: OperatorStep) -> bool:
-    return step.kind not in _UNNUMBERED and step.kind not in _NUMBERS_IN_PLAN
-
-
 def _grouped(steps: Sequence[OperatorStep]) -> Iterator[_Group]:
     """Yield the steps that share a number: all that unpack a disk, and each other one alone."""
     for kind, of_kind in groupby(steps, key=lambda step: step.kind):
@@ -132,33 +132,16 @@ def _grouped(steps: Sequence[OperatorStep]) -> Iterator[_Group]:
             yield from ([step] for step in of_kind)
 
 
-def _first_number(session: RestoreSession, checked: CheckResult, steps: Sequence[OperatorStep]) -> int:
-    """Return where the list goes on. A repair ends the previous list, and a mere check repeats it."""
-    if not session.has_new_servers:
-        after_plan = _after_plan_on_old_servers(session)
-    elif client_status.need_restart(checked) or _repairs_right_after_put_back(steps):
-        return RESTART_AGENTS  # The steps of the plan are still to do.
-    else:
-        after_plan = RESTART_AGENTS
-    earlier = session.done_since_upload(JournalStep.END)
-    if not earlier:
-        return after_plan
-    previous_outcome = earlier[-1].details
-    if checked.repair is None:
-        return previous_outcome.get("first_step", after_plan)
-    return previous_outcome.get("next_step", after_plan)
-
-
-def _repairs_right_after_put_back(steps: Sequence[OperatorStep]) -> bool:
-    """Whether the order is that of the plan, whose numbers don't fit an agent restart after the data is back."""
+def _continues_plan(session: RestoreSession, checked: CheckResult, steps: Sequence[OperatorStep]) -> bool:
+    """Whether steps of the plan are still to do. A repair ends that list, and a mere check repeats it."""
     kinds = [step.kind for step in steps]
-    return ("put data back", "repair") in pairwise(kinds)
-
-
-def _after_plan_on_old_servers(session: RestoreSession) -> int:
-    plan = session.run.plan
-    if session.is_rollback:  # Its screen is not stored.
-        return 1 if session.disk_record is None else AFTER_SAVED_DISKS
-    if not any(job.disks for job in plan.jobs):
-        return 1
-    return AFTER_TAR_COMMANDS if has_tar_commands(plan) else AFTER_SAVED_DISKS
+    if "repair" not in kinds:
+        return False
+    if not session.has_new_servers and not plan_progress.saved_disks(session):
+        return False
+    if session.has_new_servers and client_status.need_restart(checked):
+        return True
+    earlier = session.done_since_upload(JournalStep.END)
+    if not earlier or ("put data back", "repair") in pairwise(kinds):
+        return True
+    return checked.repair is None and earlier[-1].details.get("first_step", RESTORE + 1) == RESTORE + 1

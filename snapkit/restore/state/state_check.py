@@ -61,7 +61,9 @@ def compare_state(session: RestoreSession) -> CheckResult:
         else:
             findings = [*compare_named_servers(session), *_deleted_data(session)]
             findings += compare_regions(run.find_client(), run.plan.live.get("followers", ()))
-            checked = checked.with_findings([*findings, *restart_advice])
+            if checked.workloads is not None:  # Otherwise, there are no steps to which it could refer.
+                findings += restart_advice
+            checked = checked.with_findings(findings)
         checked = checked.with_findings(_unsaved_writes(session))
         details |= journal_details(checked)
     return checked

@@ -1,0 +1,48 @@
+"""Says what is known of the plan's steps that an outcome does not ask for. `Done` needs a fact that was read."""
+
+from __future__ import annotations
+
+from snapkit._internal.display.text import counted
+from snapkit.restore.screens.outcome_layout import short_names
+from snapkit.restore.state.check_result import CheckResult
+from snapkit.restore.state.session import RestoreSession
+from snapkit.restore.sticky.saved_data import sticky_jobs, without_saved_disk
+
+MAX_LISTED = 5  # jobs in a sentence
+
+
+def saved_disks(session: RestoreSession) -> int:
+    """Return how many sticky disks the journal has as saved."""
+    record = session.disk_record
+    return len(record.disks) if record else 0
+
+
+def about_save(session: RestoreSession, checked: CheckResult) -> str:
+    saved = saved_disks(session)
+    if not saved:
+        return "Not checked: snapkit can't see whether the nodes had newer sticky data, and knows of no saved disk."
+    assert checked.workloads is not None
+    silent = [allocation for allocation in checked.workloads.allocations if allocation.sign == "silent"]
+    unsaved = sticky_jobs(session, without_saved_disk(session, [*checked.workloads.to_restart(), *silent]))
+    fact = f"the script has saved {counted(saved, 'sticky disk')}"
+    if unsaved:
+        return f"Not confirmed: {fact}, but not one for each replica of {short_names(unsaved, MAX_LISTED)}."
+    return f"Done: {fact}."
+
+
+def about_upload(session: RestoreSession) -> str:
+    return "Done: the restore is rolled back." if session.is_rollback else "Done: the backup is restored."
+
+
+def about_agents(session: RestoreSession, checked: CheckResult) -> str:
+    following = len(checked.clients.keys() & session.synced_nodes)
+    state = "Done" if following and following == len(checked.clients) else "Not confirmed"
+    return f"{state}: the new servers control {following:,} of {counted(len(checked.clients), 'client')}."
+
+
+def about_put_back(checked: CheckResult) -> str:
+    if not checked.arrivals:
+        return "No job waits for saved data."
+    in_place = sum(arrival.progress in ("ready", "arrived") for arrival in checked.arrivals)
+    state = "Done" if in_place == len(checked.arrivals) else "Not confirmed"
+    return f"{state}: the replicas have {in_place:,} of {counted(len(checked.arrivals), 'saved disk')}."
