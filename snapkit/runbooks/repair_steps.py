@@ -29,7 +29,7 @@ from snapkit.runbooks.job_report import JobReport
 from snapkit.runbooks.plan_details import outcome_details
 from snapkit.runbooks.runbook import step
 from snapkit.runbooks.upload_step import REPLACE, UploadStep, tasks_of
-from snapkit.runbooks.verdict import Detail, Table, Verdict, numbered
+from snapkit.runbooks.verdict import Code, Detail, Table, Verdict, numbered
 
 FOLLOW_THE_LIST = "Follow the steps below, in their order."
 
@@ -61,7 +61,7 @@ class RepairSteps(UploadStep):
         self._require_state()
         if has_disabled_clients:
             self._awaits_data = False
-            self._pause("The clients on the servers do not respond.", FOLLOW_THE_LIST, *outcome_details(self.outcome))
+            self._pause("The clients on the servers do not respond.", FOLLOW_THE_LIST, *self._outcome_details())
         return self._clients_verdict(note, without_restart)
 
     def _repair_before_restart(self, session: RestoreSession) -> None:
@@ -113,13 +113,31 @@ class RepairSteps(UploadStep):
 
     def _remaining_steps(self) -> list[Detail]:
         """Return the outcome if it has steps. Stop once for disks to put back, unless the run is unattended."""
-        steps = list(outcome_details(self.outcome)) if self.outcome.next_steps else []
+        steps = self._outcome_details() if self.outcome.next_steps else []
         has_disks = any(step.kind in ("unpack", "put data back") and step.command for step in self.outcome.next_steps)
         if has_disks and self._may_put_back and self._confirm == "":
             self._may_put_back = self._awaits_data = False
             message = "Saved sticky data has to be put back before its jobs are restarted."
             self._pause(message, "Put it back as shown below. Then run this cell again.", *steps)
         return steps
+
+    def _outcome_details(self) -> list[Detail]:
+        """Return the outcome. If the operator's token no longer works, each command for the terminal sets another."""
+        details = list(outcome_details(self.outcome))
+        set_token = self._token_command()
+        if not set_token:
+            return details
+        on_nodes = {each.command for each in self.outcome.next_steps if each.node}
+        with_token: list[Detail] = []
+        for detail in details:
+            # A block of several lines has the long commands, some of which are for the nodes.
+            if isinstance(detail, Code) and detail.text not in on_nodes and "\n" not in detail.text:
+                with_token.append(Code.chain(set_token, detail.text))
+            else:
+                with_token.append(detail)
+        if with_token != details:
+            with_token.append("Your token is not in the restored state, so each command first sets one that is.")
+        return with_token
 
     def _findings_of(self, check: str) -> list[Finding]:
         return [finding for finding in self._findings if finding.check == check]
@@ -133,7 +151,7 @@ class RepairSteps(UploadStep):
         problem = self._about_ignoring(ignoring)
         for finding in self._findings_of(client_status.NOT_RAISED):
             problem += f" The index was not raised. {as_sentence(finding.message)} {as_sentence(finding.advice)}"
-        self._pause(problem, FOLLOW_THE_LIST, *outcome_details(self.outcome), without_restart)
+        self._pause(problem, FOLLOW_THE_LIST, *self._outcome_details(), without_restart)
 
     def _about_ignoring(self, ignoring: Iterable[Probed]) -> str:
         problem = f"These clients respond, but ignore the scheduler: {listed([probe.name for probe in ignoring], 10)}."
@@ -169,7 +187,7 @@ class RepairSteps(UploadStep):
         assert self._checked.repair is not None
         report = JobReport(self._checked.workloads, self._checked.repair)
         findings = self.findings("Findings", (f for f in self._findings if f.check in JOB_CHECKS))
-        details = [*outcome_details(self.outcome), report.table, replace(findings, collapsed=True)]
+        details = [*self._outcome_details(), report.table, replace(findings, collapsed=True)]
         lacking_data = [finding.message for finding in self._findings_of(JOB_DATA) if finding.severity == "error"]
         if problem := " ".join([report.problem, *lacking_data]).strip():
             steps = self.outcome.next_steps

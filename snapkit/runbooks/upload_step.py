@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -10,10 +11,11 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, cast
 
+from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import listed
 from snapkit._internal.model import acl
-from snapkit._internal.parameters import as_list
-from snapkit.archive import Source
+from snapkit._internal.parameters import as_list, expand_home
+from snapkit.archive import describe
 from snapkit.client.cluster_errors import ServerError
 from snapkit.client.typed_reads import parse_response
 from snapkit.client.upload_result import table_indexes
@@ -32,10 +34,11 @@ from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.opening import reopen, session_of
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.disk_list import read_record
+from snapkit.runbooks.inputs import remembered
 from snapkit.runbooks.live_tokens import OWN_TOKEN_PATH
 from snapkit.runbooks.runbook import Runbook
 from snapkit.runbooks.tokens import Token, management_tokens
-from snapkit.runbooks.verdict import Detail, Table, Verdict
+from snapkit.runbooks.verdict import Code, Detail, Table, Verdict
 from snapkit.snapshot import Snapshot, open_snapshot
 
 REPLACE = "Replace the state"  # the title of the step that the steps here follow
@@ -76,6 +79,7 @@ class UploadStep(Runbook):
     journal: Path | None = None  #: The journal of the restore, once there is one
     outcome: Outcome  #: The result of the latest check
     _successor: Token | None = None  # works after the replacement, if the operator's token does not
+    _secret = ""  # of the token that `client` sends, from the step Plan on
     _table_indexes: Mapping[str, int] = {}  # as last seen while the cluster had the expected state
     _checked: CheckResult  # what the steps after the upload have found so far
     _accept: Sequence[str] = ()  # the checks whose errors don't stop the restore
@@ -88,7 +92,7 @@ class UploadStep(Runbook):
         """Open the state that the cluster should have afterwards."""
         raise NotImplementedError
 
-    def _wanted_source(self) -> Source:
+    def _wanted_source(self) -> str:
         """Return the file of that state."""
         raise NotImplementedError
 
@@ -146,7 +150,7 @@ class UploadStep(Runbook):
         own_token = None
         with suppress(ServerError):  # without ACLs
             own_token = self.client.self_token(reveal=True)
-        own_secret = parse_response(self.client, OWN_TOKEN_PATH, own_token, acl.Token).SecretID
+        own_secret = self._secret = parse_response(self.client, OWN_TOKEN_PATH, own_token, acl.Token).SecretID
         tokens = {token.secret: token for token in management_tokens(self._wanted, self.now)}
         if self.practice or not own_secret or not tokens or own_secret in tokens:
             return ""
@@ -154,8 +158,24 @@ class UploadStep(Runbook):
         self._successor = given[0] if given else next(iter(tokens.values()))
         return (
             f"Your token will stop working, because the restored state lacks it. The runbook then uses the token "
-            f"{self._successor} of that state. To get one for yourself, use the runbook lost-token."
+            f"{self._successor} of that state, and shows the command that sets it in your terminal."
         )
+
+    def _token_command(self) -> str:
+        """Return the command that gives a terminal the run's token, or "" if the operator has supplied that token."""
+        supplied = (os.environ.get("NOMAD_TOKEN", "").strip(), remembered(self.address))
+        if self.practice or self._secret in supplied:
+            return ""
+        token = next((each for each in management_tokens(self._wanted, self.now) if each.secret == self._secret), None)
+        if token is None:
+            return ""
+        source = self._wanted_source()
+        location = describe(source) if "://" in source else str(Path(source).absolute())
+        show = ["snapkit", "show", location, "acl_tokens", token.accessor, "--reveal"]
+        # The identity can be the secret itself, which must not be printed.
+        if self.identity and os.path.isfile(expand_home(self.identity)):  # noqa: PTH113
+            show.append(f"--identity={Path(expand_home(self.identity)).absolute()}")
+        return f"NOMAD_TOKEN=$({shell_line(show)} | jq -er .SecretID) && export NOMAD_TOKEN"
 
     def options(self, timeout: float = TIMEOUT) -> dict[str, Any]:
         """Return the options of the restore functions."""
@@ -268,8 +288,9 @@ class UploadStep(Runbook):
 
     def switch_token(self) -> None:
         """Use the token of the restored state from now on, if the cluster accepts it."""
-        if self._successor is not None:
-            self.client = self.management_client([self._successor.secret]) or self.client
+        if self._successor is not None and (client := self.management_client([self._successor.secret])):
+            self.client = client
+            self._secret = self._successor.secret
 
     def _note_replacement(self) -> str:
         """Set the open tasks that follow from the upload, and return its outcome for the summary."""
@@ -295,6 +316,12 @@ class UploadStep(Runbook):
             self.fail(outcome.message, advice, table, files)
         problems = replace(table, rows=[row for row in table.rows if row[1] != "check.index"])
         summary = self._note_replacement()
+        if command := self._token_command():
+            details = (
+                *details,
+                "Your token is not in the restored state. In a terminal, set one that is:",
+                Code(command),
+            )
         return self.ok(
             text, *details, table, files, warn=warn or problems.rows, outcome=summary, todo=tasks_of(problems)
         )

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
+import shutil
+import sys
 from pathlib import Path
+from uuid import uuid4
 
 import nbformat
 import pytest
@@ -84,9 +88,30 @@ def test_the_drill_and_the_recovery_of_objects(tmp_path: Path) -> None:
 
 
 @pytest.mark.nomad
+@pytest.mark.skipif(not shutil.which("jq"), reason="the commands need jq")
+@pytest.mark.parametrize("release", ["1.4.9", "1.11.3"])
+def test_the_bootstrap_of_the_introduction_gives_a_token_that_outlives_the_restore(
+    release: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    nomad = installed(release)
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    (tmp_path / "old").mkdir(), (tmp_path / "new").mkdir()
+    with servers(tmp_path / "old", 1, nomad=nomad) as (old,):
+        token = bootstrap(old.address)
+        Client(old.address, token=token).save(tmp_path / "night.snap")
+    (block,) = plain_commands("restore-cluster")[""]
+    with servers(tmp_path / "new", 1, nomad=nomad) as (new,):
+        until(Client(new.address).leader)
+        commands = f"{block.strip()} && nomad operator snapshot restore night.snap && nomad acl token self"
+        output = shell(commands, tmp_path, nomad, ADDRESS=new.address, BACKUP="night.snap", NOMAD_TOKEN=str(uuid4()))
+    assert output.count(token) == 2
+
+
+@pytest.mark.nomad
 def test_a_total_loss_is_restored_with_the_printed_commands_alone(tmp_path: Path) -> None:
     nomad = installed("1.11.3")
     steps = plain_commands("restore-cluster")
+    del steps[""]  # The practice cluster bootstraps itself.
     with PracticeCluster(nomad, servers=1) as cluster:
         variables = {"ADDRESS": cluster.address, "BACKUP": cluster.backups / "last-night.snap"}
         variables["TOKEN_AFTER"] = cluster.token
