@@ -131,7 +131,7 @@ def test_only_a_probe_shows_that_an_agent_needs_no_second_restart(recovery):
     first = recovery.check()
     shown(recovery, first)
     warned = [
-        any("again" in step.text for step in steps if step.restart_nodes)
+        any("if you already have" in step.text for step in steps if step.restart_nodes)
         for steps in (first, recovery.check(), recovery.check(IGNORES))
     ]
     assert warned == [False, True, False]
