@@ -432,8 +432,9 @@ def finish(session: RestoreSession, checked: CheckResult) -> Outcome:
     if not session.is_rollback:
         sentences.append(raised_index.about_raise(run.journal))
     step_list = StepList(session, checked, steps)
-    for_later: dict[str, object] = {"first_step": step_list.first}
+    for_later: dict[str, object] = {}
     if checked.workloads is not None:
+        for_later["first_step"] = step_list.first
         for_later["ended_by_restarts"] = ended_by_restarts(checked.workloads, steps)
     if checked.repair is not None and checked.repair.in_place:
         for_later["started_by_restarts"] = [allocation.id for allocation in checked.repair.in_place]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import sys
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -22,11 +23,13 @@ from snapkit.restore.clients.job_goals import JobCount
 from snapkit.restore.clients.running_jobs import OperatorStep
 from snapkit.restore.journal import read
 from snapkit.restore.state import raised_index
-from snapkit.runbooks.verdict import StepFailedError
+from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk
+from snapkit.runbooks.verdict import Code, StepFailedError
 from tests.conftest import path_of
 from tests.investigate.fleet.series import HERE, THERE, made
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, client_of, late, state, state_of
 from tests.support import samples
+from tests.support.shells import paste
 
 
 @pytest.fixture
@@ -196,6 +199,39 @@ def test_only_the_parameter_raises_the_index_and_a_resumed_run_confirms_it(
     run.restore()
     assert run.wait_for_clients().status == "ok"
     assert (len(prompts), cluster.server.restored > RAISED_INDEX) == (2, True)
+
+
+@pytest.mark.skipif(not shutil.which("jq"), reason="the command needs jq")
+@pytest.mark.parametrize("is_resumed", [False, True])
+def test_a_printed_command_has_a_token_of_the_restored_state(
+    cluster: ServedCluster, prompts: list[str], monkeypatch: pytest.MonkeyPatch, is_resumed: bool
+) -> None:
+    own = client_of(cluster).put("/v1/acl/token", {"Type": "management"}).value["SecretID"]
+    monkeypatch.setenv("NOMAD_TOKEN", own)
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    for _ in range(1 + is_resumed):
+        run = planned(cluster)
+        run.restore()
+    with pytest.raises(StepFailedError) as stop:
+        run.wait_for_clients()
+    (command,) = (each.text for each in stop.value.verdict.details if isinstance(each, Code))
+    set_token, resume = command.splitlines()
+    secret = paste(f"{set_token} printenv NOMAD_TOKEN", check=True).stdout.strip()
+    assert resume.startswith("snapkit restore --resume")
+    assert Client(cluster.address, token=secret).self_token()["Type"] == "management"
+    assert secret not in repr(stop.value.verdict)
+
+    unread = snapkit.resume_restore(Client(cluster.address, token=own), run.journal, timeout=0)
+    assert (unread.next_steps, "restart" in unread.message) == ((), False)
+    assert "check.restart-clients" not in set(unread.to_frame()["Check"])
+
+
+def test_the_summary_names_the_saved_disks(cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    saved = DiskRecord((SavedDisk("shop", "db.g[0]", "w1", "0a300bd6"),))
+    monkeypatch.setattr("snapkit.restore.sticky.tracking._current_record", lambda s: s.record_disks(saved) or saved)
+    run = planned(cluster)
+    run.restore()
+    assert "`0a300bd6.keep` on w1" in run.finish().todo[-1]
 
 
 def test_a_raised_index_keeps_the_state_and_needs_no_seventh_download(

@@ -16,7 +16,6 @@ MAX_LISTED = 5  # nodes in a step
 SAVE, RESTORE, RESTART_AGENTS, PUT_BACK, RESTART_JOBS = range(1, 6)
 #: On the old servers, a plan has numbered steps only for sticky data. The outcome goes on after the upload.
 AFTER_SAVED_DISKS = 3
-AFTER_TAR_COMMANDS = 4  # The plans of version 0.9.0 also stopped the jobs.
 
 #: The disks that stop an upload unless they are saved. `saved before` is the rule of a rollback without a prompt.
 CheckedDisks: TypeAlias = Literal["all", "saved before", "none"]
@@ -78,14 +77,16 @@ def steps_on_new_servers(plan: PlanContent, checked: CheckedDisks) -> Iterator[L
         upload += " snapkit can't check that the data is saved."
     yield numbered(RESTORE, upload)
     yield numbered(RESTART_AGENTS, f"Restart the agents of {nodes}.")
-    yield numbered(PUT_BACK, "Put the saved data back.")
-    yield numbered(RESTART_JOBS, "Restart the remaining jobs.")
+    if has_script:
+        yield numbered(PUT_BACK, "Put the saved data back.")
+    last_step = RESTART_JOBS if has_script else PUT_BACK
+    yield numbered(last_step, "Restart the remaining jobs.")
     if has_script:
         yield from _way_back()
     has_system_job = any(job.type == "system" and job.may_be_replaced for job in plan.jobs)
     if has_system_job and any(is_server(name, plan.live) for name in names):
         text = (
             "If you have disabled the client on a server, each system job that was updated after the backup "
-            f"is down on that node until step {RESTART_JOBS} or later."
+            f"is down on that node until step {last_step} or later."
         )
         yield Line(text, "warning")

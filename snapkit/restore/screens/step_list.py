@@ -141,7 +141,8 @@ def _continues_plan(session: RestoreSession, checked: CheckResult, steps: Sequen
         return False
     if session.has_new_servers and client_status.need_restart(checked):
         return True
-    earlier = session.done_since_upload(JournalStep.END)
+    ends = session.done_since_upload(JournalStep.END)
+    earlier = [end.details["first_step"] for end in ends if "first_step" in end.details]
     if not earlier or ("put data back", "repair") in pairwise(kinds):
         return True
-    return checked.repair is None and earlier[-1].details.get("first_step", RESTORE + 1) == RESTORE + 1
+    return checked.repair is None and earlier[-1] == RESTORE + 1
