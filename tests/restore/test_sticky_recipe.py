@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 
@@ -29,24 +30,30 @@ REPLICA |= {"DesiredStatus": "run", "ClientStatus": "running"}
 class Site:
     """A cluster whose `db` has moved since the backup."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, then=THEN):
         self.folder = folder
         for name, program in PROGRAMS.items():
-            (folder / name).write_text(f"#!/bin/sh\n{program}\n")
-            (folder / name).chmod(0o755)
-        self.clients = {NOW: {}, THEN: {}}
-        self.old = self.add(THEN, OLD, "dead", 1)
+            self.install(name, program)
+        self.clients = {NOW: {}, then: {}}
+        self.old = self.add(then, OLD, "dead", 1)
         self.listed = [self.add(NOW, "new", "running", 5)]
         self.write("last night", [self.old])
-        self.script = StickyScript("last night", "0" * 64, [NOW, THEN], False, folder / "restore.jsonl")
+        self.script = StickyScript("last night", "0" * 64, [NOW, then], False, folder / "restore.jsonl")
+
+    def install(self, name, program):
+        (self.folder / name).write_text(f"#!/bin/sh\n{program}\n")
+        (self.folder / name).chmod(0o755)
+
+    def set_free_space(self, kib):
+        self.install("df", f"echo Filesystem 1024-blocks Used Available Capacity; echo my disk 9999 1 {kib} 63% /")
 
     def write(self, name, value):
         (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
         (self.folder / name).write_text(json.dumps(value))
 
-    def add(self, node, name, state, created):
+    def add(self, node, name, state, created, **fields):
         """Add an allocation whose files have its name."""
-        alloc = REPLICA | {"ID": name, "NodeName": node, "CreateTime": created}
+        alloc = REPLICA | {"ID": name, "NodeName": node, "CreateTime": created} | fields
         self.clients[node][name] = {"Alloc": alloc, "Tasks": {"t": {"RemoteState": state and {"State": state}}}}
         for part in "alloc/data", "my task/local":
             self.write(f"{node}/data/alloc/{name}/{part}/rows", name)
@@ -137,6 +144,60 @@ def test_a_failed_transfer_leaves_the_target_as_it_was(site):
     shutil.rmtree(site.path(NOW, "new.keep/alloc/data"))
     assert "has no alloc/data" in site.run("put-back", status=1)
     assert [path.name for path in site.path(THEN, "").iterdir()] == [OLD]
+
+
+@pytest.mark.essential
+def test_a_copy_within_one_node_stays_there_and_shares_no_file_with_the_saved_disk(tmp_path):
+    site = Site(tmp_path, then=NOW)
+    site.path(NOW, "new/my task").chmod(0o751)
+    site.run("save")
+    site.restore()
+    site.install("ssh", f"({PROGRAMS['ssh']}) >sent; status=$?; tee -a all-sent <sent; exit $status")
+    site.install("tar", "exit 1")
+    shutil.rmtree(site.path(NOW, OLD))
+    site.run("put-back")
+    assert "rows" not in (site.folder / "all-sent").read_text()
+    assert (site.rows(NOW, OLD), site.path(NOW, f"{OLD}/my task").stat().st_mode & 0o777) == (["new", "new"], 0o751)
+    site.write(f"{NOW}/data/alloc/{OLD}/alloc/data/rows", "written later")
+    assert site.rows(NOW, "new.keep") == ["new", "new"]
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("then", [NOW, THEN], ids=["one node", "two nodes"])
+def test_a_copy_that_lacks_an_unreadable_file_is_not_put_in_place(tmp_path, then):
+    site = Site(tmp_path, then)
+    site.run("save")
+    site.restore()
+    tar, cp = shutil.which("tar"), shutil.which("cp")
+    site.install("tar", f'case "$*" in *-cf*) {tar} --exclude=rows "$@"; exit 2;; esac; exec {tar} "$@"')
+    site.install("cp", f'{cp} "$@" && case "$*" in *.new) rm ../*.new/alloc/data/rows; exit 1;; esac')
+    assert "NOT COPIED" in site.run("put-back", status=1)
+    assert (site.rows(then, OLD), site.rows(NOW, "new.keep")) == ([OLD, OLD], ["new", "new"])
+    assert [*site.folder.rglob(".snapkit_*"), *site.folder.rglob("*.new")] == []
+
+
+@pytest.mark.essential
+def test_a_save_keeps_all_disks_and_then_fails_if_their_target_lacks_room_for_their_sum(site):
+    second = {"Name": "db.g[1]"}
+    site.write("last night", [site.old, site.add(THEN, "old 2", "dead", 1, **second)])
+    site.add(NOW, "new 2", "running", 5, **second)
+    site.add(NOW, "no target", "running", 5, Name="db.g[2]")
+    site.install("du", r"printf '1\tpart\n3072\ttotal\n'")
+    site.set_free_space(5120)
+    output = site.run("save", status=1)
+    assert re.findall(r"NOT ENOUGH ROOM on (.*): needs (\d+) MiB, has (\d+) MiB", output) == [(THEN, "6", "5")]
+    assert site.targets == {"new": OLD, "new 2": "old 2", "no target": ""}
+    assert all(site.path(NOW, source).is_symlink() for source in site.targets)
+    site.set_free_space(6144)
+    site.run("save")
+
+
+@pytest.mark.parametrize("program", ["du", "df"])
+def test_a_failed_measurement_is_only_a_note(site, program):
+    site.set_free_space(0)
+    site.install(program, "exit 1")
+    assert "could not be measured" in site.run("save")
+    assert site.path(NOW, "new").is_symlink()
 
 
 @pytest.mark.essential
