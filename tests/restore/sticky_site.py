@@ -26,8 +26,8 @@ needs_clients = pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("jq"), 
 
 
 @contextmanager
-def sticky_site(folder, monkeypatch, *names):
-    """Start a server and these clients. `folder` becomes the current directory."""
+def sticky_site(folder, monkeypatch, *names, **settings):
+    """Start a server and these clients, with further settings. `folder` becomes the current directory."""
     common = {"enable_debug": True, "acl": {"enabled": False}}
     with ExitStack() as stack:
         (server,) = stack.enter_context(servers(folder, 1, **common))
@@ -35,7 +35,7 @@ def sticky_site(folder, monkeypatch, *names):
         nodes = {}
         for name in names:
             client = {"enabled": True, "servers": [f"127.0.0.1:{server.ports['rpc']}"]}
-            client |= {"gc_disk_usage_threshold": LIMITS[name], "gc_max_allocs": 50}
+            client |= {"gc_disk_usage_threshold": LIMITS[name], "gc_max_allocs": 50} | settings
             nodes[name] = stack.enter_context(agent(folder, name, client=client, **common))
         tools = folder / "bin"
         tools.mkdir()

@@ -66,6 +66,28 @@ def test_an_undo_takes_the_disk_that_runs_and_not_the_dead_one_beside_it(tmp_pat
         site.wait_for_rows(db="1212")
 
 
+@pytest.mark.parametrize("release", ["1.11.3", "1.4.9"])
+def test_the_disks_in_an_alloc_dir_are_missed_aloud_and_saved_through_a_link(tmp_path, monkeypatch, release):
+    monkeypatch.setenv("NOMAD_BIN", installed(release))
+    alloc_dir = tmp_path / "big-disk"
+    with sticky_site(tmp_path, monkeypatch, "one", alloc_dir=str(alloc_dir)) as site:
+        usual = site.nodes["one"].data / "alloc"
+        usual.symlink_to(alloc_dir)
+        site.live_a_day(db="one")
+        usual.unlink()
+        usual.mkdir()
+        plan = run("restore", "night.snap", "--plan", "-o", "plan.json").out
+        assert str(alloc_dir / site.current("db")["ID"]) in script("save", plan, status=1)
+
+        usual.rmdir()
+        usual.symlink_to(alloc_dir)
+        script("save", plan)
+        outcome = site.apply()
+        script("save", plan)  # The servers now list an allocation as running that the client has collected.
+        finish(outcome)
+        site.wait_for_rows(db="121")
+
+
 def test_a_job_that_an_agent_restart_has_started_empty_is_an_error_and_keeps_its_files(site):
     site.live_a_day(db="one")
     site.plan_and_save()

@@ -1,10 +1,14 @@
 """The script that keeps sticky data. A directory stands for each node."""
 
+import fcntl
 import json
 import os
 import re
 import shutil
 import subprocess
+import uuid
+from contextlib import ExitStack
+from dataclasses import replace
 
 import pytest
 
@@ -35,6 +39,7 @@ class Site:
         for name, program in PROGRAMS.items():
             self.install(name, program)
         self.clients = {NOW: {}, then: {}}
+        self.without_agent = set()
         self.old = self.add(then, OLD, "dead", 1)
         self.listed = [self.add(NOW, "new", "running", 5)]
         self.write("last night", [self.old])
@@ -62,6 +67,13 @@ class Site:
     def path(self, node, name):
         return self.folder / node / "data/alloc" / name
 
+    def move_allocations(self, node):
+        """Give a client an `alloc_dir`, and return it."""
+        return self.path(node, "").rename(self.folder / "big disk")
+
+    def note_path(self, node, name, path):
+        self.clients[node][name]["Tasks"]["t"]["LocalState"] = {"TaskHandle": {"Config": {"AllocDir": str(path)}}}
+
     def rows(self, node, pattern):
         return [json.loads(file.read_text()) for file in self.path(node, "").glob(f"{pattern}/*/*/rows")]
 
@@ -76,7 +88,13 @@ class Site:
             self.write(f"{node}/data/client/state.db", {"Allocations": allocations})
         environment = os.environ | {"PATH": f"{self.folder}:{os.environ['PATH']}", "DATA_DIR": "data"} | variables
         command = ["bash", self.script.write(), *arguments]
-        done = subprocess.run(command, cwd=self.folder, env=environment, capture_output=True, text=True, check=False)
+        with ExitStack() as stack:
+            for node in self.clients.keys() - self.without_agent:
+                database = stack.enter_context((self.folder / node / "data/client/state.db").open())
+                fcntl.flock(database, fcntl.LOCK_EX)
+            done = subprocess.run(
+                command, cwd=self.folder, env=environment, capture_output=True, text=True, check=False
+            )
         assert done.returncode == status, done
         return done.stdout + done.stderr
 
@@ -239,6 +257,66 @@ def test_a_save_that_failed_does_not_look_like_one_without_disks(site, missing):
     (site.folder / missing).rename(site.folder / "elsewhere")
     site.run("save", status=1)
     assert "NOT FOUND" in site.run("put-back", status=1)
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("has_new_servers", [False, True])
+def test_a_running_allocation_without_a_directory_is_an_error_until_a_link_leads_to_it(site, has_new_servers):
+    site.script = replace(site.script, has_new_servers=has_new_servers)
+    alloc_dir = site.move_allocations(NOW)
+    assert "alloc_dir" in site.run("save", status=1)
+    site.path(NOW, "").mkdir()
+    output = site.run("save", status=1)
+    assert (f"NOT FOUND: db.g[0] on {NOW}" in output, "no further" in output) == (True, False)
+
+    site.path(NOW, "").rmdir()
+    site.path(NOW, "").symlink_to(alloc_dir)
+    site.run("save")
+    assert (alloc_dir / "new").is_symlink()
+    site.restore()
+    site.run("put-back")
+    assert site.rows(THEN, OLD) == ["new", "new"]
+
+
+@pytest.mark.parametrize("state", ["running", "dead"])
+def test_a_stale_copy_does_not_pass_for_the_directory_that_the_client_has_noted(site, state):
+    site.add(NOW, "new", state, 5)
+    alloc_dir = site.move_allocations(NOW)
+    shutil.copytree(alloc_dir, site.path(NOW, ""))
+    site.note_path(NOW, "new", alloc_dir / "new")
+    assert str(alloc_dir / "new") in site.run("save", status=1)
+    assert list(site.folder.rglob("*.keep")) == []
+
+
+@pytest.mark.parametrize("state", [None, "dead"], ids=["collected", "deleted by hand"])
+def test_an_allocation_that_has_ended_needs_no_directory(site, state):
+    site.add(THEN, OLD, state, 1)
+    if state:
+        site.note_path(THEN, OLD, site.path(THEN, OLD))
+    shutil.rmtree(site.path(THEN, OLD))
+    site.run("save")
+    assert site.targets == {"new": OLD}
+
+
+def test_without_the_state_of_a_client_only_an_open_log_shows_that_a_listed_allocation_runs(site):
+    name = str(uuid.uuid4())  # All processes of this machine are searched for it.
+    site.script = replace(site.script, nodes=[NOW])
+    site.listed = [site.add(NOW, name, "running", 5)]
+    site.install("nomad", '[ "$2" = api ] && cat listed')
+    site.write(f"{NOW}/data/client/client-id", "id")
+    alloc_dir = site.move_allocations(NOW)
+    site.path(NOW, "").mkdir()
+    (alloc_dir / name / "alloc/logs").mkdir()
+    with (alloc_dir / name / "alloc/logs/t.stdout.0").open("w"):
+        assert "NOT FOUND" in site.run("save", status=1)
+    assert "no further" in site.run("save")
+
+
+def test_a_database_that_no_agent_uses_does_not_show_that_there_is_nothing_to_save(site):
+    site.clients[NOW] = {}
+    site.without_agent = {NOW}
+    output = site.run("save")
+    assert (re.findall(r"WARNING: .* on (.*?)\.", output), "no further" in output) == ([NOW], False)
 
 
 @each_shell
