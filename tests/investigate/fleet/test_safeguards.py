@@ -269,11 +269,11 @@ def test_an_identical_copy_does_not_replace_the_dated_file(tmp_path):
     assert left(tmp_path) == ["1.snap", "2.snap", "latest.snap"]
 
 
-def test_a_journal_of_format_1_continues_in_format_2(tmp_path):
+def test_a_journal_of_format_1_continues_in_the_current_format(tmp_path):
     path = shutil.copy(Path(__file__).parents[2] / "released/stored/restore.jsonl", tmp_path)
     before = read(path)
     with Journal(path, new=False) as journal:
         journal.write("ineligible", "begun", nodes=["n1"])
     schemas = [json.loads(line)["schema"] for line in Path(path).read_text().splitlines()]
-    assert schemas == ["snapkit.journal/1"] * len(before) + ["snapkit.journal/2"]
+    assert schemas == ["snapkit.journal/1"] * len(before) + ["snapkit.journal/3"]
     assert read(path)[:-1] == before
