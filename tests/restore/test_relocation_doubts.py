@@ -24,7 +24,7 @@ def job(name="app", kind="service", groups="g", **settings):
     return {"Namespace": "default", "ID": name, "Type": kind, "Datacenters": ["dc1"], "TaskGroups": task_groups}
 
 
-def forecast(jobs, connected):
+def forecast(jobs, connected, servers=""):
     """Return the line about the job `app`. Each group ran on the node of its name, and batch work has finished."""
     allocs = []
     for each in jobs:
@@ -34,7 +34,7 @@ def forecast(jobs, connected):
             allocs.append({"ID": str(len(allocs)), "Job": each} | place | status)
     saved = samples.archive({"jobs": jobs, "allocs": allocs, "nodes": [node("g"), node("h")]})
     with snapkit.open(saved) as backup, snapkit.open(samples.archive({"nodes": connected})) as live:
-        by_job = Relocator(ClusterState(backup), ClusterState(live).nodes.values()).by_job()
+        by_job = Relocator(ClusterState(backup), ClusterState(live).nodes.values(), servers).by_job()
     effect = JobEffect(
         "default", "app", "service", "unknown", "running", relocations=by_job.get(("default", "app"), ())
     )
@@ -70,3 +70,16 @@ NEW = [node("new")]
 def test_only_what_is_certain_is_promised(jobs, connected, prediction):
     _, _, with_reason = forecast(jobs, connected).partition(": ")
     assert with_reason.partition(" (")[0] == prediction
+
+
+@pytest.mark.parametrize(
+    ("setting", "honored"),
+    [({"PreventRescheduleOnLost": True}, "NOT REPLACED"), ({"MaxClientDisconnect": 9}, "may be")],
+)
+@pytest.mark.parametrize(
+    ("client", "servers", "is_ignored"),
+    [("1.9.7", "", False), ("1.9.7", "1.9.7", False), ("1.10.0", "", True), ("1.9.7", "1.10.0+ent", True)],
+)
+def test_servers_ignore_the_old_spellings_from_1_10_on(setting, honored, client, servers, is_ignored):
+    line = forecast([job(**setting)], [node("new", client)], servers)
+    assert line.startswith(f"app: {'will be placed' if is_ignored else honored}")

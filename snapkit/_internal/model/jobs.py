@@ -59,8 +59,8 @@ class JobGroup(msgspec.Struct, gc=False):
     Migrate: Annotated[msgspec.Raw, MigrateStrategy] = NIL
     ShutdownDelay: int | None = None
     Disconnect: DisconnectStrategy | None = None
-    PreventRescheduleOnLost: bool = False  # the older spelling of `replace = false`
-    MaxClientDisconnect: int | None = None  # the older spelling of `lost_after`
+    PreventRescheduleOnLost: bool = False  # the older spelling of `replace = false`. Nomad 1.10 ignores it
+    MaxClientDisconnect: int | None = None  # the older spelling of `lost_after`. Nomad 1.10 ignores it
 
     @property
     def disk(self) -> Disk:
@@ -82,15 +82,13 @@ class JobGroup(msgspec.Struct, gc=False):
     @property
     def replaces(self) -> bool:
         """Whether Nomad replaces an allocation whose node is disconnected (TaskGroup.Replace)."""
-        if self.PreventRescheduleOnLost:
-            return False
         return self.Disconnect is None or self.Disconnect.Replace is not False
 
     @property
     def disconnect_lost_after(self) -> int:
         """The nanoseconds for which a silent node is `disconnected`, not `down` (TaskGroup.GetDisconnectLostAfter)."""
         strategy = self.Disconnect or DisconnectStrategy()
-        return self.MaxClientDisconnect or strategy.LostAfter or 0
+        return strategy.LostAfter or 0
 
     @property
     def tasks(self) -> list[Task]:

@@ -44,10 +44,15 @@ MAX_LISTED = 20  # names in one sentence
 
 
 def job_effects(
-    live: Snapshot, backup: Snapshot, changes: Sequence[Effect], *, are_new_servers: bool = False
+    live: Snapshot,
+    backup: Snapshot,
+    changes: Sequence[Effect],
+    *,
+    are_new_servers: bool = False,
+    server_release: str = "",
 ) -> tuple[JobEffect, ...]:
     """Return the effect on each job that runs, or that the restore touches. `changes`: its effects on the objects."""
-    prediction = _Prediction(live, backup, changes, are_new_servers)
+    prediction = _Prediction(live, backup, changes, are_new_servers, server_release)
     jobs = map(prediction.effect_on, prediction.job_keys())
     return tuple(job for job in jobs if job.is_affected or job.running or job.finished)
 
@@ -85,7 +90,9 @@ def sticky_host_volumes(backup: Snapshot) -> Iterator[Finding]:
 class _Prediction:
     """The differences between two states, by job."""
 
-    def __init__(self, live: Snapshot, backup: Snapshot, changes: Sequence[Effect], are_new_servers: bool) -> None:
+    def __init__(
+        self, live: Snapshot, backup: Snapshot, changes: Sequence[Effect], are_new_servers: bool, server_release: str
+    ) -> None:
         now = self._now = ClusterState(live)
         restored = self._restored = ClusterState(backup)
         self._has_unknown_clients = are_new_servers and has_ready_clients(backup)
@@ -96,7 +103,7 @@ class _Prediction:
         self._removed = _by_job(_removed(now, restored))
         self._dead = {} if are_new_servers else _by_job(_dead_allocations(now, restored))
         self._on_lost_nodes = {} if are_new_servers else _by_job(_on_lost_nodes(now, restored))
-        self._relocations = Relocator(restored, now.nodes.values()).by_job()
+        self._relocations = Relocator(restored, now.nodes.values(), server_release).by_job()
         self._disk_holders = _by_job(disk_holders(now, restored))
         self._deployments = {
             each.job: DeploymentEffect(each.status, each.prediction, *each.way_out)

@@ -353,7 +353,9 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         "absent_clients": absent_clients(live, backup),
         "clients": client_names(live),
     }
-    predicted = predict(live, backup, is_secondary=inputs.is_secondary, client=inputs.client)
+    predicted = predict(
+        live, backup, is_secondary=inputs.is_secondary, client=inputs.client, server_release=inputs.target
+    )
     report = run_checks(inputs, predicted)
     return Plan(archive_facts, live_facts, predicted.effects, _counts(live, backup), report, predicted.jobs)
 

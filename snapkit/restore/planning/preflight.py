@@ -55,14 +55,23 @@ class Predicted(NamedTuple):
     jobs: tuple[JobEffect, ...]
 
 
-def predict(live: Snapshot, backup: Snapshot, *, is_secondary: bool = False, client: Client | None = None) -> Predicted:
+def predict(
+    live: Snapshot,
+    backup: Snapshot,
+    *,
+    is_secondary: bool = False,
+    client: Client | None = None,
+    server_release: str = "",
+) -> Predicted:
     """Return the effects of a restore on the objects and on the jobs. `client` tells which disks are saved."""
     changes = tuple(effects(live, backup))
     if is_secondary:
         changes = tuple(
             replace(each, is_replicated=is_replicated(each.table, each.key, live, backup)) for each in changes
         )
-    jobs = job_effects(live, backup, changes, are_new_servers=are_new_servers(live, backup))
+    jobs = job_effects(
+        live, backup, changes, are_new_servers=are_new_servers(live, backup), server_release=server_release
+    )
     return Predicted(changes, jobs if client is None else with_saves(client, jobs))
 
 
@@ -91,7 +100,9 @@ def run_checks(inputs: PreflightInputs, predicted: Predicted | None = None) -> R
         if live is not None:
             findings += [*_recovery_point(inputs, live, backup), *_clients(inputs, live, backup)]
             findings += [*_watchers(live, backup), *_unsaved(inputs)]
-            predicted = predicted or predict(live, backup, is_secondary=inputs.is_secondary, client=inputs.client)
+            predicted = predicted or predict(
+                live, backup, is_secondary=inputs.is_secondary, client=inputs.client, server_release=inputs.target
+            )
             changes, on_jobs = predicted
             has_unknown_clients = are_new_servers(live, backup) and has_ready_clients(backup)
             on_nodes += node_findings(on_jobs, has_unknown_clients=has_unknown_clients)

@@ -119,6 +119,14 @@ def oldest_release(servers: Iterable[RegionServer]) -> str:
     return target
 
 
+def live_release(client: Client) -> str:
+    """Ask for the release of the oldest live server; empty if it is unknown."""
+    with suppress(ClusterError):
+        _, servers = region_servers(client)
+        return oldest_release(servers)
+    return ""
+
+
 def release(build: str) -> tuple[int, ...]:
     """Return the release of a server's build; () if it has none."""
     match = re.match(r"v?(\d{1,4}\.\d{1,4}\.\d{1,4})", build)

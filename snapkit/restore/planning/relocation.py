@@ -25,6 +25,7 @@ from snapkit.restore.planning.preflight_inputs import release
 
 MAX_NODES = 5  # names that a plan stores for each task group
 _SYSBATCH_STAYS_FINISHED = (1, 8, 4)  # Earlier, a change of a node evaluates it: createNodeEvals() in Nomad.
+_IGNORES_OLD_SPELLINGS = (1, 10)  # of the `disconnect` block, although the state keeps them
 _BATCH_STAYS_FINISHED = (1, 11, 2)  # Earlier, it counts as lost on a disconnected node: filterByTainted() in Nomad.
 _HAS_DEFAULT_INELIGIBLE = (2, 0, 3)
 _NEIGHBOR_HAS_TIMEOUT = "another allocation on its node has a disconnect timeout"
@@ -34,8 +35,9 @@ _MORE_HOSTS = "more nodes for distinct_hosts"
 class Relocator:
     """Compares the clients of a restored state with those that the servers have."""
 
-    def __init__(self, restored: ClusterState, live_nodes: Iterable[Node]) -> None:
+    def __init__(self, restored: ClusterState, live_nodes: Iterable[Node], server_release: str = "") -> None:
         self._restored = restored
+        self._server_release = release(server_release)
         present = {node.ID: node for node in live_nodes if not node.is_terminal}
         ready = {node.ID for node in restored.nodes.values() if node.Status == "ready"}
         self._absent = ready - present.keys()
@@ -51,14 +53,25 @@ class Relocator:
 
     @cached_property
     def _lowest_server_release(self) -> tuple[int, ...]:
-        """A state has only the releases of the clients, and servers are upgraded before them."""
-        return max(map(_release, self._present.values()))
+        """If the servers' release is unknown, the clients show a limit, because servers are upgraded before them."""
+        return self._server_release or max(map(_release, self._present.values()))
+
+    def _replaces(self, group: JobGroup) -> bool:
+        if group.PreventRescheduleOnLost and self._lowest_server_release < _IGNORES_OLD_SPELLINGS:
+            return False
+        return group.replaces
+
+    def _has_timeout(self, alloc: Alloc) -> bool:
+        """Whether an allocation can make its node `disconnected` instead of `down`: see nomad/heartbeat.go."""
+        if alloc.group.MaxClientDisconnect and self._lowest_server_release < _IGNORES_OLD_SPELLINGS:
+            return True
+        return bool(alloc.group.disconnect_lost_after)
 
     @cached_property
     def _disconnecting(self) -> set[str]:
         """The IDs of the absent nodes that may become `disconnected` instead of `down`."""
         allocs = chain.from_iterable(self._restored.allocs_of.values())
-        return {alloc.NodeID for alloc in allocs if alloc.NodeID in self._absent and _has_disconnect_timeout(alloc)}
+        return {alloc.NodeID for alloc in allocs if alloc.NodeID in self._absent and self._has_timeout(alloc)}
 
     @cached_property
     def _maybe_ineligible(self) -> set[str]:
@@ -96,9 +109,9 @@ class Relocator:
                 yield from self._repeated_sysbatch(job, group, allocs)
             elif job.is_system:
                 yield from self._on_each_node(job, group, bool(stranded))
-            elif stranded and not group.replaces:
+            elif stranded and not self._replaces(group):
                 yield self._not_replaced(job, group, stranded)
-            elif any(map(_has_disconnect_timeout, stranded)):
+            elif any(map(self._has_timeout, stranded)):
                 doubt = "with a disconnect timeout, its reschedule block decides"
                 yield from (_doubted(each, doubt) for each in self._replacements(job, group, stranded))
             elif stranded:
@@ -111,7 +124,7 @@ class Relocator:
     def _not_replaced(self, job: Job, group: JobGroup, stranded: Sequence[Alloc]) -> Relocation:
         """Nomad ignores `replace = false` for the allocations that it counts as lost."""
         doubt = ""
-        if any(alloc.NodeID in self._disconnecting and not _has_disconnect_timeout(alloc) for alloc in stranded):
+        if any(alloc.NodeID in self._disconnecting and not self._has_timeout(alloc) for alloc in stranded):
             doubt = _NEIGHBOR_HAS_TIMEOUT
         elif any(alloc.ClientStatus == "pending" for alloc in stranded):
             doubt = "an allocation is pending in the backup"
@@ -123,7 +136,7 @@ class Relocator:
     def _repeated_batch(self, job: Job, group: JobGroup, allocs: Sequence[Alloc]) -> Iterator[Relocation]:
         if self._lowest_server_release >= _BATCH_STAYS_FINISHED:
             return
-        if any(alloc.NodeID in self._disconnecting and not _has_disconnect_timeout(alloc) for alloc in allocs):
+        if any(alloc.NodeID in self._disconnecting and not self._has_timeout(alloc) for alloc in allocs):
             relocation = self._placed(job, group, "runs again")
             if relocation.nodes:
                 yield _doubted(relocation, _NEIGHBOR_HAS_TIMEOUT)
@@ -197,11 +210,6 @@ def _doubted(relocation: Relocation, doubt: str) -> Relocation:
     if not relocation.nodes:
         return relocation
     return replace(relocation, doubt=f"{doubt}; {relocation.doubt}" if relocation.doubt else doubt)
-
-
-def _has_disconnect_timeout(alloc: Alloc) -> bool:
-    """Whether an allocation can make its node `disconnected` instead of `down`: see nomad/heartbeat.go."""
-    return bool(alloc.group.disconnect_lost_after)
 
 
 def _release(node: Node) -> tuple[int, ...]:

@@ -17,13 +17,15 @@ from snapkit.snapshot import Snapshot
 MAX_LISTED = 5  # clients in a finding
 
 
-def stranded_jobs(live: Snapshot, restored: Snapshot, before: Snapshot, silent: Collection[str]) -> Iterator[Finding]:
+def stranded_jobs(
+    live: Snapshot, restored: Snapshot, before: Snapshot, silent: Collection[str], server_release: str = ""
+) -> Iterator[Finding]:
     """`silent` has the IDs of the nodes that Nomad lists as ready, and that do not respond."""
     listed_nodes = ClusterState(live).nodes
     is_pending = any(node in listed_nodes for node in silent)  # The operator may have purged them since.
     nodes = ClusterState(before).nodes | listed_nodes  # A new client may not have registered again yet.
     connected = [node for node in nodes.values() if node.ID not in silent and not node.is_unresponsive]
-    relocator = Relocator(ClusterState(restored), connected)
+    relocator = Relocator(ClusterState(restored), connected, server_release)
     by_job = relocator.by_job()
     if not by_job:
         return

@@ -49,7 +49,7 @@ from snapkit.restore.messages import CHECKS, nomad_command, status_command
 from snapkit.restore.options import TIMEOUT
 from snapkit.restore.planning.impact import MANAGED
 from snapkit.restore.planning.preflight import decreased_indexes
-from snapkit.restore.planning.preflight_inputs import AUTOPILOT, autopilot_settings, settings_text
+from snapkit.restore.planning.preflight_inputs import AUTOPILOT, autopilot_settings, live_release, settings_text
 from snapkit.restore.planning.replication import is_replicated
 from snapkit.restore.planning.token_checks import expired_tokens, way_to_access
 from snapkit.restore.state.absent_clients import stranded_jobs
@@ -121,7 +121,7 @@ def check_cluster(
             findings += _variables(client, expected, live)
             findings += _nodes(live, expected, before, silent)
             if before is not None:
-                findings += stranded_jobs(live, expected, before, silent)
+                findings += stranded_jobs(live, expected, before, silent, live_release(client))
             findings += _evaluations(live, expected, now)
             blocked = sorted(_blocked(live) - _blocked(expected))
             findings += blocked_findings(blocked)
