@@ -62,8 +62,8 @@ def check_tables(package: str) -> str:
 def rule_tables() -> str:
     """Return the rules of triage with their tested examples, and the indicators."""
     sys.path.append(str(DOCS.parent))
+    from snapkit.analysis.indicators.definitions import INDICATORS
     from snapkit.investigate.triage import load_rules
-    from snapkit.investigate.triage.indicators import INDICATORS
     from tests.investigate.triage.examples import EXAMPLES
 
     lines = []

@@ -46,7 +46,7 @@ NAMES = {
     "snapkit.analysis.packed": "snapkit.analysis.records.packed",
     "snapkit.analysis.periods": "snapkit.analysis.actions.periods",
     "snapkit.analysis.suspicions": "snapkit.investigate.triage.scoring",
-    "snapkit.analysis.traits": "snapkit.investigate.triage.job_contents",
+    "snapkit.analysis.traits": "snapkit.analysis.indicators.job_contents",
     "snapkit.analysis.triage_rules": "snapkit.investigate.triage.rule_files",
     "snapkit.cluster.client": "snapkit.client.client",
     "snapkit.cluster.journal": "snapkit.restore.journal",

@@ -19,11 +19,11 @@ from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import Action, ActionText, ActionTimes, action_clause, author_of, author_phrase, time_text
 from snapkit.analysis.actions.summaries import is_by_nomad
 from snapkit.analysis.actions.times import time_phrase
+from snapkit.analysis.indicators.definitions import HARD_EVIDENCE, SELF_EVIDENT, Indicator
 from snapkit.analysis.records.packed import Key, job_of, number, time_of
 from snapkit.investigate.triage.acl_records import as_token
 from snapkit.investigate.triage.deciding_values import DecidingValues
 from snapkit.investigate.triage.findings import Event, RecordedToken
-from snapkit.investigate.triage.indicators import HARD_EVIDENCE, SELF_EVIDENT, Indicator
 from snapkit.investigate.triage.lines import Entry, Relation, Trail
 from snapkit.investigate.triage.rule_files import FactFinder, Rule
 from snapkit.investigate.triage.scoring import Match

@@ -18,6 +18,8 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import as_list, entries, pick
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.periodic_jobs import NAMED_SCHEDULES
+from snapkit.analysis.indicators.definitions import Indicator, public
+from snapkit.analysis.indicators.job_contents import job_content, services
 from snapkit.analysis.records.changed_fields import split_path, task_settings
 from snapkit.analysis.records.packed import Key, index_of, job_of, json_of, number
 from snapkit.investigate.triage.action_index import ClusterActions, is_first_version
@@ -28,8 +30,6 @@ from snapkit.investigate.triage.changed_values import (
     tenfold_direction,
     without_numbers,
 )
-from snapkit.investigate.triage.indicators import Indicator, public
-from snapkit.investigate.triage.job_contents import job_content, services
 from snapkit.investigate.triage.routines import Routines
 from snapkit.investigate.triage.settings import TASKS, ChangedSetting, changed_settings
 

@@ -11,13 +11,13 @@ from itertools import chain
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import Buffer, pick
 from snapkit.analysis.actions import Action
+from snapkit.analysis.indicators.definitions import HARD_EVIDENCE, Indicator, public
+from snapkit.analysis.indicators.job_contents import job_content
+from snapkit.analysis.indicators.scripts import indicators_in, is_ip_address
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.packed import Key
 from snapkit.investigate.triage.action_index import ClusterActions, is_first_version
 from snapkit.investigate.triage.changed_values import is_typo, without_numbers
-from snapkit.investigate.triage.indicators import HARD_EVIDENCE, Indicator, public
-from snapkit.investigate.triage.job_contents import job_content
-from snapkit.investigate.triage.scripts import indicators_in, is_ip_address
 from snapkit.snapshot.ids import job_of_run
 
 MIN_COMPANY = 5  # characters; shorter company names resemble others by chance, as gcr.io does ghcr.io

@@ -12,11 +12,11 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import EMPTY_MAP, pick, text
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.actions import Action, resembles
+from snapkit.analysis.indicators.definitions import Indicator, public
 from snapkit.analysis.records.packed import Key, index_of, json_of
 from snapkit.investigate.triage.acl_records import as_role, as_token
 from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.changed_values import is_other_account, is_tuning, tenfold_direction, without_numbers
-from snapkit.investigate.triage.indicators import Indicator, public
 from snapkit.investigate.triage.logins import Logins, TokenProfile, token_profile
 from snapkit.investigate.triage.permissions import (
     Permission,

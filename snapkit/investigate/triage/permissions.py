@@ -15,10 +15,10 @@ from snapkit.analysis.access.permission_changes import compare_acls
 from snapkit.analysis.access.rules import UNLABELLED, parse_rules
 from snapkit.analysis.access.scopes import SECRET_READS
 from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.indicators.definitions import Indicator, public
 from snapkit.analysis.records.packed import json_of
 from snapkit.errors import SnapshotError
 from snapkit.investigate.triage.acl_records import as_policy
-from snapkit.investigate.triage.indicators import Indicator, public
 
 #: The names of read-only capabilities.
 _READ_ONLY = re.compile(r"(?:^|-)(?:read|readonly|list|parse|plan|save)(?:-|$)")

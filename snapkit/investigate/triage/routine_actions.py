@@ -15,12 +15,12 @@ from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import entries
 from snapkit.analysis.actions import Action, name_of
+from snapkit.analysis.indicators.job_contents import payload_text
 from snapkit.analysis.records.changed_fields import task_settings
 from snapkit.analysis.records.packed import json_of
 from snapkit.investigate.triage.acl_records import as_token
 from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.changed_values import changed_tenfold
-from snapkit.investigate.triage.job_contents import payload_text
 from snapkit.investigate.triage.logins import token_profile
 from snapkit.investigate.triage.routines import Routines
 from snapkit.investigate.triage.settings import changed_settings

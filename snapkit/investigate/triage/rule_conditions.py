@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 
 from snapkit._internal.raftlog.verbs import BY_USERS
 from snapkit._internal.schema.types import BY_TABLE, fields
+from snapkit.analysis.indicators.definitions import INDICATORS
 from snapkit.errors import DID_YOU_MEAN, suggest
-from snapkit.investigate.triage.indicators import INDICATORS
 from snapkit.snapshot.condition_operators import ConditionError, FieldComparison
 from snapkit.snapshot.conditions import Condition, parse_condition
 

@@ -23,12 +23,12 @@ from snapkit._internal.parameters import as_path
 from snapkit._internal.text_files import decode
 from snapkit.analysis.actions import Action, name_of
 from snapkit.analysis.actions.objects import capabilities_of
+from snapkit.analysis.indicators.definitions import Indicator
 from snapkit.analysis.records.changed_fields import split_path
 from snapkit.analysis.records.packed import json_of
 from snapkit.errors import SnapshotError
 from snapkit.findings import SEVERITIES, Severity
 from snapkit.investigate.triage.action_index import ClusterActions
-from snapkit.investigate.triage.indicators import Indicator
 from snapkit.investigate.triage.job_indicators import JobIndicators
 from snapkit.investigate.triage.new_content import NewContent
 from snapkit.investigate.triage.object_indicators import ObjectIndicators

@@ -5,8 +5,8 @@ import json
 import pytest
 
 import snapkit
+from snapkit.analysis.indicators.job_contents import content_indicators
 from snapkit.investigate.triage import load_rules, terminal
-from snapkit.investigate.triage.job_contents import content_indicators
 from snapkit.snapshot.secrets import masker
 from tests.cli import run
 from tests.conftest import path_of

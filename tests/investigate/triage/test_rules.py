@@ -10,10 +10,10 @@ import pytest
 
 from snapkit import open_log
 from snapkit._compat import rule_words
+from snapkit.analysis.indicators.definitions import INDICATORS, SELF_EVIDENT
 from snapkit.analysis.records.changed_fields import split_path
 from snapkit.errors import SnapshotError
 from snapkit.investigate.triage import load_rules, triage
-from snapkit.investigate.triage.indicators import INDICATORS, SELF_EVIDENT
 from tests.cli import run
 from tests.investigate.triage.builders import (
     deregistered,

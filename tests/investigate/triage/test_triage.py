@@ -16,16 +16,16 @@ import snapkit
 from snapkit._internal.raftlog.requests import REQUESTS
 from snapkit._internal.raftlog.verbs import ROUTINE
 from snapkit.analysis.actions import BY_NOMAD, Action, time_text
+from snapkit.analysis.indicators.job_contents import without_tag
+from snapkit.analysis.indicators.scripts import indicators_in
 from snapkit.errors import SnapshotError
 from snapkit.findings import Report
 from snapkit.investigate.triage import load_rules, triage
 from snapkit.investigate.triage.changed_values import is_typo
-from snapkit.investigate.triage.job_contents import without_tag
 from snapkit.investigate.triage.job_indicators import _runs_less_often
 from snapkit.investigate.triage.rule_conditions import ACTIONS
 from snapkit.investigate.triage.rule_files import FACTS
 from snapkit.investigate.triage.scoring import MAX_JOBS, Match, ObjectScore, find_suspects
-from snapkit.investigate.triage.scripts import indicators_in
 from tests._internal.raftlog.servers import data_directory, snapshot_path
 from tests.analysis.timeline.test_timeline import archive
 from tests.conftest import ROOT, path_of

@@ -6,8 +6,8 @@ import cProfile
 
 import pytest
 
+from snapkit.analysis.indicators.job_contents import content_indicators
 from snapkit.investigate.triage import triage
-from snapkit.investigate.triage.job_contents import content_indicators
 from tests.investigate.triage.builders import job, node, snapshots, token
 
 LONG = 300_000

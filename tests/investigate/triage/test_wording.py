@@ -3,7 +3,7 @@
 import pytest
 
 import snapkit
-from snapkit.investigate.triage.indicators import INDICATORS, Indicator, public
+from snapkit.analysis.indicators.definitions import INDICATORS, Indicator, public
 from snapkit.investigate.triage.terminal import _examples
 from tests.conftest import DATA
 from tests.investigate.triage.builders import env, gone, job, node, put, snapshots, template, token, variable

@@ -11,8 +11,8 @@ from functools import lru_cache
 from itertools import islice
 from typing import NamedTuple
 
+from snapkit.analysis.indicators.definitions import Indicator
 from snapkit.analysis.records.excerpts import Excerpt
-from snapkit.investigate.triage.indicators import Indicator
 
 MAX_PREFIX = 200  # characters before a program's name that show whether a command starts there
 MAX_MENTIONS = 100  # of a program in one line

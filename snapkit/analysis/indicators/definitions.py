@@ -1,7 +1,7 @@
 """Defines the indicators: observations about an action that rules refer to by ID.
 
-`job_contents`, `new_content`, `job_indicators`, `object_indicators` and `permissions` produce them. No rule reads the
-descriptions.
+`job_contents` produces them, and so do `new_content`, `job_indicators`, `object_indicators` and `permissions` in
+`investigate/triage/`. No rule reads the descriptions.
 """
 
 from __future__ import annotations

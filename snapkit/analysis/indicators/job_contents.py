@@ -12,10 +12,10 @@ from typing import Any
 from snapkit._internal.schema.codec import as_list, decompress_payload, entries, maps, text
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.schema.masking import paths_read
+from snapkit.analysis.indicators.definitions import Indicator, public
+from snapkit.analysis.indicators.scripts import domain, indicators_in
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.packed import json_of
-from snapkit.investigate.triage.indicators import Indicator, public
-from snapkit.investigate.triage.scripts import domain, indicators_in
 
 _HOST_DRIVERS = ("raw_exec", "exec", "exec2", "java", "qemu")
 #: Driver options that give a container access to the host.
