@@ -67,6 +67,21 @@ class StickySite:
             self.client.put("/v1/jobs", {"Job": {"ID": name, "Datacenters": ["dc1"], "TaskGroups": [group]}})
         until(lambda: all(self.rows(name).endswith(str(number)) for name in jobs))
 
+    def start_canary(self, name, number):
+        """Start a release of a job as a canary, which nobody promotes."""
+        job = self.client.get(f"/v1/job/{name}").value
+        (group,) = job["TaskGroups"]
+        group["Update"] = {"MaxParallel": 1, "Canary": 1}
+        group["Tasks"][0]["Env"] = {"RELEASE": str(number)}
+        self.client.put("/v1/jobs", {"Job": job})
+        until(lambda: str(number) in self.all_rows(name))
+
+    def all_rows(self, job):
+        """Return `rows()` for each allocation that Nomad lists as running, in sorted order."""
+        stubs = self.client.get(f"/v1/job/{job}/allocations").value
+        running = [stub for stub in stubs if (stub["DesiredStatus"], stub["ClientStatus"]) == ("run", "running")]
+        return sorted(rows_in(self.nodes[stub["NodeName"]].data / "alloc" / stub["ID"]) for stub in running)
+
     def live_a_day(self, **jobs):
         """Save a backup with release 1, run release 2, and have Nomad collect the allocations of the backup."""
         self.release(1, **jobs)

@@ -228,6 +228,15 @@ def test_an_undo_gives_a_replica_the_disk_that_continues_its_data(saved, runs, h
     assert bool(job.unsaved_disks) is runs
 
 
+@pytest.mark.parametrize(("is_canary", "targets"), [(True, ["new"]), (False, ["new", "other"])])
+def test_an_undo_gives_a_disk_without_a_target_back_unless_it_is_that_of_a_canary(saved, is_canary, targets):
+    other = alloc("other", DB, DeploymentStatus={"Canary": is_canary})
+    record = DiskRecord((DISK, SavedDisk("default", "db.g[0]", "n1", "other")))
+    with snapkit.open(state([alloc("new", DB), other])) as before:
+        (job,) = undo_effects(saved.cluster, with_disks(StickyDisk("g", TARGET, "n0", "new")), record, before)
+    assert [disk.to_allocation for disk in job.disks] == targets
+
+
 def test_a_list_opens_as_an_editor_saves_it_and_a_damaged_one_is_an_error(tmp_path):
     path = tmp_path / "list"
     path.write_bytes("\t".join(DISK).encode("utf-8-sig") + b"\r\n\r\na\tb\tc\td\r\n")

@@ -88,6 +88,23 @@ def test_the_disks_in_an_alloc_dir_are_missed_aloud_and_saved_through_a_link(tmp
         site.wait_for_rows(db="121")
 
 
+def test_an_undo_does_not_take_an_empty_canary_for_a_replica_without_its_data(site):
+    site.live_a_day(db="one")
+    site.start_canary("db", 3)
+    site.plan_and_save()
+    script("put-back", site.apply().out)
+    run(*RESUME, "--restart-lost")
+    site.wait_for_rows(db="121")
+
+    script("save", run(*UNDO, "--confirm", site.confirmation).err)
+    script("put-back", run(*UNDO, "--confirm", site.confirmation).out)
+    run(*RESUME, "--restart-lost")
+    until(lambda: len(rows := site.all_rows("db")) == 2 and all(rows))
+    checked = run(*RESUME)
+    print(site.all_rows("db"), checked.out)
+    assert (checked.status, site.all_rows("db")) == (0, ["1212", "3"]), checked
+
+
 def test_a_job_that_an_agent_restart_has_started_empty_is_an_error_and_keeps_its_files(site):
     site.live_a_day(db="one")
     site.plan_and_save()

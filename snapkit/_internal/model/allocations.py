@@ -65,6 +65,7 @@ class AllocHealth(msgspec.Struct, gc=False):
     """The health of an allocation in its deployment."""
 
     Healthy: bool | None = None
+    Canary: bool = False
 
 
 class Alloc(msgspec.Struct, gc=False):
@@ -237,6 +238,12 @@ class Alloc(msgspec.Struct, gc=False):
         """The lifecycle hook of each task that is not a main task, such as `prestart`."""
         lifecycles = self.allocated.TaskLifecycles or {}
         return {name: lifecycle.Hook for name, lifecycle in lifecycles.items() if lifecycle}
+
+    @property
+    def is_canary(self) -> bool:
+        """Whether it is a canary that has not been promoted."""
+        status = decoded(self.DeploymentStatus, AllocHealth)
+        return status is not None and status.Canary
 
     @property
     def was_healthy(self) -> bool:

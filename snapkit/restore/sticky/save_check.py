@@ -16,7 +16,7 @@ from snapkit.restore.planning.plan import PlanChangedError
 from snapkit.restore.planning.plan_content import has_tar_commands
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk, merged, without_earlier_disks
-from snapkit.restore.sticky.undo_disks import inherited_record, undo_effects
+from snapkit.restore.sticky.undo_disks import inherited_record, returning_disks, undo_effects
 from snapkit.snapshot import Snapshot
 
 
@@ -36,7 +36,10 @@ def check_rollback(session: RestoreSession, live: Snapshot | None) -> list[Findi
     before = session.sent
     inherited = inherited_record(run.journal.entries, before)
     if live is None:
-        _record(session, [disk._replace(to_node=disk.node, target=disk.source) for disk in inherited.disks])
+        returning = [
+            disk._replace(to_node=disk.node, target=disk.source) for disk in returning_disks(inherited, before)
+        ]
+        _record(session, merged(returning, inherited.disks))
         return []
     predicted = job_effects(live, before, ())
     jobs = undo_effects(run.find_client(), predicted, inherited, before)

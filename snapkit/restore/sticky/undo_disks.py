@@ -5,6 +5,8 @@
 | has not run, or has no disk left                     | the disk that was saved back then |
 | has run without that disk, and nobody accepted this  | the same                          |
 | has run with that disk, or was restarted by name     | its current disk, if it is saved  |
+
+A canary's disk that the restore gave to no allocation gets none in the rollback either: Nomad starts a canary empty.
 """
 
 from __future__ import annotations
@@ -36,6 +38,12 @@ def inherited_record(entries: Sequence[JournalEntry], before: Snapshot) -> DiskR
     return record._replace(disks=tuple(disk for disk in record.disks if disk.source in running))
 
 
+def returning_disks(inherited: DiskRecord, before: Snapshot) -> list[SavedDisk]:
+    """Return the inherited disks that can go back into the allocations from which they were saved."""
+    allocs = ClusterState(before).allocs_by_id
+    return [disk for disk in inherited.disks if disk.target or not allocs[disk.source].is_canary]
+
+
 def undo_effects(
     client: Client, jobs: Sequence[JobEffect], inherited: DiskRecord, before: Snapshot
 ) -> tuple[JobEffect, ...]:
@@ -44,7 +52,7 @@ def undo_effects(
     idle = _without_processes(client, targets)
     allocs = ClusterState(before).allocs_by_id
     by_job = defaultdict(list)
-    for saved in inherited.disks:
+    for saved in returning_disks(inherited, before):
         by_job[saved.namespace, allocs[saved.source].JobID].append(saved)
     pending = set(inherited.pending)
 
