@@ -71,7 +71,7 @@ class StickySite:
         """Start a release of a job as a canary, which nobody promotes."""
         job = self.client.get(f"/v1/job/{name}").value
         (group,) = job["TaskGroups"]
-        group["Update"] = {"MaxParallel": 1, "Canary": 1}
+        group["Update"] = {"MaxParallel": 1, "Canary": 1, "HealthCheck": "manual", "HealthyDeadline": 300 * 10**9}
         group["Tasks"][0]["Env"] = {"RELEASE": str(number)}
         self.client.put("/v1/jobs", {"Job": job})
         until(lambda: str(number) in self.all_rows(name))
