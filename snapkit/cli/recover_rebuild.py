@@ -260,12 +260,12 @@ def _recover_live(
         )
     if confirm is not None:
         _require_confirmation(client, confirm)
-    shown_warning = ""
+    shown = ""
     if dry_run or confirm is None:
         planned = prepare_recovery(client, snapshot, requested, dry_run=True, **options)
         _show(planned, json_, reveal)
         _warn(planned.warning)
-        shown_warning = planned._sticky_warning
+        shown = planned.warning
         if dry_run:
             if set(planned.steps["Action"]) & {"keep", "blocked"}:
                 sys.exit(1)
@@ -274,8 +274,9 @@ def _recover_live(
         region = f" to region {client.region}" if client.region else ""
         _require_confirmation(client, prompt(f"Type the cluster's address or ID to write this{region}"))
     recovery = prepare_recovery(client, snapshot, requested, dry_run=False, **options)
-    if recovery._sticky_warning != shown_warning:
-        _warn(recovery._sticky_warning)
+    for warning in (recovery._suspicion_warning, recovery._sticky_warning):
+        if warning not in shown:
+            _warn(warning)
     try:
         write_recovery(client, snapshot, recovery)
     except RecoverError as error:
@@ -385,6 +386,9 @@ def _show_files(written: Sequence[ObjectFile], json_: bool) -> None:
     """Print the commands. A pipe gets a script with comments, which a person could not paste into zsh."""
     from snapkit.restore.objects.object_files import split_common_note
 
+    if json_ or not sys.stdout.isatty():  # Nobody may read that output.
+        for file in written:
+            _warn(" ".join(file._suspicions))
     if json_:
         print_json([_file_json(file) for file in written])
         return

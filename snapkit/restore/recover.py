@@ -20,7 +20,6 @@ from snapkit._internal.display.text import capitalized, joined, key_text, listed
 from snapkit._internal.model.scheduling import Metric
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.progress import phase
-from snapkit._internal.remedies import remedy
 from snapkit.analysis.records.changed_fields import noun
 from snapkit.archive import Source
 from snapkit.archive.age_encryption import Identity
@@ -47,9 +46,11 @@ from snapkit.restore.objects.job_notes import (
 from snapkit.restore.objects.live_objects import find_live, is_live, plan_job, write
 from snapkit.restore.objects.recovery_result import RecoverError, Recovery, SharedNote, Step
 from snapkit.restore.objects.revived_access import note_lock_out
+from snapkit.restore.objects.role_tokens import note_role_tokens
 from snapkit.restore.objects.selection import Omitted, TableAndKey, matching, omitted_by, reasons_to_omit
 from snapkit.restore.objects.sources import note_copy
 from snapkit.restore.objects.sticky_jobs import note_sticky_disks
+from snapkit.restore.objects.suspicious_jobs import note_suspicions, warn_before_write
 from snapkit.restore.objects.target import Target
 from snapkit.restore.options import ObjectOptions
 from snapkit.restore.planning.impact import LAST_WRITE
@@ -79,7 +80,8 @@ def recover(
 
     Omit `dry_run` to write. An object that still exists, and differs, needs `overwrite`. Before you replace
     jobs, read `Recovery.warning` of a dry run: it names those whose sticky disks can lose their data. It also names
-    the objects that bring back access or secrets from before a lock-out.
+    the objects that bring back access or secrets from before a lock-out, and the jobs that look like a cryptominer or
+    a reverse shell. Before it writes such a job, it issues a `UserWarning`.
 
     It compares all objects with the live ones first, and writes nothing if one of them needs `overwrite`. Dependencies
     are written first. After each write, the object is read again: it is an error if it is absent, or has lost a
@@ -116,6 +118,7 @@ def recover(
             client, snapshot, objects, dry_run=dry_run, overwrite=overwrite, folder=folder, **options
         )
         if not dry_run:
+            warn_before_write(recovery)
             write_recovery(client, snapshot, recovery)
         return recovery
 
@@ -139,11 +142,13 @@ def prepare_recovery(
     _block_incomplete(client, steps)
     note_lost_tags(snapshot, steps)
     note_missing_sources(steps)
+    note_role_tokens(client, snapshot, steps)
     note_variables(client, steps)
     note_volumes(client, steps)
     note_sticky_disks(client, steps)
     note_lock_out(client, snapshot, steps, folder or ".")
     note_copy(snapshot, steps, dry_run=dry_run)
+    note_suspicions(steps, snapshot.mask)
     steps += map(_omitted_step, omitted)
     if dry_run:
         note_versions(steps)
@@ -223,11 +228,6 @@ def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool
     step = Step(obj, "create", live, fields=fields)
     step._add_notes(*obj.notes)
     if live is None:
-        if obj.table == "acl_roles" and (tokens := _tokens_with(snapshot, obj.key[0])):
-            step._add_notes(
-                "The role gets a new ID, so the tokens that had it do not get its permissions back.",
-                f"Afterwards, recover these tokens with {remedy('overwrite')}: {listed(tokens, most=5)}.",
-            )
         return step
 
     step.live_index = int(live.get(LAST_WRITE.get(obj.table, "ModifyIndex")) or 0)
@@ -261,13 +261,6 @@ def _omitted_step(omitted: Omitted) -> Step:
     table = omitted.key[0]
     key = omitted.key[1:]
     return Step(ApiObject(table, key, key, {}, by_pattern=True), "omit", note=omitted.reason)
-
-
-def _tokens_with(snapshot: Snapshot, role: str) -> list[str]:
-    """Return the tokens that have a role. Live ones have lost it permanently if the role was deleted."""
-    tokens = snapshot.objects("acl_tokens", {"AccessorID": None, "Roles": None})
-    has_role = ((token, (link["ID"] for link in token.get("Roles") or ())) for token in tokens)
-    return [f"acl_tokens/{token['AccessorID']}" for token, roles in has_role if role in roles]
 
 
 def _block_incomplete(client: Client, steps: Sequence[Step]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
@@ -23,8 +24,9 @@ from snapkit.restore.clients.job_watch import JobWatch
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.objects.selection import TABLES, TableAndKey, finished_jobs, is_pattern, matching, parse
+from snapkit.restore.objects.suspicious_jobs import SuspiciousJobWarning
 from snapkit.restore.planning.impact import effects
-from snapkit.restore.recover import RecoverError, Recovery, recover
+from snapkit.restore.recover import RecoverError, Recovery, Step, recover
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.suggestion import objects_line
@@ -138,7 +140,8 @@ class RecoverObjects(Runbook):
         return ""
 
     def _recover(self, objects: Sequence[TableAndKey], *, dry_run: bool) -> Recovery:
-        with self.open_backup() as backup:
+        with self.open_backup() as backup, warnings.catch_warnings():
+            warnings.simplefilter("ignore", SuspiciousJobWarning)  # The plan and the prompt have it.
             try:
                 return recover(
                     self.client,
@@ -230,21 +233,23 @@ class RecoverObjects(Runbook):
         new_tokens = Table("New tokens. `nomad acl token info ACCESSOR` shows a secret", ("Name", "Accessor"), rows)
         if self.practice:  # the IDs are random
             new_tokens = Table(new_tokens.title, ("Name",), [row[:1] for row in rows])
-        if rows:
-            todo.append(f"Give the new secrets of {counted(len(rows), 'token')} to their owners.")
+        harm = [warning for warning in (result._suspicion_warning, result._lock_out_warning) if warning]
+        tasks = [_task(each, note) for each in result._steps for note in each.obj.todo]
         if result._lock_out_warning:
-            todo.append(result._lock_out_warning)
+            tasks.append(result._lock_out_warning)
+        if rows:
+            tasks.append(f"Give the new secrets of {counted(len(rows), 'token')} to their owners.")
         if result._sticky_warning:
-            todo.append("Check that the jobs with sticky disks still have their data.")
+            tasks.append("Check that the jobs with sticky disks still have their data.")
         outcome = f"Recovered from the backup of {format_time(self.chosen.time)} UTC: {names}."
         return self.ok(
             f"{result.summary}.",
-            result._lock_out_warning,
+            *harm,
             self._record_writes(result),
             new_tokens,
-            warn=result._lock_out_warning,
+            warn=harm or tasks,
             outcome=outcome,
-            todo=todo,
+            todo=[*tasks, *todo],
         )
 
     def _deploy_again(self, dry_run: Recovery) -> list[str]:
@@ -296,8 +301,11 @@ class RecoverObjects(Runbook):
         others = [key_text(key) for key in self._deleted if key not in selected and key[0] not in _NEW_IDS]
         if others:
             text += f" NOT selected, and still deleted: {listed(others, 10)}."
+        # These come from the live state, so they stay in each further run until they are done.
+        tasks = [each._suspicion for each in dry_run._steps if each._suspicion]
+        tasks += [_task(each, note) for each in dry_run._steps for note in each._tasks]
         todo = f"Decide whether the changed objects should stay as they are. {_OVERWRITE}" if changed else ""
-        return self.ok(text, warn=changed or hidden, outcome=text, todo=todo)
+        return self.ok(text, warn=changed or hidden or tasks, outcome=text, todo=[*tasks, todo])
 
     @step("Wait for the jobs", after="Check")
     def wait_for_jobs(self) -> Verdict:
@@ -352,6 +360,10 @@ def _selected(backup: Snapshot, objects: Sequence[str]) -> list[tuple[str, ...]]
                 matching(backup, selector) if is_pattern(backup, selector) else [(selector[0], *backup.find(*selector))]
             )
     return list(dict.fromkeys(selected))
+
+
+def _task(about: Step, note: str) -> str:
+    return f"{key_text(about.obj.live_key)}: {note}"
 
 
 def _keys(steps: pd.DataFrame) -> list[tuple[str, ...]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,11 +12,14 @@ import pytest
 
 import snapkit
 from snapkit import Client
+from snapkit.client.cluster_errors import PermissionDeniedError
 from snapkit.runbooks.suggestion import objects_line
 from snapkit.runbooks.verdict import Code, StepFailedError
 from tests.conftest import path_of
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
+from tests.restore.test_recover import ON_CALL
 from tests.runbooks.running import run_cells
+from tests.support.agents import bootstrap, servers, wait_for_key
 
 
 @pytest.fixture
@@ -114,3 +118,64 @@ def test_the_plan_shows_a_note_of_several_jobs_once(client):
         assert "version 1 of the job" in shown
         assert shown.count("no task will run") == 1
     assert run.recovery.steps["Note"].str.contains("without later changes").all()
+
+
+def summary_of(client, objects, overwrite=False, backup=FRIDAY):
+    with client.snapshot() as live:
+        confirm = live.meta.cluster_id[:8]
+    run = snapkit.RecoverObjects(address=client.address, backup=backup, confirm=confirm, timeout=0)
+    run.connect(), run.choose_backup()
+    run.list_missing()
+    run.plan(objects, overwrite)
+    run.recover(), run.check(), run.wait_for_jobs()
+    return run.finish()
+
+
+@pytest.mark.essential
+def test_the_summary_stays_open_while_tokens_lack_a_recovered_role(client):
+    token = "/".join(ON_CALL)
+    role = client.get("/v1/acl/role/name/on-call").value
+    client.delete(f"/v1/acl/role/{role['ID']}")
+    for _ in range(2):  # The second run writes nothing.
+        summary = summary_of(client, ["acl_roles/on-call"])
+        assert (summary.status, [token in task for task in summary.todo]) == ("warning", [True])
+
+
+@pytest.mark.nomad
+def test_the_summary_closes_when_a_token_has_the_permissions_of_its_role_again(operator, tmp_path, monkeypatch):
+    with servers(tmp_path, 1) as (server,):
+        client = Client(server.address, token=(secret := bootstrap(server.address)))
+        monkeypatch.setenv("NOMAD_TOKEN", secret)
+        client.put("/v1/acl/policy/read", {"Name": "read", "Rules": 'node { policy = "read" }'})
+        role = client.put("/v1/acl/role", {"Name": "ops", "Policies": [{"Name": "read"}]}).value
+        token = client.put("/v1/acl/token", {"Name": "ci", "Type": "client", "Roles": [{"Name": "ops"}]}).value
+        ci = client.with_token(token["SecretID"])
+        wait_for_key(server.address, secret)
+        backup = tmp_path / "night.snap"
+        client.save(backup)
+        client.delete(f"/v1/acl/role/{role['ID']}")
+
+        for _ in range(2):
+            (task,) = summary_of(client, ["acl_roles/ops"], backup=backup).todo
+        with pytest.raises(PermissionDeniedError):
+            ci.nodes()
+        summary = summary_of(client, ["acl_roles/ops", *re.findall(r"acl_tokens/[\w-]+", task)], True, backup)
+        assert (summary.status, summary.todo, ci.nodes()) == ("ok", (), [])
+
+
+def test_a_new_secret_keeps_the_summary_open_and_a_deleted_token_is_not_suggested(client):
+    role = client.get("/v1/acl/role/name/on-call").value
+    client.delete(f"/v1/acl/token/{ON_CALL[1]}")
+    client.delete(f"/v1/acl/role/{role['ID']}")
+    assert summary_of(client, ["acl_roles/on-call"]).todo == ()
+    summary = summary_of(client, ["/".join(ON_CALL)])
+    assert (summary.status, len(summary.todo)) == ("warning", 1)
+
+
+def test_a_missing_variable_of_a_recovered_job_is_an_open_task(client):
+    run = chosen(client, path_of("outage/friday"))
+    run.list_missing()
+    run.plan(["jobs/default/checkout"])
+    run.recover()
+    checked = run.check()
+    assert (checked.status, ["variables/default/shared/db" in task for task in checked.todo]) == ("warning", [True])

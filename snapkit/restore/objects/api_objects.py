@@ -79,6 +79,7 @@ class ApiObject:
     #: Whether only the job file is left of a job. `parse_source()` then gets the `body` from a server
     needs_parsing: bool = False
     lacks_source: bool = False  # whether it is a job whose job file the snapshot does not have
+    todo: tuple[str, ...] = ()  # those of the notes that demand an action once the object is written
 
     @property
     def live_key(self) -> tuple[str, ...]:
@@ -188,6 +189,7 @@ def _other_object(snapshot: Snapshot, table: str, key: tuple[str, ...], options:
     body = {name: value for name, value in record.items() if name not in set_by_server(BY_TABLE[table].struct)}
     needs: list[tuple[str, ...]] = []
     notes: list[str] = []
+    todo: list[str] = []
     problem = ""
     if options.get("name") is not None and "Name" in body:
         body["Name"] = options["name"]
@@ -213,11 +215,13 @@ def _other_object(snapshot: Snapshot, table: str, key: tuple[str, ...], options:
             body |= {"AccessorID": record["AccessorID"], "SecretID": record["SecretID"]}
             notes = ["The token keeps its accessor and secret."]
     elif table == "acl_auth_methods" and REDACTED in json.dumps(body["Config"] or {}):
-        notes = ["The auth method's secret is not in the snapshot."]
+        notes = todo = ["The auth method's secret is not in the snapshot. Set it with `nomad acl auth-method update`."]
     target = key
     if table not in ("acl_binding_rules", "acl_tokens"):
         target = (str(body["Name"]),)
-    return ApiObject(table, key, target, body, needs=tuple(needs), notes=tuple(notes), problem=problem)
+    return ApiObject(
+        table, key, target, body, needs=tuple(needs), notes=tuple(notes), problem=problem, todo=tuple(todo)
+    )
 
 
 def _validated(table: str, record: Mapping[str, Any]) -> Object:
@@ -301,21 +305,24 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> Ap
         raise SnapshotError(message, f"job {'/'.join(key)}", f"Recover {parent}, and dispatch it again")
     target = _target(key, options)
     notes = []
+    todo = []
     submission = submission_of(snapshot, key, record)
     version = int(record.get("Version") or 0)
     if is_only_source:
         notes = ["The snapshot has only the job's submitted source, so the job gets the counts in that source."]
         if submission is not None:
-            notes += job_variables(submission, {}).notes
+            todo = job_variables(submission, {}).notes
+            notes += todo
         namespace = ("namespaces", target[0])
         state = {"Stop": True} if options.get("stopped") else {}
         obj = ApiObject("jobs", key, target, state, origin, (namespace,), tuple(notes), submission, version=version)
-        return replace(obj, needs_parsing=True)
+        return replace(obj, needs_parsing=True, todo=tuple(todo))
     body = _renamed(job_body(record), key, target, options.get("stopped"))
     if options.get("stopped"):
         notes.append("The job is registered as stopped, so nothing will run.")
     elif body.get("Stop"):
-        notes.append(f"The job is stopped in the snapshot, so nothing will run unless you {remedy('recover_running')}.")
+        todo = [f"The job is stopped in the snapshot, so nothing will run unless you {remedy('recover_running')}."]
+        notes += todo
     elif record.get("Stop"):
         body, unknown = started(body, before_stop(snapshot, key, record))
         notes.append("The job is stopped in the snapshot, and will run again.")
@@ -332,7 +339,8 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> Ap
     if (pool := record.get("NodePool")) and pool not in ("all", "default"):  # those exist, or the release has no pools
         needs.append(("node_pools", str(pool)))
     obj = ApiObject("jobs", key, target, body, origin, tuple(needs), tuple(notes), submission, version=version)
-    return replace(obj, submitted_as=first_with_same_file(snapshot, key, record), lacks_source=lacks_source)
+    submitted_as = first_with_same_file(snapshot, key, record)
+    return replace(obj, submitted_as=submitted_as, lacks_source=lacks_source, todo=tuple(todo))
 
 
 def _renamed(body: Object, key: tuple[str, ...], target: tuple[str, ...], stopped: bool | None) -> Object:

@@ -29,9 +29,11 @@ from snapkit.restore.objects.job_notes import NO_SOURCE, job_file_notes, lost_ta
 from snapkit.restore.objects.job_variables import JobVariables, job_variables
 from snapkit.restore.objects.selection import TableAndKey
 from snapkit.restore.objects.sticky_jobs import STICKY_FILE_NOTE, is_sticky_job
+from snapkit.restore.objects.suspicious_jobs import suspicion
 from snapkit.restore.options import ObjectOptions
 from snapkit.snapshot import Snapshot, enter_snapshot
 
+_WARNING = "WARNING: "  # begins the notes that have to be read before the command runs
 _ONLY_JSON = f"The .job.json file has the whole job, as it was registered. {NO_SOURCE}"
 _SUBMITTED_WITH = {"env": "NOMAD_VAR_", "var-file": "-var-file", "var": "-var or NOMAD_VAR_"}
 
@@ -65,12 +67,18 @@ class ObjectFile:
         return [*(plain_line(f"{name}: {note}") for note in self.notes), *comments]
 
     @property
+    def _suspicions(self) -> list[str]:
+        """The warnings that the job looks malicious."""
+        warnings = [note for note in self.notes if note.startswith(_WARNING) and note != STICKY_FILE_NOTE]
+        return [warning.removeprefix(_WARNING) for warning in warnings]
+
+    @property
     def lines(self) -> list[str]:
         """The command, and the notes as comments, for a shell script. A warning precedes the command."""
         name = f"{noun(self.table)} {'/'.join(self.key)}"
         lines = [self.command]
         for note in self.notes:
-            position = 0 if note == STICKY_FILE_NOTE else len(lines)
+            position = lines.index(self.command) if note.startswith(_WARNING) else len(lines)
             lines.insert(position, plain_line(f"# Note on {name}: {note}"))
         return lines
 
@@ -116,6 +124,8 @@ def write_files(
                 obj = replace(obj, notes=(*obj.notes, tag_notes[obj.live_key]))
             if is_sticky_job(obj):
                 obj = replace(obj, notes=(STICKY_FILE_NOTE, *obj.notes))
+            if warning := suspicion(obj, snapshot.mask):
+                obj = replace(obj, notes=(f"{_WARNING}{warning}", *obj.notes))
             files += _files_of(obj, folder, snapshot.mask)
     with translate_write_errors(str(folder)):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)

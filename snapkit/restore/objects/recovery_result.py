@@ -72,6 +72,8 @@ class Step:
     _shared: tuple[SharedNote, ...] = ()
     _risks_sticky_data: bool = False
     _lock_out: str = ""  # the evidence of a lock-out, if the object has access or secrets from before that
+    _suspicion: str = ""  # the warning about a job that looks malicious
+    _tasks: tuple[str, ...] = ()  # the notes on what the cluster still lacks for the object to work
     _own_notes: list[str] = field(init=False, compare=False)  # the parts of `note` that stand beside the object
 
     def __post_init__(self) -> None:
@@ -89,6 +91,11 @@ class Step:
         else:
             self._own_notes = [*self._own_notes, *own]
             self.note = f"{self.note} {added}".strip()
+
+    def _add_task(self, *sentences: str) -> None:
+        """Add a note that demands an action."""
+        self._add_notes(*sentences)
+        self._tasks += (" ".join(sentences),)
 
     def _own_note(self) -> str:
         return " ".join(self._own_notes)
@@ -166,8 +173,13 @@ class Recovery:
 
     @property
     def warning(self) -> str:
-        """The warnings about sticky data that can be lost, and about access from before a lock-out. May be empty."""
-        return f"{self._sticky_warning} {self._lock_out_warning}".strip()
+        """The warnings about malicious jobs, sticky data at risk, and access from before a lock-out. May be empty."""
+        return " ".join(filter(None, (self._suspicion_warning, self._sticky_warning, self._lock_out_warning)))
+
+    @property
+    def _suspicion_warning(self) -> str:
+        steps = [step for step in self._steps if step._suspicion and step.action not in ("blocked", "same")]
+        return " ".join(step._suspicion for step in steps if step.result not in ("failed", "not tried"))
 
     @property
     def _lock_out_warning(self) -> str:
