@@ -71,7 +71,11 @@ class StickySite:
         """Start a release of a job as a canary, which nobody promotes."""
         job = self.client.get(f"/v1/job/{name}").value
         (group,) = job["TaskGroups"]
-        group["Update"] = {"MaxParallel": 1, "Canary": 1, "HealthCheck": "manual", "HealthyDeadline": 300 * 10**9}
+        # Nomad replaces the other replicas in the version of the last deployment that has succeeded.
+        group["Update"] = {"MaxParallel": 1, "HealthCheck": "task_states", "HealthyDeadline": 300 * 10**9}
+        self.client.put("/v1/jobs", {"Job": job})
+        until(lambda: (self.client.get(f"/v1/job/{name}/deployment").value or {}).get("Status") == "successful")
+        group["Update"]["Canary"] = 1
         group["Tasks"][0]["Env"] = {"RELEASE": str(number)}
         self.client.put("/v1/jobs", {"Job": job})
         until(lambda: str(number) in self.all_rows(name))

@@ -97,12 +97,11 @@ def test_an_undo_does_not_take_an_empty_canary_for_a_replica_without_its_data(si
     site.wait_for_rows(db="121")
 
     script("save", run(*UNDO, "--confirm", site.confirmation).err)
-    script("put-back", run(*UNDO, "--confirm", site.confirmation).out)
+    assert script("put-back", run(*UNDO, "--confirm", site.confirmation).out).count("copied") == 1
     run(*RESUME, "--restart-lost")
-    until(lambda: len(rows := site.all_rows("db")) == 2 and all(rows))
+    until(lambda: site.all_rows("db") == ["1212", "3"])
     checked = run(*RESUME)
-    print(site.all_rows("db"), checked.out)
-    assert (checked.status, site.all_rows("db")) == (0, ["1212", "3"]), checked
+    assert checked.status == 0, checked
 
 
 def test_a_job_that_an_agent_restart_has_started_empty_is_an_error_and_keeps_its_files(site):
