@@ -62,7 +62,7 @@ def test_on_new_servers_the_steps_keep_the_numbers_of_the_plan(recovery, sticky,
     recovery.upload()
     lines, _ = shown(recovery, recovery.check(IGNORES))
     assert numbers(lines) == [f"{number}." for number in range(1, count + 1)]
-    assert done(lines) == ["2."], "snapkit does not know whether the data was saved"
+    assert done(lines) == (["2."] if sticky else ["1.", "2."]), "snapkit does not know whether the data was saved"
     assert recovery.journal.path.with_name("j.disks.txt").exists() is sticky
     assert "0 not running, 0 unknown, 1 may still run in a newer version" in recovery.checked.workloads.summary
     assert "not running" not in recovery.checked.verdict
@@ -83,7 +83,7 @@ def numbers(lines):
 
 
 def done(lines):
-    return numbers(line for line in lines if " Done: " in line)
+    return numbers(line for line in lines if ". Done" in line)
 
 
 def test_the_list_after_the_last_step_of_the_plan_begins_at_1(recovery):

@@ -17,17 +17,23 @@ def saved_disks(session: RestoreSession) -> int:
     return len(record.disks) if record else 0
 
 
+def plans_sticky_disks(session: RestoreSession) -> bool:
+    return any(job.possible_disks or job.disks for job in session.run.plan.jobs)
+
+
 def about_save(session: RestoreSession, checked: CheckResult) -> str:
-    saved = saved_disks(session)
-    if not saved:
-        return "Not checked: snapkit can't see whether the nodes had newer sticky data, and knows of no saved disk."
     assert checked.workloads is not None
     silent = [allocation for allocation in checked.workloads.allocations if allocation.sign == "silent"]
     unsaved = sticky_jobs(session, without_saved_disk(session, [*checked.workloads.to_restart(), *silent]))
+    saved = saved_disks(session)
     fact = f"the script has saved {counted(saved, 'sticky disk')}"
-    if unsaved:
+    if saved and unsaved:
         return f"Not confirmed: {fact}, but not one for each replica of {short_names(unsaved, MAX_LISTED)}."
-    return f"Done: {fact}."
+    if saved:
+        return f"Done: {fact}."
+    if unsaved or plans_sticky_disks(session):
+        return "Not confirmed: snapkit knows of no saved sticky disk."
+    return "Done for the backup's jobs: the plan lists no sticky disk to save. snapkit can't see newer jobs."
 
 
 def about_upload(session: RestoreSession) -> str:

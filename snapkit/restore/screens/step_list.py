@@ -66,8 +66,8 @@ class StepList:
             end = next(position for position, kind in enumerate(kinds) if kind in _AFTER_AGENTS)
             self._add_agent_step(checked, groups[:end])
             groups = groups[end:]
-        has_script = any(job.possible_disks or job.disks for job in session.run.plan.jobs)
-        if "put data back" not in kinds and (checked.arrivals or (session.has_new_servers and has_script)):
+        plans_put_back = session.has_new_servers and plan_progress.plans_sticky_disks(session)
+        if "put data back" not in kinds and (checked.arrivals or plans_put_back):
             self._add_progress(plan_progress.about_put_back(checked))
         return groups
 
