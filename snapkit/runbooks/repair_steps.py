@@ -15,7 +15,7 @@ from snapkit.errors import as_sentence
 from snapkit.findings import CLIENT_ASLEEP, JOB_DATA, Finding
 from snapkit.restore import procedure
 from snapkit.restore.clients.client_probe import Probed
-from snapkit.restore.clients.job_findings import JOB_CHECKS
+from snapkit.restore.clients.job_findings import JOB_CHECKS, STILL_RESERVED
 from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.unreachable import CLIENT_UNREACHABLE
 from snapkit.restore.messages import CLIENT_DOES_NOT_CONNECT, STOPS_NEWER_TASKS
@@ -36,6 +36,8 @@ FOLLOW_THE_LIST = "Follow the steps below, in their order."
 
 class RepairSteps(UploadStep):
     """The part of `RestoreSteps` that gets the jobs running after the upload."""
+
+    _can_wait: Sequence[str] = ()  # the tasks from the last repair that don't keep the incident open
 
     @step("Wait for the clients", after=REPLACE, writes=True)
     def wait_for_clients(self) -> Verdict:
@@ -187,6 +189,7 @@ class RepairSteps(UploadStep):
         assert self._checked.repair is not None
         report = JobReport(self._checked.workloads, self._checked.repair)
         findings = self.findings("Findings", (f for f in self._findings if f.check in JOB_CHECKS))
+        self._can_wait = tasks_of(self.findings("Findings", self._findings_of(STILL_RESERVED)))
         details = [*self._outcome_details(), report.table, replace(findings, collapsed=True)]
         lacking_data = [finding.message for finding in self._findings_of(JOB_DATA) if finding.severity == "error"]
         if problem := " ".join([report.problem, *lacking_data]).strip():
@@ -200,8 +203,11 @@ class RepairSteps(UploadStep):
             *details,
             warn=findings.rows,
             outcome=report.workloads.summary,
-            todo=tasks_of(findings),
+            todo=[task for task in tasks_of(findings) if task not in self._can_wait],
         )
+
+    def _follow_ups(self) -> list[str]:
+        return [*self._can_wait, *super()._follow_ups()]
 
     def _confirm_repair(
         self, session: RestoreSession, allocations: Sequence[Allocation], addresses: Sequence[object]

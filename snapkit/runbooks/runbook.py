@@ -115,7 +115,6 @@ class Runbook(StepRunner):
     target_parameter = "address"
     _goal = Goal()
     _open_tasks: Sequence[str] = ()  # They keep the incident open, although their step has no warning.
-    _follow_ups: Sequence[str] = ()  # These tasks don't.
     keeps_files = True  #: Whether the runbook uses the work directory
     chosen: ListedBackup  #: The backup that `choose_backup()` chose
     other_files = ""  #: A sentence about the files that `list_backups()` passed over
@@ -544,6 +543,10 @@ class Runbook(StepRunner):
         paths = (self.work / each for each in itertools.chain([name], numbered))
         return next(path for path in paths if not os.path.lexists(path))
 
+    def _follow_ups(self) -> list[str]:
+        """Return the tasks that belong to no verdict, and don't keep the incident open."""
+        return []
+
     def finish(self) -> Verdict:
         """Say what was checked and what is still to do, and show the timeline of all attempts.
 
@@ -554,7 +557,7 @@ class Runbook(StepRunner):
             self._stack.close()
         writes = self._about_writes()
         summary = summarize(
-            self._goal, self.verdicts, writes, self._open_tasks, practice=self.practice, follow_ups=self._follow_ups
+            self._goal, self.verdicts, writes, self._open_tasks, practice=self.practice, follow_ups=self._follow_ups()
         )
         summary = replace(summary, details=(*summary.details, self._timeline.table(self._name)))
         if summary.status == "failed":

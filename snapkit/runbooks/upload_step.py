@@ -33,7 +33,7 @@ from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.opening import reopen, session_of
 from snapkit.restore.state.session import RestoreSession
-from snapkit.restore.sticky.disk_list import read_record
+from snapkit.restore.sticky.disk_list import SavedDisk, read_record
 from snapkit.runbooks.inputs import remembered
 from snapkit.runbooks.live_tokens import OWN_TOKEN_PATH
 from snapkit.runbooks.runbook import Runbook
@@ -83,6 +83,7 @@ class UploadStep(Runbook):
     _table_indexes: Mapping[str, int] = {}  # as last seen while the cluster had the expected state
     _checked: CheckResult  # what the steps after the upload have found so far
     _accept: Sequence[str] = ()  # the checks whose errors don't stop the restore
+    _saved_disks: Sequence[SavedDisk] = ()  # those for the restore, and for its rollback
     _allows_changes = False
     _may_put_back = False  # whether this run has uploaded, and has not yet listed the disks to put back
     _awaits_data = False  # whether this run has uploaded the backup to new servers, and has not yet listed the steps
@@ -213,17 +214,18 @@ class UploadStep(Runbook):
                 self._wrote(_WRITES[entry.step], at=datetime.fromisoformat(entry.time))
 
     def _note_copies(self, entries: Sequence[JournalEntry]) -> None:
-        """Have the summary name the sticky disks that were saved for the restore, and for its rollback."""
-        copies: list[str] = []
+        disks: list[SavedDisk] = []
         for is_rollback in (False, True):
             if record := read_record(entries, is_rollback=is_rollback):
-                copies += [f"`{disk.source}.keep` on {disk.node}" for disk in record.disks]
-        self._follow_ups = []
-        if copies:
-            self._follow_ups.append(
-                f"The saved sticky disks stay in `$DATA_DIR/alloc` until you delete them: {listed(copies, 10)}. "
-                f"First check each application's data, and read {DELETE_THE_COPIES}"
-            )
+                disks += record.disks
+        self._saved_disks = disks
+
+    def _follow_ups(self) -> list[str]:
+        copies = [f"`{disk.source}.keep` on {disk.node}" for disk in self._saved_disks]
+        if not copies:
+            return []
+        places = f"The saved sticky disks stay in `$DATA_DIR/alloc` until you delete them: {listed(copies, 10)}."
+        return [f"{places} First check each application's data, and read {DELETE_THE_COPIES}"]
 
     @contextmanager
     def _reopened(self, options: dict[str, Any], *, rollback: bool = False) -> Iterator[RestoreSession]:

@@ -22,6 +22,7 @@ from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.job_goals import JobCount
 from snapkit.restore.clients.running_jobs import OperatorStep
 from snapkit.restore.journal import read
+from snapkit.restore.messages import CHECKS
 from snapkit.restore.state import raised_index
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk
 from snapkit.runbooks.verdict import Code, StepFailedError
@@ -224,6 +225,16 @@ def test_a_printed_command_has_a_token_of_the_restored_state(
     unread = snapkit.resume_restore(Client(cluster.address, token=own), run.journal, timeout=0)
     assert (unread.next_steps, "restart" in unread.message) == ((), False)
     assert "check.restart-clients" not in set(unread.to_frame()["Check"])
+
+
+def test_reserved_ports_do_not_keep_the_run_open(
+    after_total_loss: snapkit.RestoreCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reserved = CHECKS["check.job-leftovers"].finding("the clients", "Nomad reserves the ports.")
+    monkeypatch.setattr(procedure, "job_findings", lambda *_, **__: [reserved])
+    verdict = after_total_loss.restart_jobs()
+    assert (verdict.status, verdict.todo) == ("warning", ())
+    assert "Nomad reserves the ports." in after_total_loss.finish().todo[-1]
 
 
 def test_the_summary_names_the_saved_disks(cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
