@@ -330,3 +330,9 @@ def test_the_captions_between_the_commands_do_nothing(shell, tmp_path):
     lines = [HEADER, *node_blocks([NodeCommand(THEN, "echo done")])]
     assert paste("\n".join(lines), shell, cwd=tmp_path, check=True).stdout == "done\n"
     assert list(tmp_path.iterdir()) == []
+
+
+def test_an_error_of_nomad_has_a_line_of_its_own(site):
+    site.run("save")
+    site.install("nomad", "printf 'Permission denied'")
+    assert "  Permission denied" in site.run("put-back", status=1).splitlines()
