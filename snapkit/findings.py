@@ -47,7 +47,8 @@ MAX_SHOWN = 20  # findings in a notebook's cell; to_html() has all
 TABLE = "table "  # the start of the location of a table or record, as in `table jobs, shop/web`
 COPY = "archive.copy"  # a note that every display shows, because it changes what `OK` means
 JOB_SETTING = "target.job-setting"  # a job to change before an upgrade, so every display names each one
-JOB_REJECTED = "rehearse.job-rejected"  # the same, according to a real server
+DROPPED_SETTING = "target.dropped-setting"  # an object that a downgrade changes, so every display names each one
+JOB_REJECTED = "rehearse.job-rejected"  # a job to change before an upgrade, according to a real server
 MORE_FINDINGS = "and so on"  # the location of a finding that counts a check's omitted findings
 JOB_LOST = "check.job-lost"  # after a restore: the state is correct, but a job is not running
 JOB_FAILED = "check.job-failed"  # the same, and Nomad has detected it
@@ -148,9 +149,9 @@ def by_kind(findings: Iterable[Finding]) -> list[list[Finding]]:
 
 
 def _first_of_each_kind(findings: Iterable[Finding]) -> Iterator[str]:
-    """Yield a line for each kind of finding: the first one, and how many more there are. Jobs are all named."""
+    """Yield a line for each kind of finding: the first one, and how many more there are. Some are all named."""
     for first, *others in by_kind(findings):
-        if first.check in (JOB_SETTING, JOB_REJECTED):
+        if first.check in (JOB_SETTING, JOB_REJECTED, DROPPED_SETTING):
             yield from map(str, (first, *others))
             continue
         if others:

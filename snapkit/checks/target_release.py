@@ -5,14 +5,15 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from snapkit._internal.display.text import counted
-from snapkit._internal.schema.types import BY_BYTE, table_type
+from snapkit._internal.display.text import counted, listed
+from snapkit._internal.schema.types import BY_BYTE, BY_TABLE, table_type
 from snapkit.checks.check_input import CheckInput
 from snapkit.checks.job_settings import retired_settings
+from snapkit.checks.newer_settings import COLUMNS, NOUNS, newer_settings
 from snapkit.checks.registry import PlaceAndMessage, check
 from snapkit.checks.state_bin import name_of
-from snapkit.findings import JOB_SETTING
-from snapkit.snapshot.release import parse
+from snapkit.findings import DROPPED_SETTING, JOB_SETTING
+from snapkit.snapshot.release import format_release, parse
 
 ENTERPRISE = 65  # the first type byte of Nomad Enterprise
 _ENTERPRISE_ADVICE = (
@@ -22,6 +23,7 @@ _ENTERPRISE_ADVICE = (
 #: Tables that came with patch releases of two minor releases -> the second. The first is in `TYPES`: Nomad has job
 #: submissions since 1.6.6 and since 1.7.3, so 1.7.2 lacks them.
 ALSO_SINCE = {"job_submissions": "1.7.3"}
+MAX_SETTINGS = 10  # in the message about one object
 DROPPED = {"vault_accessors": (1, 10), "si_token_accessors": (1, 10)}  # table -> the first release that drops it
 
 
@@ -29,7 +31,7 @@ DROPPED = {"vault_accessors": (1, 10), "si_token_accessors": (1, 10)}  # table -
 def unknown_type(subject: CheckInput) -> Iterator[PlaceAndMessage | tuple[str, str, str]]:
     if subject.target is None:
         return
-    target = ".".join(map(str, subject.target))
+    target = format_release(subject.target)
     for table, (name, count) in subject.tables.items():
         kind = table_type(table)
         assert kind is not None
@@ -111,3 +113,19 @@ def job_setting(subject: CheckInput) -> Iterator[PlaceAndMessage]:
         if not job["ParentID"]:  # a child has the settings of its parent
             for group, setting in retired_settings(job, subject.target):
                 yield f"job {name_of(key)}, group {group}", str(setting)
+
+
+@check(DROPPED_SETTING, COLUMNS, level="records")
+def dropped_setting(subject: CheckInput) -> Iterator[PlaceAndMessage]:
+    if subject.target is None:
+        return
+    target = format_release(subject.target)
+    for table, columns in COLUMNS.items():
+        for key, *values in subject.keyed(table, columns):
+            record = dict(zip(columns, values, strict=True))
+            if record.get("ParentID"):  # a child has the settings of its parent
+                continue
+            settings = newer_settings(record, BY_TABLE[table].struct, subject.target)
+            if names := [f"{path} (since {format_release(since)})" for path, since in settings]:
+                name = "" if key is None else name_of(record.get("Name") if table == "nodes" else key)
+                yield f"{NOUNS[table]} {name}".rstrip(), f"Nomad {target} drops {listed(names, most=MAX_SETTINGS)}"

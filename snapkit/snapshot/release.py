@@ -8,11 +8,11 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from snapkit._internal.schema.codec import items_of
-from snapkit._internal.schema.types import BY_BYTE, OMIT_EMPTY, TIME_TABLE, TIME_TABLE_UNTIL, Type, fields, releases
+from snapkit._internal.schema.types import BY_BYTE, OMIT_EMPTY, TIME_TABLE, TIME_TABLE_UNTIL, Type, fields
 
 
 def version_range(types: Iterable[int], samples: Iterable[tuple[Any, Type]]) -> str:
-    """Return the Nomad releases that can have written a snapshot, as a version specifier such as `>1.8.4,<1.10.5`.
+    """Return the Nomad releases that can have written a snapshot, as a version specifier such as `>=1.9.2,<1.10.0`.
 
     `types` has the type bytes of its records, and `samples` some unpacked records with their types.
     """
@@ -25,14 +25,18 @@ def version_range(types: Iterable[int], samples: Iterable[tuple[Any, Type]]) -> 
     shapes: _Shapes = {}
     for value, type_ in samples:
         _add_bounds(bounds, value, type_, shapes)
-    lowest = max((each for each in bounds if each.startswith(">")), key=_strictness, default="")
-    highest = min((each for each in bounds if each.startswith("<")), key=_strictness, default="")
+    lowest = max((each for each in bounds if each.startswith(">")), key=release_of, default="")
+    highest = min((each for each in bounds if each.startswith("<")), key=release_of, default="")
     return ",".join(filter(None, (lowest, highest)))
 
 
 def parse(version: str) -> tuple[int, ...]:
     """Return a version as a tuple that can be compared: `1.10.5` becomes (1, 10, 5)."""
     return tuple(int(part) for part in version.split("."))
+
+
+def format_release(release: tuple[int, ...]) -> str:
+    return ".".join(map(str, release))
 
 
 def allows(specifier: str, version: str) -> bool:
@@ -42,9 +46,9 @@ def allows(specifier: str, version: str) -> bool:
     return all(compare[sign](parse(version), parse(bound)) for sign, bound in bounds)
 
 
-def _strictness(bound: str) -> tuple[tuple[int, ...], bool]:
-    """Return the sort key of a bound. With the same version, `>` is stricter than `>=`."""
-    return parse(bound.lstrip("<>=")), "=" not in bound
+def release_of(bound: str) -> tuple[int, ...]:
+    """Return the release in a bound such as `>=1.9.2`."""
+    return parse(bound.lstrip("<>="))
 
 
 #: The nested fields of a struct with their types, by its name and the keys that a record has.
@@ -70,18 +74,17 @@ def _add_bounds(bounds: set[str], value: Any, type_: Type, shapes: _Shapes) -> N
 def _bounds_of_struct(struct: str, present: Collection[str]) -> Iterator[str]:
     """Yield the bounds that follow from the fields that a struct has, and from those that it lacks.
 
-    The schema has only some releases. So a field that it has since 1.10.5, but not in 1.8.4, may date from 1.9.0. A
-    missing field that was added and later removed proves nothing: the release may be older or newer.
+    A backported field is missing in some releases after its first one: 1.5.13 has one that 1.7.2 lacks. A missing field
+    that was added and later removed proves nothing: the release may be older or newer.
     """
-    known = releases()
     for name, field in fields(struct).items():
         if name in present:
-            if field.since:
-                yield f">{known[known.index(field.since) - 1]}"
-            if field.last:
-                yield f"<{known[known.index(field.last) + 1]}"
+            if field.added:
+                yield f">={format_release(min(field.added))}"
+            if field.removed:
+                yield f"<{format_release(field.removed)}"
         elif struct not in OMIT_EMPTY:
-            if field.last and not field.since:
-                yield f">{field.last}"
-            if field.since and not field.last:
-                yield f"<{field.since}"
+            if field.removed and not field.added:
+                yield f">={format_release(field.removed)}"
+            if field.added and not field.removed:
+                yield f"<{format_release(max(field.added))}"

@@ -223,7 +223,10 @@ def test_a_name_that_is_no_release_is_refused(release: str, tmp_path: Path, noma
 def test_without_clients_the_settings_of_the_scheduler_tell_the_release(tmp_path: Path, nomad: Path) -> None:
     pretend(nomad, "v2.0.5-tuesday", "1.11.2")
     text = failed(run("rebuild", DATA / "who-did-it" / "server", tmp_path / "x.snap", "--index", 40))
-    assert "This is Nomad 1.11.2, and the log was written by a Nomad release 2.0.1 or newer." in text
+    assert "This is Nomad 1.11.2, and the log was written by a Nomad release 2.0.3 or newer." in text
+    entries = read_entries(DATA / "who-did-it" / "server").entries
+    settings = [entry for entry in entries if b"NodeLimitForFeasibilityChecks" in entry.data]
+    assert possible_releases(settings, None) == ">=2.0.1"
 
 
 @pytest.mark.nomad
@@ -282,7 +285,7 @@ def test_a_gap_is_never_crossed(tmp_path: Path) -> None:
 
 def test_the_release_is_that_of_the_newest_term_and_can_be_overruled(tmp_path: Path, nomad: Path) -> None:
     disk = unpacked("1.4.9-then-1.6.3", tmp_path / "disk")
-    assert possible_releases(read_entries(disk).entries, None) == ">=1.6.0,<1.8.4"
+    assert possible_releases(read_entries(disk).entries, None) == ">=1.6.2,<1.7.0"
     pretend(nomad, "v2.0.5-tuesday", "1.4.9")
     assert "The result would be wrong" in failed(run("rebuild", disk, tmp_path / "x.snap"))
     assert "can't apply entry 24" in failed(run("rebuild", disk, tmp_path / "x.snap", "--release", "1.4.9"))

@@ -392,12 +392,17 @@ class Field:
     text_duration: bool = False  # whether it is a duration that is text in Nomad's JSON
     nilable: bool = False  # whether it is a pointer in Go, which is nil without a value
     set_by_server: SetByServer = ""  # why users can't set it. Empty if they can
-    added: tuple[int, ...] = ()  # the exact first release that has it, in objects that can be recovered. Or empty
+    #: The exact first release that has it, or that of each series if it was backported. Empty if all have it.
+    added: tuple[tuple[int, ...], ...] = ()
     removed: tuple[int, ...] = ()  # the exact first release that no longer has it. Or empty
 
+    def first_release(self, release: tuple[int, ...]) -> tuple[int, ...]:
+        """Return the release that added this field to the series of another one, such as (1, 6, 6) for (1, 6, 2)."""
+        return next((each for each in self.added if each[:2] >= release[:2]), max(self.added, default=()))
+
     def exists_in(self, release: tuple[int, ...]) -> bool:
-        """Whether a release, such as (1, 7, 7), has this field of an object that can be recovered."""
-        return self.added <= release and not (self.removed and self.removed <= release)
+        """Whether a release, such as (1, 7, 7), has this field."""
+        return self.first_release(release) <= release and not (self.removed and self.removed <= release)
 
 
 def parse_type(text: str, content: Content = "") -> Type:
@@ -435,13 +440,14 @@ def _parse_field(name: str, definition: str) -> Field:
         text_duration="text in JSON" in marks,
         nilable=go_type.endswith("?"),
         set_by_server=cast("SetByServer", _value_of("set by server: ", definition)),
-        added=_release_after("added in ", definition),
-        removed=_release_after("removed in ", definition),
+        added=_releases_after("added in ", definition),
+        removed=min(_releases_after("removed in ", definition), default=()),
     )
 
 
-def _release_after(mark: str, definition: str) -> tuple[int, ...]:
-    return tuple(int(part) for part in _value_of(mark, definition).split(".") if part)
+def _releases_after(mark: str, definition: str) -> tuple[tuple[int, ...], ...]:
+    names = _value_of(mark, definition).split(",")
+    return tuple(tuple(map(int, name.split("."))) for name in names if name)
 
 
 def _value_of(mark: str, definition: str) -> str:

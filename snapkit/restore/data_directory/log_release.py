@@ -18,7 +18,7 @@ from snapkit._internal.schema.types import format_version_range
 from snapkit.client.isolated_server import read_version
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
-from snapkit.snapshot.release import allows, parse, version_range
+from snapkit.snapshot.release import allows, parse, release_of, version_range
 
 
 def check_release(nomad: str, possible: str, requested: str, client: str) -> tuple[str, str]:
@@ -74,39 +74,28 @@ def _release_of(nomad: str) -> str:
 #: The types of requests whose fields differ between releases, and how many requests are read.
 SAMPLED = ("JobRegister", "NodeRegister", "ACLTokenUpsert", "EvalUpdate")
 SAMPLES = 16
-#: A setting of the scheduler that servers write from this release on, even if it is not configured.
-SETTING = b"NodeLimitForFeasibilityChecks"
-SETTING_SINCE = "2.0.1"
 
 
 def possible_releases(entries: Sequence[Entry], state: Snapshot | None) -> str:
     """Return the releases that can have written the end of the log, as a version specifier such as `>=1.8.0,<1.9.0`.
 
     Requests show them by their fields. An upgrade begins a new term, so only the requests of the newest term show the
-    newest possible release. Older requests, the state before the log, and a setting of the scheduler only show the
-    oldest one. For example, the requests show `>1.8.4,<1.10.5`. With `>=1.9.0` from the state, the result is
-    `>=1.9.0,<1.10.5`. With `>=2.0.1` it is only that: the servers were upgraded after they had written the requests.
+    newest possible release. Older requests and the state before the log only show the oldest one. For example, the
+    requests show `>=1.8.3,<1.10.0`. With `>=1.9.0` from the state, the result is `>=1.9.0,<1.10.0`. With `>=2.0.1` it
+    is only that: the servers were upgraded after they had written the requests.
     """
     sampled = list(islice(_requests(entries, *SAMPLED), SAMPLES))
     bounds = _bounds([entry for entry in sampled if entry.term == sampled[0].term])
-    bounds += [bound for bound in _bounds(sampled) if bound.startswith(">")]
+    rare = list(islice(_requests(entries, "SchedulerConfig"), SAMPLES))
+    bounds += [bound for bound in _bounds([*sampled, *rare]) if bound.startswith(">")]
     bounds += [f">={release}" for release in set(map(first_release, entries)) if release]
-    settings = [entry.data for entry in _requests(entries, "SchedulerConfig")]
     if state is not None:
         bounds += [bound for bound in state.meta.version_range.split(",") if bound.startswith(">")]
-        if "scheduler_config" in state.tables.index:
-            settings += map(bytes, state.records("scheduler_config").values())
-    if any(SETTING in record for record in settings):
-        bounds.append(f">={SETTING_SINCE}")
-    lower = sorted((bound for bound in bounds if bound.startswith(">")), key=_strictness)
+    lower = sorted((bound for bound in bounds if bound.startswith(">")), key=release_of)
     upper = [bound for bound in bounds if bound.startswith("<")]  # only the requests can have one
     if lower and upper and not allows(upper[0], lower[-1].strip(">=")):
         upper = []  # the servers were upgraded after these requests
     return ",".join([*lower[-1:], *upper])
-
-
-def _strictness(bound: str) -> tuple[tuple[int, ...], bool]:
-    return parse(bound.strip(">=")), "=" not in bound
 
 
 def _bounds(entries: Sequence[Entry]) -> list[str]:

@@ -141,7 +141,7 @@ def test_the_marks_of_fields_are_parsed() -> None:
 def test_nomad_types_json_has_only_known_marks() -> None:
     known = r"(since [\d.]+)?( ?last in [\d.]+)?|was \S+( \(in JSON: \w+\))?|time in n?s|text in JSON|names the item"
     known = rf"{known}|sensitive: (always|may|url|identifies|free)|content: \w+"
-    known = rf"{known}|(added|removed) in \d+\.\d+\.\d+|set by server: (age|rewrite|state|identity)"
+    known = rf"{known}|(added|removed) in (,?\d+\.\d+\.\d+)+|set by server: (age|rewrite|state|identity)"
     definitions = json.loads((Path(types.__file__).parent / "nomad_types.json").read_text(encoding="utf-8"))["structs"]
     for struct, known_fields in definitions.items():
         for name, definition in known_fields.items():
@@ -149,20 +149,13 @@ def test_nomad_types_json_has_only_known_marks() -> None:
                 assert re.fullmatch(known, mark), f"{struct}.{name}: {mark}"
 
 
-def test_each_newer_field_that_a_recovery_sends_has_its_exact_release():
-    """Without `added in`, `recover` would write a field to a release that drops it, and give no warning."""
-    pending = [kind.type for kind in TYPES if kind.api_path]
-    seen, unmarked = set(), []
-    while pending:
-        type_ = pending.pop()
-        if type_.element:
-            pending.append(type_.element)
-        elif type_.struct and type_.struct not in seen:
-            seen.add(type_.struct)
-            sent = [field for field in fields(type_.struct).values() if field.json and not field.set_by_server]
-            unmarked += [f"{type_.struct}.{field.name}" for field in sent if field.since and not field.added]
-            pending += [field.type for field in sent]
-    assert "Task" in seen
+def test_each_newer_or_removed_field_has_its_exact_release():
+    """Without `added in`, neither `verify` nor `recover` would warn about a release that drops the field."""
+    unmarked = []
+    for struct in types._definitions()["structs"].keys() - {"VaultAccessor"}:  # its Token is in no supported release
+        for field in fields(struct).values():
+            if (field.since and not field.added) or (field.last and not field.removed):
+                unmarked.append(f"{struct}.{field.name}")
     assert unmarked == []
 
 

@@ -1,0 +1,130 @@
+"""The range of releases that can have written a state, and the settings that an older release drops."""
+
+import pytest
+import requests
+
+import snapkit
+from snapkit._internal.nomad_releases import KNOWN_SERIES
+from snapkit._internal.schema.types import Type, fields
+from snapkit._internal.time_units import DAY, HOUR
+from snapkit.snapshot.release import allows, version_range
+from tests.cli import run
+from tests.conftest import DATA, path_of
+from tests.support import samples
+from tests.support.agents import agent, installed, wait_for_leader
+
+CHECK = "target.dropped-setting"
+
+
+def dropped(report):
+    return {each.place: each.message for each in report.finding_list if each.check == CHECK}
+
+
+def job(task=(), **group):
+    return {
+        "Namespace": "shop",
+        "ID": "web",
+        "TaskGroups": [{"Name": "g", "Tasks": [{"Name": "t", **dict(task)}], **group}],
+    }
+
+
+@pytest.mark.parametrize(
+    ("file", "expected"),
+    [
+        ("v1.4.14/monday.snap", ">=1.4.3,<1.5.0"),
+        ("v1.8.4/monday.snap", ">=1.8.3,<1.9.0"),
+        ("larger/larger.snap", ">=1.11.0,<2.0.1"),
+        ("v2.0.5/friday.snap", ">=2.0.3"),
+    ],
+)
+def test_the_range_is_as_narrow_as_the_fields_allow(file, expected):
+    with snapkit.open(DATA / file) as snapshot:
+        assert snapshot.meta.version_range == expected
+
+
+@pytest.mark.parametrize("release", ["1.5.3", "1.5.12", "1.5.13", "1.6.5", "1.6.6", "1.7.2", "1.7.3", "1.9.5", "1.9.6"])
+def test_a_backported_field_excludes_no_release_that_wrote_it(release):
+    version = tuple(map(int, release.split(".")))
+    config = {name.encode(): None for name, field in fields("ACLAuthMethodConfig").items() if field.exists_in(version)}
+    assert (b"OIDCDisableUserInfo" in config) == (release not in ("1.5.3", "1.5.12", "1.6.5", "1.7.2"))
+    assert allows(version_range((), [(config, Type("struct", struct="ACLAuthMethodConfig"))]), release)
+
+
+@pytest.mark.parametrize(
+    ("table", "record", "place", "setting", "last_without", "since"),
+    [
+        ("jobs", job(MaxRunDuration=HOUR), "job shop/web", "TaskGroups[g].MaxRunDuration", "2.0.2", "2.0.3"),
+        ("jobs", job({"Secrets": [{"Name": "db"}]}), "job shop/web", "Tasks[t].Secrets", "1.10.5", "1.11.0"),
+        ("jobs", job(Volumes={"db": {"Sticky": True}}), "job shop/web", "Volumes[db].Sticky", "1.9.7", "1.10.0"),
+        ("jobs", job(Disconnect={"Replace": False}), "job shop/web", "Disconnect", "1.7.7", "1.8.0"),
+        (
+            "jobs", job(Services=[{"Connect": {"SidecarService": {"Proxy": {"TransparentProxy": {}}}}}]),
+            "job shop/web", "Services[0].Connect.SidecarService.Proxy.TransparentProxy", "1.7.7", "1.8.0",
+        ),
+        ("node_pools", {"Name": "a", "NodeIdentityTTL": HOUR}, "node pool a", "NodeIdentityTTL", "1.10.5", "1.11.0"),
+        ("nodes", {"ID": "1", "Name": "w1", "NodeMaxAllocs": 9}, "node w1", "NodeMaxAllocs", "1.10.1", "1.10.2"),
+        (
+            "scheduler_config", {"NodeLimitForFeasibilityChecks": 9},
+            "scheduler configuration", "NodeLimitForFeasibilityChecks", "2.0.0", "2.0.1",
+        ),
+        (
+            "acl_auth_methods", {"Name": "sso", "Config": {"OIDCDisableUserInfo": True}},
+            "auth method sso", "Config.OIDCDisableUserInfo", "1.7.2", "1.7.3",
+        ),
+    ],
+)  # fmt: skip
+def test_a_setting_in_use_is_named_with_its_object(table, record, place, setting, last_without, since):
+    archive = samples.archive({table: [record]})
+    found = dropped(snapkit.verify(archive, last_without))
+    assert list(found) == [place]
+    assert f"{setting} (since {since})" in found[place]
+    assert dropped(snapkit.verify(archive, since)) == {}
+    assert dropped(snapkit.verify(archive)) == {}
+
+
+def test_defaults_and_the_runs_of_a_job_get_no_warning():
+    task = {
+        "Identity": {"Name": "default", "Audience": ["nomadproject.io"]},
+        "Secrets": [],
+        "Templates": [{"Once": False}],
+    }
+    plain = job(task, MaxRunDuration=0, Consul={"Cluster": "default"}, Disconnect={"Replace": True})
+    child = job(MaxRunDuration=HOUR) | {"ID": "web/periodic-1", "ParentID": "web"}
+    pool = {"Name": "default", "NodeIdentityTTL": DAY}
+    archive = samples.archive({"jobs": [plain | {"NodePool": "default"}, child], "node_pools": [pool]})
+    assert dropped(snapkit.verify(archive, "1.4.9")) == {}
+    assert dropped(snapkit.verify(path_of("v2.0.5/friday"), "1.7.7")) == {}
+
+
+def test_a_record_with_every_field_is_checked_for_every_series():
+    archive = samples.every_table()
+    for major, minor in KNOWN_SERIES:
+        assert dropped(snapkit.verify(archive, f"{major}.{minor}.0", level="records"))
+    assert dropped(snapkit.verify(archive, "2.0.5", level="records")) == {}
+
+
+@pytest.mark.nomad
+def test_the_warning_names_what_a_real_downgrade_drops(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    settings = {"server": {"enabled": True, "bootstrap_expect": 1}, "acl": {"enabled": False}}
+    template = {"EmbeddedTmpl": "x", "DestPath": "local/x"}
+    with agent(tmp_path, "new", nomad=installed("1.11.3"), **settings) as server:
+        wait_for_leader(server.address)
+        for name, once in (("once", True), ("plain", False)):
+            task = {"Name": "t", "Driver": "exec", "Templates": [template | {"Once": once}]}
+            body = {"Job": {"ID": name, "TaskGroups": [{"Name": "g", "Tasks": [task]}]}}
+            requests.put(f"{server.address}/v1/jobs", json=body, timeout=60).raise_for_status()
+        snapkit.Client(server.address).save("backup.snap")
+    (raft,) = tmp_path.rglob("raft")
+    for source in ("backup.snap", raft):
+        assert list(dropped(snapkit.verify(source, "1.9.7"))) == ["job default/once"]
+
+    with agent(tmp_path, "old", nomad=installed("1.9.7"), **settings) as server:
+        wait_for_leader(server.address)
+        monkeypatch.setenv("NOMAD_ADDR", server.address)
+        planned = run("restore", "backup.snap", "--plan")
+        assert (planned.status, "Templates[local/x].Once" in planned.out) == (0, True)
+        client = snapkit.Client(server.address)
+        client.restore("backup.snap")
+        (restored,) = client.get("/v1/job/once").value["TaskGroups"][0]["Tasks"][0]["Templates"]
+    assert "Once" not in restored
