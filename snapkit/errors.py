@@ -17,6 +17,8 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
+from snapkit._internal.kernel import wait_for_queued_cells
+
 DID_YOU_MEAN = "Did you mean"
 OUT_OF_MEMORY = "Out of memory. Read fewer files at once, or use a machine with more memory."
 
@@ -75,6 +77,7 @@ class SnapshotError(Exception):
 
     def _render_traceback_(self) -> list[str]:
         """Show only the message in a notebook, without a traceback: the fault is in the input, not the code."""
+        wait_for_queued_cells()
         return [f"{type(self).__name__}: {self}"]
 
     def __str__(self) -> str:

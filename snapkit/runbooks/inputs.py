@@ -5,6 +5,7 @@ from __future__ import annotations
 import getpass
 import sys
 
+from snapkit._internal.kernel import is_interactive_cell
 from snapkit._internal.progress import paused
 
 _ENTERED_SECRETS: dict[str, str] = {}
@@ -16,11 +17,7 @@ def in_notebook() -> bool:
 
 def is_attended() -> bool:
     """Whether a person runs the notebook. papermill and nbconvert allow no prompts."""
-    if not in_notebook():
-        return False
-    shell = sys.modules["IPython"].get_ipython()
-    request = getattr(shell, "parent_header", None) or {}
-    return bool(request.get("content", {}).get("allow_stdin"))
+    return in_notebook() and is_interactive_cell()
 
 
 def remembered(purpose: str) -> str:

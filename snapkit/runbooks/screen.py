@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 
+from snapkit._internal.kernel import wait_for_queued_cells
 from snapkit.runbooks.inputs import in_notebook
 from snapkit.runbooks.verdict import StepFailedError, Verdict
 
@@ -20,6 +21,7 @@ class RunStoppedError(StepFailedError):
     """Ends Run All at a cell that has displayed the reason."""
 
     def _render_traceback_(self) -> list[str]:
+        wait_for_queued_cells()
         return ["The run has stopped. The reason is above."]
 
 
@@ -28,7 +30,7 @@ def quiet_stop(message: str, place: str = "") -> RunStoppedError:
     if in_notebook():
         shell = sys.modules["IPython"].get_ipython()
         if not shell.custom_exceptions:  # IPython has room for one handler, which may be the user's.
-            shell.set_custom_exc((RunStoppedError,), lambda *_, **__: None)
+            shell.set_custom_exc((RunStoppedError,), lambda *_, **__: wait_for_queued_cells())
     return RunStoppedError(message, place)
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from snapkit._internal.files import temporary_folder
+from snapkit._internal.kernel import wait_for_queued_cells
 from snapkit._internal.parameters import (
     as_flag,
     as_list,
@@ -65,6 +66,7 @@ class _EndOfNotebook(BaseException):
     """Skips the remaining cells. For a real `SystemExit`, IPython would print "An exception has occurred"."""
 
     def _render_traceback_(self) -> list[str]:
+        wait_for_queued_cells()
         return ["The notebook ends here, as intended: its lesson runs only without `address` and `attended`."]
 
 

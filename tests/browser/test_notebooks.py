@@ -11,7 +11,17 @@ from playwright.sync_api import expect
 
 import snapkit
 from tests.browser.contrast import faint
-from tests.browser.driving import PANEL, PICTURES, THEMES, Lab, picture, run_all, use_theme, wait_until_idle
+from tests.browser.driving import (
+    PANEL,
+    PICTURES,
+    THEMES,
+    Lab,
+    picture,
+    run_all,
+    start_run_all,
+    use_theme,
+    wait_until_idle,
+)
 
 from ..conftest import ROOT, path_of
 
@@ -37,6 +47,8 @@ SHOWN = {
     "08-why-is-it-down": "What broke it?",
 }
 
+
+EXECUTION_COUNTS = "[...jupyterapp.shell.currentWidget.content.model.cells].map(cell => cell.executionCount)"
 
 #: Opens the restore wizard.
 WIZARD = """
@@ -201,3 +213,20 @@ def test_notebook_4_with_an_address_ends_on_the_wizard(lab: Lab, browser) -> Non
             cells = page.evaluate("() => window.jupyterapp.shell.currentWidget.context.model.toJSON().cells")
             assert sum(bool(cell.get("outputs")) for cell in cells) == 1, "no outcome of the lesson is left"
         assert cluster.changes == 0
+
+
+def test_run_all_stops_at_an_error(lab: Lab, browser) -> None:
+    """With the earlier `snap` in the kernel, the later cells would show the data of another file."""
+    opening = "import snapkit\nsnap = snapkit.open(files.pop())"
+    first = f"files = [{str(path_of('v2.0.5/monday'))!r}] if 'snap' not in dir() else ['missing.snap']"
+    with lab.page(browser, lab.write("stops", first, opening, *["len(snap.jobs)"] * 30)) as page:
+        run_all(page)
+        panel = page.locator(PANEL)
+        prompts = panel.locator(".jp-CodeCell .jp-InputPrompt")
+        for attempt in range(3):
+            start_run_all(page)
+            expect(prompts.nth(1)).to_have_text(f"[{34 + 2 * attempt}]:")
+            expect(prompts.filter(has_text="[*]")).to_have_count(0)
+            wait_until_idle(page)
+            assert page.evaluate(EXECUTION_COUNTS)[2:] == [None] * 30
+        expect(panel).to_contain_text("missing.snap: ")
