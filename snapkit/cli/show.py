@@ -80,10 +80,15 @@ def show(
             record = _record(snapshot, table, key, reveal, metadata)
             if decrypts:
                 record = _decrypted(snapshot, record, keystore)
+            if reveal and not json_:
+                record = _with_payload_text(record)
             print_json(record)
             return
 
         names = [name.strip() for name in columns.split(",")] if columns else None
+        is_one_object = table == "scheduler_config" and names is None
+        if is_one_object:  # New columns go last.
+            names = list(dict.fromkeys([*snapshot.table(table), *snapshot.columns(table)]))
         unlocked = None
         if decrypts and (names is None or ITEMS in names):
             unlocked = snapshot.unlock(keystore)
@@ -97,7 +102,11 @@ def show(
         is_flat = table_type(table) is None
         if is_flat:
             frame = frame.reset_index(drop=True)  # its row numbers have no meaning
-        if names is None and not json_:
+        if reveal and not json_:
+            frame = _with_payloads_as_text(frame)
+        if is_one_object and len(frame) == 1 and not json_:
+            print_json(snapshot.get(table, reveal=reveal, metadata=metadata))
+        elif names is None and not json_:
             _show_with_health(snapshot, table, frame, limit)
         else:
             show_frame(frame, json_, limit, columns="all")
@@ -131,6 +140,35 @@ def _record(snapshot: Snapshot, table: str, key: list[str], reveal: bool, metada
 
         record["Allocations"] = allocations_of_volume(snapshot, record)
     return record
+
+
+def _with_payload_text(record: dict[str, Any]) -> dict[str, Any]:
+    """Add the text of a dispatched job's payload. Payload itself stays compressed, because scripts read it."""
+    result = {}
+    for name, value in record.items():
+        result[name] = _with_payload_text(value) if name == "Job" and isinstance(value, dict) else value
+        if name == "Payload" and (text := _payload_text(value)):
+            result["PayloadText"] = text
+    return result
+
+
+def _with_payloads_as_text(frame: pd.DataFrame) -> pd.DataFrame:
+    """Replace the payloads of dispatched jobs with their text, for a table that people read."""
+    from snapkit.snapshot.arrow_frames import json_values
+    from snapkit.snapshot.search import PAYLOAD_PATHS
+
+    for name in frame.columns.intersection(list(PAYLOAD_PATHS)):
+        texts = [_payload_text(value) or value for value in json_values(frame[name])]
+        frame = frame.assign(**{name: texts})
+    return frame
+
+
+def _payload_text(value: Any) -> str:
+    """Return the text of a payload in Nomad's JSON. Empty if it has none, or is binary."""
+    from snapkit.analysis.indicators.job_contents import payload_text
+
+    text = payload_text(value)
+    return text if "".join(text.split()).isprintable() and "\N{REPLACEMENT CHARACTER}" not in text else ""
 
 
 def _condition(where: str | None, namespace: str | None) -> str | None:
@@ -183,7 +221,7 @@ def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, r
     kind = table_type(table)
     stored = snapshot.columns(table)
     item_fields = FLAT_TABLES[table].fields_of_item if kind is None else []
-    plain = frame[[name for name in frame if "." not in name and "[" not in name]]  # the others are paths
+    plain = frame[[name for name in frame if not _is_path(name)]]
     condition = parse_condition(where, dict.fromkeys([*stored, *item_fields, *plain]), kind.struct if kind else "")
     needed = [each.path for each in condition.comparisons if each.top_field in item_fields]
     needed += [name for name in condition.fields if name in stored]
@@ -196,13 +234,16 @@ def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, r
     return frame[matches]
 
 
+def _is_path(column: object) -> bool:
+    return "." in str(column) or "[" in str(column)
+
+
 def _note_empty_paths(frame: pd.DataFrame) -> None:
     """Print a note for each column that is a path, and has no value in any row."""
     from snapkit.snapshot.condition_notes import missing_path_note
 
     for name, column in frame.items():
-        is_path = "." in str(name) or "[" in str(name)
-        if is_path and len(frame) and all(isinstance(value, list) and not value for value in column.dropna()):
+        if _is_path(name) and len(frame) and all(isinstance(value, list) and not value for value in column.dropna()):
             note(missing_path_note(str(name)))
 
 

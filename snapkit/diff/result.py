@@ -21,6 +21,7 @@ from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.html import BLUE, COLOURS, GREEN, RED, escaped, label, page, plain_line, render
 from snapkit._internal.display.text import counted, key_text
 from snapkit._internal.schema.codec import NIL, GoTime, Mask, go_duration, pick, to_json, unpack
+from snapkit._internal.schema.credentials import MASKED
 from snapkit._internal.schema.task_events import with_masked_events
 from snapkit._internal.schema.types import RecordType
 from snapkit._internal.shortening import shorten
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
     import pandas as pd
 
 MAX_OBJECTS = 100  # in a notebook: the managed objects of each table, and the folded records; to_html() shows all
+MASKED_CHANGE = "changed (masked)"
 MAX_VALUE_LENGTH = 200  # characters of a value in HTML and text; the DataFrames have the complete values
 
 
@@ -484,6 +486,11 @@ def short_value(value: Any) -> str:
     return shorten(plain_line(value), MAX_VALUE_LENGTH)
 
 
+def are_masks(before: Any, after: Any) -> bool:
+    """Whether both values of a changed field are masks, which tell a reader nothing but that it changed."""
+    return all(isinstance(value, str) and MASKED.fullmatch(value) for value in (before, after))
+
+
 def field_lines(row: Mapping[str, Any]) -> Iterator[str]:
     """Yield a changed field as lines of a diff."""
     path, before, after = (short_value(row[name]) for name in ("Path", "Before", "After"))
@@ -498,12 +505,14 @@ def field_lines(row: Mapping[str, Any]) -> Iterator[str]:
         "moved": f"{path}: order {before} → {after}",
         "summary": f"{path}: {after}",
     }
+    if are_masks(row["Before"], row["After"]):
+        lines["changed"] = f"{path}: {MASKED_CHANGE}"
     yield plain_line(f"    {lines[row['Change']]}")
 
 
 def _value_html(row: Mapping[str, Any]) -> str:
     """Return the line of `field_lines()` as HTML, with removed values in red and added values in green."""
-    if row["Change"] == "changed":
+    if row["Change"] == "changed" and not are_masks(row["Before"], row["After"]):
         path, before, after = (escaped(short_value(row[name])) for name in ("Path", "Before", "After"))
         return f'{path}: <span style="color:{RED}">{before}</span> → <span style="color:{GREEN}">{after}</span>'
     [line] = field_lines(row)

@@ -20,7 +20,7 @@ from snapkit.analysis.actions import ACL_TABLES
 from snapkit.analysis.records.changed_fields import noun
 from snapkit.diff.field_groups import field_groups
 from snapkit.diff.history import ActionTable
-from snapkit.diff.result import Changes
+from snapkit.diff.result import MASKED_CHANGE, Changes, are_masks
 from snapkit.investigate.case import facts_of
 from snapkit.investigate.triage.result import Triage
 from snapkit.jupyter.grid import first_rows, omitted_rows_note
@@ -265,6 +265,8 @@ def _values(row: Mapping[Any, Any]) -> str:
     """Return a field's old and new value, or the diff of a multi-line string."""
     if row["Diff"]:
         return _pre(map(_diff_line, shorten_with_length(row["Diff"], MAX_TEXT).splitlines()))
+    if are_masks(row["Before"], row["After"]):
+        return MASKED_CHANGE
     before, after = (_code(_text(row[name])) for name in ("Before", "After"))
     if row["Change"] != "summary":
         before, after = f'<span style="color:{RED}">{before}</span>', f'<span style="color:{GREEN}">{after}</span>'

@@ -55,6 +55,8 @@ def test_json_has_all_rows_and_columns_of_a_table(archive: str, table: str, open
     rows = shown(path_of(archive), table)
     assert len(rows) == len(frame)
     names = [*(n for n in frame.index.names if n), *frame.columns]
+    if table == "scheduler_config":
+        names.append("PreemptionConfig")
     assert all(list(row) == names for row in rows)
 
 
@@ -143,6 +145,23 @@ def test_where_works_with_numbers_keys_text_and_nested_fields(where: str, ids: s
     assert found == expected
     assert {name.partition("/")[0] for name in found} >= ids
     assert bool(found) == bool(ids)
+
+
+@pytest.mark.parametrize(
+    ("where", "holds"),
+    [
+        ("Lifecycle.Hook = 'prestart'", lambda task: (task["Lifecycle"] or {}).get("Hook") == "prestart"),
+        ("Lifecycle = 'prestart'", lambda task: (task["Lifecycle"] or {}).get("Hook") == "prestart"),
+        ("Config.command ~ 'sh'", lambda task: "sh" in task["Config"].get("command", "")),
+        ("resources.cpu > 20", lambda task: task["Resources"]["CPU"] > 20),
+    ],
+)
+def test_where_takes_the_paths_of_a_flat_table(where: str, holds: Callable[[Any], bool], opened: Open) -> None:
+    jobs = opened("larger/larger").objects("jobs", reveal=True)
+    tasks = [task for job in jobs for group in job["TaskGroups"] for task in group["Tasks"]]
+    expected = sorted(task["Name"] for task in tasks if holds(task))
+    assert expected
+    assert sorted(row["Task"] for row in shown(path_of("larger/larger"), "tasks", "--where", where)) == expected
 
 
 def test_columns_selects_columns_including_nested_ones() -> None:

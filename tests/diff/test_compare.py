@@ -466,6 +466,9 @@ def test_secrets_are_compared_but_masked() -> None:
     assert before.startswith("masked:")
     assert after.startswith("masked:")
     assert before != after
+    for display in (changes.to_text(), changes.to_html(), changes._repr_html_()):
+        assert "Env.IMAGE: changed" in display
+        assert before not in display
     for told in (changes.to_text(), changes.to_html(), json.dumps(changes.to_json()), changes._repr_html_()):
         assert "shop/web:1." not in told
     assert compare(day("monday"), day("tuesday"), key="a key").to_text() == changes.to_text()

@@ -142,6 +142,22 @@ def test_a_filter_can_name_a_column() -> None:
     assert left(grid, "Count < 6 web") == [0]
     assert left(grid, "Name ~ ^web") == [0]
     assert left(grid, "Time>2026-06-01") == [0]
+    assert left(grid, "Time=2026-11-23") == left(grid, "Time=2026-11") == [0]
+    assert left(grid, "Time=2026-11-23T22:08:21.682512345Z") == [0]
+    assert left(grid, "Took=8h0m0s") == left(grid, "Took>1h") == [0]
+    assert left(grid, "Name=null") == left(grid, "Name=''") == [2]
+    assert left(grid, "'write' in Roles") == [1]
+
+
+def test_a_comparison_that_can_not_work_has_a_note_or_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    grid = Grid(pd.DataFrame({"Meta": [{"rack": "r1"}], "Meta.owner": ["masked:0123456789ab"]}))
+    messages = sent_messages(grid, monkeypatch)
+    assert left(grid, "Meta.rak=r1") == []
+    assert "Meta.rak" in messages[-1]["note"]
+    assert left(grid, "Meta.rack=r1") == [0]
+    assert messages[-1]["note"] == ""
+    assert left(grid, "Meta.owner=shop") == []
+    assert "masked" in grid.error
 
 
 def test_a_filter_with_an_operator_is_a_condition() -> None:
@@ -183,12 +199,14 @@ def test_an_error_in_a_filter_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @example("=0")
+@example("null")
+@example("1.10")
 @example("'a'")
 @example("do-not-delete")
 @example("(this) or (that)")
 @given(st.text(max_size=20))
 def test_generated_filter_words_are_parsed_again(value: str) -> None:
-    assert list(terms(filter_for({"Column": value}))) == [("Column", "=", value)]
+    assert [term[:3] for term in terms(filter_for({"Column": value}))] == [("Column", "=", value)]
     grid = Grid(pd.DataFrame({"Column": pd.array([value, f"{value}."], dtype=STR)}))
     assert left(grid, filter_for({"Column": value})) == [0]
 

@@ -18,6 +18,7 @@ from snapkit._internal.schema.types import BY_TABLE
 from snapkit.snapshot.condition_operators import ConditionError
 from snapkit.snapshot.conditions import parse_condition
 from snapkit.snapshot.paths import select
+from tests.support import samples
 
 RECORD: Mapping[str, Any] = {
     "Name": "it's",
@@ -30,6 +31,11 @@ RECORD: Mapping[str, Any] = {
     "SubmitTime": 1_795_471_701_682_512_345,
     "When": "2026-11-23T22:08:21.5Z",
     "Policies": ["ops", "dev"],
+    "Roles": [{"ID": "r1", "Name": "ops"}],
+    "MaxTokenTTL": "1h0m0s",
+    "ModifyTime": 0,
+    "Meta": {"os": "1", "os.version": "1.10", "class": "gpu", "run": "2026-11-23-01", "wait": "60s", "commit": "1e5"},
+    "Summary": {"web.v2": {"Running": 2}, "Failed": {"Running": 0}},
     "Groups": [{"Name": "a b", "Count": 1, "Env": {"X.y": "1"}}, {"Name": "c", "Count": 9}],
 }
 
@@ -44,7 +50,7 @@ RECORD: Mapping[str, Any] = {
         ("Count == 3", True),
         ("count = 3", True),
         ("Count == 3.0", True),
-        ("Count == '3'", False),
+        ("Count == '3'", True),
         ("Count != 4", True),
         ("Count > 2 and Count <= 3", True),
         ("Count < 3 or Share < 1", True),
@@ -84,6 +90,32 @@ RECORD: Mapping[str, Any] = {
         ("Groups[7].Count == 1", False),
         ('Groups["a b"].Env["X.y"] == "1"', True),
         ("Groups.Count != 9", False),
+        ("Groups.Env.X.y = 1", True),
+        ("Meta.os = 1 and meta.OS.version = '1.10'", True),
+        ("Meta.os.version = '1.1'", False),
+        ("Meta.os.version = 1.1", True),
+        ("Meta.os = true", False),
+        ("Meta.commit = 100000", False),
+        ("Meta.wait = '1m'", False),
+        ("Meta.wait >= '1m' and Meta.wait < '2m'", True),
+        ("MaxTokenTTL = '60m'", True),
+        ("Stop = 'false'", True),
+        ("'class' in Meta", True),
+        ("'gpu' in Meta", False),
+        ("'ops' in Roles and Roles = 'r1'", True),
+        ("Summary.web.v2.Running = 2", True),
+        ("Summary.Running = 0", True),
+        ("Summary.Failed.Running = 2", False),
+        ("Missing = '' and Missing = null", True),
+        ("Empty = null", False),
+        ("Missing ~ ''", False),
+        ("When = '2026-11-23' and SubmitTime in ('2026-11-22', '2026-11-23')", True),
+        ("When = '2026-11-23 22:08'", True),
+        ("When != '2026-11-23'", False),
+        ("When <= '2026-11-23'", False),
+        ("Meta.run = '2026-11-23'", False),
+        ("ModifyTime < '2026-11-23'", False),
+        ("ModifyTime = null and ModifyTime = 0", True),
     ],
 )
 def test_conditions(text: str, meets: bool) -> None:
@@ -118,6 +150,20 @@ def test_a_path_without_a_value_is_null() -> None:
     assert select({"a": [{"b": 1}, {"c": 2}]}, "a.b") == [1, None]
 
 
+def test_a_column_can_enter_a_map_of_structs_and_an_untyped_list() -> None:
+    summary = {"Namespace": "a", "JobID": "b", "Summary": {"web.v2": {"Running": 2}, "Failed": {"Running": 5}}}
+    task = {"Name": "t", "Config": {"args": ["-v", "x"], "auth": [{"user.name": "me"}]}}
+    job = {"Namespace": "a", "ID": "b", "TaskGroups": [{"Name": "g", "Tasks": [task]}]}
+    snapshot = snapkit.open(samples.archive({"job_summaries": [summary], "jobs": [job]}))
+    paths = ["Summary.web.v2.Running", "Summary.Failed.Running", "Summary.Running"]
+    assert snapshot.table("job_summaries", paths).iloc[0].tolist() == [2, 5, [2, 5]]
+    tasks = snapshot.table("tasks", ["Config.args[1]", "Config.auth.user.name"], reveal=True)
+    assert tasks.iloc[0].tolist() == [
+        "x",
+        "me",
+    ]
+
+
 # -- DataFrames
 
 
@@ -134,6 +180,10 @@ def test_a_path_without_a_value_is_null() -> None:
         ("jobs", "ParentID = '' and Type != 'service'"),
         ("jobs", "TaskGroups.Count > 1"),
         ("jobs", "'*' in Datacenters"),
+        ("allocs", "DeploymentID != '' and CreateTime = '2026-11-23'"),
+        ("allocs", "TaskStates.State = 'dead'"),
+        ("job_summaries", "Summary.Running > 1"),
+        ("acl_tokens", "ExpirationTTL >= '1h'"),
         ("nodes", "StatusUpdatedAt > '2026-11-23 22:00'"),
         ("nodes", "DrainStrategy != null or SchedulingEligibility = 'eligible'"),
         ("nodes", "Attributes[\"cpu.arch\"] = 'amd64'"),

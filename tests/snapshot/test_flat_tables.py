@@ -239,6 +239,9 @@ def test_a_column_that_is_not_loaded_gets_a_hint(opened):
         _ = snap.jobs.ID
     with pytest.raises(KeyError, match=r'snap.table\("nodes", \["Meta"\]\)'):
         snap.nodes["Meta"]
+    with pytest.raises(KeyError, match=r'snap.table\("jobs", \["Datacenters"\]\)'):
+        snap.jobs.explode("Datacenters")
+    assert snap.table("jobs", ["Datacenters"]).explode("Datacenters")["Datacenters"].map(type).unique() == [str]
 
 
 def test_the_documented_joins_keep_their_rows(opened, empty):

@@ -74,6 +74,11 @@ class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
             result._layout = None  # the user chose these columns, even if they are all
         return result
 
+    def explode(self, column: Any, *args: Any, **options: Any) -> Any:
+        """Turn the items of lists into rows, as pandas does."""
+        self[column]  # For a list that is not loaded, this raises the KeyError with the hint.
+        return super().explode(column, *args, **options)
+
     def __repr__(self) -> str:
         return _printable(to_text(self))
 

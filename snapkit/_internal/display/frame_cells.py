@@ -59,4 +59,4 @@ def size_caption(frame: pd.DataFrame, order: Sequence[Hashable]) -> str:
     size = f"{counted(len(frame), 'row')}, {counted(len(frame.columns), 'column')}"
     if list(order) == list(frame.columns):
         return f"{size}."
-    return f"{size}, main columns first."
+    return f"{size}. Only this display has the main columns first."

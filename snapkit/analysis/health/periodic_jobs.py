@@ -51,7 +51,7 @@ def parent_health(cluster: ClusterState, job: Job, children: Sequence[tuple[Job,
         return JobHealth("scaled down", why, (job.path,), faults=(Fault(Kind.STOPPED, why, job=job.ID),))
     runs = [health for _, health in children]
     if job.is_parameterized:  # if it has a schedule, too, the schedule applies to its runs
-        health = _stuck_run(children, cluster.now) or _parameterized_health(runs)
+        health = _stuck_run(children, cluster.now) or _parameterized_health(children)
     else:
         health = _periodic_health(cluster, job, children)
     if health.faults:
@@ -148,14 +148,15 @@ def _stuck_run(children: Sequence[tuple[Job, JobHealth]], now: int) -> JobHealth
     return JobHealth(health.state, why, faults=health.faults, missing=health.missing, sentences=sentences)
 
 
-def _parameterized_health(runs: Sequence[JobHealth]) -> JobHealth:
-    failed = sum(run.state == "failed" for run in runs)
-    if runs and failed == len(runs):
-        sentences = "All recorded runs failed. The following is from the last one.", *runs[-1].description
-        return JobHealth("degraded", f"all its runs failed; the last one: {runs[-1].why}", sentences=sentences)
-    past = f"{counted(len(runs), 'run')} recorded, none failed" if runs else "no runs recorded"
+def _parameterized_health(children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
+    failed = [run.ID for run, health in children if health.state == "failed"]
+    if failed and len(failed) == len(children):
+        _, last = children[-1]
+        sentences = f"All recorded runs failed. The following is from the last one, {failed[-1]}.", *last.description
+        return JobHealth("degraded", f"all its runs failed; the last one: {last.why}", sentences=sentences)
+    past = f"{counted(len(children), 'run')} recorded, none failed" if children else "no runs recorded"
     if failed:
-        past = f"{failed:,} of its {len(runs):,} runs failed"
+        past = f"{len(failed):,} of its {len(children):,} runs failed, most recently {failed[-1]}"
     return JobHealth("scheduled", f"ready for dispatch; {past}")
 
 

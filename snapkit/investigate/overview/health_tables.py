@@ -137,7 +137,7 @@ def failures(snapshot: Snapshot) -> pd.DataFrame:
         for a in failed_allocs(workload)
     ]
     names = ("ID", "Time", "Namespace", "JobID", "TaskGroup", "NodeName", "Why")
-    frame = typed_frame(dict.fromkeys(names, "str") | {"Time": TIME}, rows, main=("ID", "JobID", "Why"))
+    frame = typed_frame(dict.fromkeys(names, "str") | {"Time": TIME}, rows, main=("ID", "JobID", "Time", "Why"))
     return frame.set_index("ID")
 
 
