@@ -134,7 +134,9 @@ def test_a_disk_that_fell_behind_brings_back_machines_that_are_clients_too(tmp_p
 
         rejoin = snapkit.ServerWillNotStart(data_dir=damaged.data, address=stale.address, work=tmp_path / "work")
         rejoin.check_directory()
-        paste_code(rejoin.check_others(), damaged, tmp_path)
+        instructions = rejoin.check_others()
+        assert "drain_on_shutdown" in repr(instructions), "the server is also a client"
+        paste_code(instructions, damaged, tmp_path)
         damaged.start()
         until(lambda: Client(damaged.address).find("/v1/job/db", stale=True))
         run_sticky_job(client, "next", damaged)  # The client has then acted on the servers' allocations.
