@@ -177,7 +177,7 @@ def _follow(value: Any, steps: Sequence[_Step], position: int) -> list[Any]:
         if step.number:
             value = value[int(step.number) : int(step.number) + 1]
             position += 1
-        elif step.quoted:
+        elif step.quoted and any(map(names_of, value)):  # Otherwise it is a key: HCL stores a block as a list of maps.
             value = [item for item in value if step.quoted in names_of(item)]
             position += 1
         return [inner for item in value for inner in _follow(item, steps, position)]
