@@ -230,10 +230,11 @@ def test_stores_go_on(stored: Path) -> None:
     def content(backup: Any) -> tuple[Any, ...]:
         # Stored findings keep the wording of their release.
         findings = [(each.check, each.severity, each.place) for each in backup.findings if each.check != "archive.mode"]
-        return backup.sha256, backup.verdict, backup.created, backup.index, backup.version, backup.tables, findings
+        return backup.sha256, backup.verdict, backup.created, backup.index, backup.tables, findings
 
     assert len(old) == len(new) == 2
     assert sorted(map(content, old)) == sorted(map(content, new))
+    assert {backup.version for backup in old} == {">1.10.5"}  # wider than today's range, and still true
 
 
 def test_problems_that_an_earlier_release_reported_are_known(stored: Path) -> None:
