@@ -233,6 +233,7 @@ def test_a_make_target_installs_every_feature_and_only_its_own_tools(target, too
 WITH_ANOTHER = {
     "IPython": "ipykernel",
     "PIL": "matplotlib",
+    "aiohttp": "fsspec",  # Its file system for HTTP takes the options of aiohttp, and fails first without it.
     "h11": "uvicorn",
     "nbformat": "jupyter-server",
     "numpy": "pandas",
