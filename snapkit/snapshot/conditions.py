@@ -30,7 +30,7 @@ MASK_SAMPLE = 1_000  # values that show whether a field is masked: if it is, the
 ADVICE = "Example: Status = 'failed' and Count >= 3"
 
 #: The path of a field. The keys of a map can have hyphens, as in `Attributes.unique.network.ip-address`.
-FIELD = r"""[A-Za-z_]\w*+(?:\.[\w-]*+|\[(?:"[^"]*"|\d{1,9})\]\w*+)*"""
+FIELD = r"""[A-Za-z_]\w*(?:\.[\w-]*|\[(?:"[^"]*"|\d{1,9})\]\w*)*"""
 _TOKEN = re.compile(
     r"""\s*(?:(?P<text>'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")|(?P<number>-?\d{1,40}(?:\.\d{1,40})?(?![\w.]))"""
     rf"""|(?P<sign>==|!=|<=|>=|!~|[=~<>(),\[\]])|(?P<word>{FIELD}))"""
