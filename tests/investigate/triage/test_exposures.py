@@ -73,9 +73,9 @@ def test_a_snapshot_is_a_way_to_management(capability, expected):
         assert ("default/web" in [row.cells[0] for row in overview(snapshot).parts[-1].rows]) == expected
 
 
-@pytest.mark.parametrize(("release", "expected"), [("v1.4.14", []), ("v2.0.5", ["unknown"])])
+@pytest.mark.parametrize(("release", "expected"), [("v1.4.14", []), ("outage", ["unknown"]), ("v2.0.5", ["yes"])])
 def test_operator_write_gives_snapshots_only_in_new_releases(release, expected):
-    """The newer snapshot could also be from a release just before 1.11.3."""
+    """The snapshot of the outage could also be from a release just before 1.11.3."""
     edits = Edits()
     edits.put("acl_policies", {"Name": "anonymous", "Rules": 'operator { policy = "write" }'})
     with snapkit.open(path_of(f"{release}/monday")) as monday:
