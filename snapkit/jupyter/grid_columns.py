@@ -193,7 +193,7 @@ def _value_of(term: Term, kind: str) -> Any:
         return term.text.upper()
     quantity = quantity_of(term.text.replace(",", "") if kind == "number" else term.text)
     is_duration = term.text.endswith(("s", "m", "h"))  # It is text in a condition too.
-    needs_quantity = kind in ("number", "boolean") or (kind == "nested" and not term.is_quoted)
+    needs_quantity = kind in ("number", "boolean", "duration") or (kind == "nested" and not term.is_quoted)
     if needs_quantity and quantity is not None and not is_duration:
         return quantity
     return term.text

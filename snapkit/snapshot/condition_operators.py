@@ -239,7 +239,8 @@ class FieldComparison:
             )
         if types.is_timedelta64_dtype(column.dtype):
             durations = column.to_numpy(dtype="timedelta64[ns]").view("int64")
-            return self._mask_of_numbers(durations, self.quantity, "a duration, such as '1h30m'") & ~missing
+            nanoseconds = self.quantity if _DURATION.fullmatch(str(self.value)) else self.value
+            return self._mask_of_numbers(durations, nanoseconds, "a duration, such as '1h30m'") & ~missing
         if types.is_numeric_dtype(column.dtype):
             return self._mask_of_numbers(column.fillna(0).to_numpy(), self.value, "a number") & ~missing
         return None

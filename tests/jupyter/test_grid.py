@@ -144,7 +144,7 @@ def test_a_filter_can_name_a_column() -> None:
     assert left(grid, "Time>2026-06-01") == [0]
     assert left(grid, "Time=2026-11-23") == left(grid, "Time=2026-11") == [0]
     assert left(grid, "Time=2026-11-23T22:08:21.682512345Z") == [0]
-    assert left(grid, "Took=8h0m0s") == left(grid, "Took>1h") == [0]
+    assert left(grid, "Took=8h0m0s") == left(grid, "Took>1h") == left(grid, "Took>3600000000000") == [0]
     assert left(grid, "Name=null") == left(grid, "Name=''") == [2]
     assert left(grid, "'write' in Roles") == [1]
 
