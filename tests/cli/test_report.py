@@ -74,7 +74,7 @@ def test_the_same_key_gives_the_same_page(tmp_path: Path, monkeypatch: pytest.Mo
     monkeypatch.setenv("SNAPKIT_REPORT_KEY", "fixed")
     files = [tmp_path / name for name in ("a.snap", "b.snap")]
     for file in files:
-        file.write_bytes(samples.archive({"nodes": [{"ID": "n", "SecretID": file.name}]}))
+        file.write_bytes(samples.archive({"nodes": [{"ID": "n", "Meta": {file.name: "secret"}}]}))
     page = run("report", *files).out
     assert "masked:" in page
     assert spawn("report", *files).out == page

@@ -135,7 +135,7 @@ def test_where_selects_rows() -> None:
         ("Type in ('system', 'sysbatch')", {"node-exporter"}),
         ("Stop = false and Priority > 10", {"web"}),
         ("SubmitTime > '2026-11-23T22:00Z' and SubmitTime < '2027-01-01'", {"web"}),
-        ("TaskGroups.Tasks.Env.POOL != null or TaskGroups[0].Count > 1", {"web"}),
+        ("TaskGroups.Tasks.Env.IMAGE != null or TaskGroups[0].Count > 1", {"web"}),
     ],
 )
 def test_where_works_with_numbers_keys_text_and_nested_fields(where: str, ids: set[str], opened: Open) -> None:

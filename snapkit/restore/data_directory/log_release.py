@@ -14,7 +14,7 @@ from snapkit._internal.raftlog.entries import Entry
 from snapkit._internal.raftlog.requests import REQUEST, first_release, request_type_of
 from snapkit._internal.remedies import remedy
 from snapkit._internal.schema.codec import text, unpack
-from snapkit._internal.schema.types import format_version_range
+from snapkit._internal.schema.types import format_version_range, releases
 from snapkit.client.isolated_server import read_version
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
@@ -28,7 +28,8 @@ def check_release(nomad: str, possible: str, requested: str, client: str) -> tup
 
     - If the user specified a release, the binary must be of that release, whatever the log shows.
     - Otherwise, if the newest client has a possible release, the binary must be of that release.
-    - Otherwise, the servers were upgraded before the clients, or there are none. Any possible release is accepted.
+    - Otherwise, the servers were upgraded before the clients, or there are none. Any possible release is accepted,
+      and a slightly newer one.
     """
     if requested and not re.fullmatch(r"\d+\.\d+\.\d+", requested):
         raise SnapshotError(f"{requested!r:.40} is not a Nomad release.", "", "Specify one such as 2.0.5.")
@@ -46,13 +47,24 @@ def check_release(nomad: str, possible: str, requested: str, client: str) -> tup
         expected = f"Nomad {client}"
         is_match = version == client
     else:
-        is_match = allows(possible, version)
+        is_match = allows(_with_slightly_newer(possible), version)
         note = f"Nomad {version} rebuilt this state. If the servers ran another release, it may be wrong."
     if not is_match:
         advice = remedy("other_release", expected=expected, version=version)
         message = f"This is Nomad {version}, and the log was written by {expected}. The result would be wrong"
         raise SnapshotError(message, nomad, advice)
     return version, note
+
+
+def _with_slightly_newer(possible: str) -> str:
+    """Raise the upper bound to the next of the schema's releases. Scripts rebuild with these, and lose no field."""
+    bounds = []
+    for bound in possible.split(","):
+        if bound.startswith("<"):
+            later = (f"<{release}" for release in releases() if parse(release) >= release_of(bound))
+            bound = next(later, bound)
+        bounds.append(bound)
+    return ",".join(bounds)
 
 
 def require_applicable(nomad: str, version: str, entries: Sequence[Entry]) -> None:

@@ -243,7 +243,7 @@ def test_the_page_has_rules_for_printing() -> None:
 
 
 def test_the_same_key_gives_the_same_page() -> None:
-    sources = [samples.archive({"nodes": [{"ID": "n", "SecretID": secret, "Name": "n"}]}) for secret in ("one", "two")]
+    sources = [samples.archive({"nodes": [{"ID": "n", "Meta": {key: key}, "Name": "n"}]}) for key in ("one", "two")]
     one, same, other = (handout(*sources, key=key).to_html() for key in ("a", "a", "b"))
     assert one == same
     found, others = (set(re.findall("masked:[0-9a-f]+", text)) for text in (one, other))
@@ -269,7 +269,7 @@ def test_the_page_contains_no_secrets() -> None:
     page = handout(*sources, rows=None)
     assert len(page.sections) == len(TWO)
     assert not shows(page.to_html() + repr(page) + str(page.to_json()), *secrets)
-    assert "masked:" in page.to_html()
+    assert "changed (masked)" in page.to_html()
 
 
 HOSTILE = "</td><script>alert(1)</script>\x1b[31m\u202e\"'&<img src=x onerror=alert(1)>"
