@@ -23,7 +23,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::snapkit.snapshot.series_argumen
 
 DAYS = ("tuesday", "friday")  # by name, the later one is first
 MONDAY = path_of("v2.0.5/monday")
-#: The arguments of commands. DIR stands for the directory.
+#: The arguments of commands. DIR stands for the directory, and FILE for a local snapshot.
 COMMANDS = [
     "verify DIR",
     "inspect DIR",
@@ -32,7 +32,7 @@ COMMANDS = [
     "sizes DIR",
     "who DIR",
     "diff DIR",
-    f"diff {MONDAY} DIR",
+    "diff FILE DIR",
     "why DIR",
     "triage DIR",
     "timeline DIR",
@@ -86,7 +86,8 @@ def limit_credentials(minio, bucket, prefix, monkeypatch):
 
 def answer(command, directory):
     """Return the status and the words of a command's output, without the bucket."""
-    ran = run(*command.replace("DIR", directory).split(), columns=400)
+    names = {"DIR": directory, "FILE": MONDAY}
+    ran = run(*(names.get(word, word) for word in command.split()), columns=400)
     text = ran.err if command.startswith("report") else ran.out + ran.err  # a report's size depends on the names
     return ran.status, re.findall(r"\w+", re.sub(r"s3://\w+/", "", text))
 
@@ -175,7 +176,7 @@ def test_an_object_alone_is_no_backup_of_the_prefix(storage, bucket):
 
 
 def test_the_slash_is_optional_for_a_bucket_and_for_a_prefix_without_an_object(storage, bucket, cluster):
-    for command in ("inspect DIR", f"diff {MONDAY} DIR"):
+    for command in ("inspect DIR", "diff FILE DIR"):
         assert_like_local(command, f"s3://{bucket}/prod")
     assert "This is a directory" in run("restore", f"s3://{bucket}/prod", "--plan").err
     add_object(storage, bucket, "monday.snap")
