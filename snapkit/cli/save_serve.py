@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-import warnings
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
@@ -11,7 +10,7 @@ from typing import Annotated
 from snapkit.cli.app import app
 from snapkit.cli.inputs import matching
 from snapkit.cli.options import FILE, Identity, Json, Keystore, Overwrite, argument, option
-from snapkit.cli.output import echo, note, print_json
+from snapkit.cli.output import echo, note, print_json, warnings_as_notes
 from snapkit.errors import SnapshotError
 
 
@@ -43,11 +42,8 @@ def save(
         bits = None if mode is None else int(mode, 8)
     except ValueError:
         raise SnapshotError("--mode needs an octal number.", "", "Example: --mode 640") from None
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always", UserWarning)
+    with warnings_as_notes(UserWarning, kind="warning"):
         saved = Client.from_env().save(dest, stale=stale, overwrite=overwrite, encrypt_to=encrypt_to or (), mode=bits)
-    for warning in caught:
-        note(warning.message, kind="warning")
     if json_:
         result = {"Path": saved.path, "Size": saved.size, "SHA256": saved.sha256, "Digest": saved.digest_checked}
         print_json(result | {"Encrypted": saved.encrypted})

@@ -217,11 +217,12 @@ def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, r
     from snapkit.snapshot.condition_notes import notes_on
     from snapkit.snapshot.conditions import parse_condition
     from snapkit.snapshot.flat_tables import FLAT_TABLES
+    from snapkit.snapshot.paths import is_path
 
     kind = table_type(table)
     stored = snapshot.columns(table)
     item_fields = FLAT_TABLES[table].fields_of_item if kind is None else []
-    plain = frame[[name for name in frame if not _is_path(name)]]
+    plain = frame[[name for name in frame if not is_path(name)]]
     condition = parse_condition(where, dict.fromkeys([*stored, *item_fields, *plain]), kind.struct if kind else "")
     needed = [each.path for each in condition.comparisons if each.top_field in item_fields]
     needed += [name for name in condition.fields if name in stored]
@@ -234,16 +235,13 @@ def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, r
     return frame[matches]
 
 
-def _is_path(column: object) -> bool:
-    return "." in str(column) or "[" in str(column)
-
-
 def _note_empty_paths(frame: pd.DataFrame) -> None:
     """Print a note for each column that is a path, and has no value in any row."""
     from snapkit.snapshot.condition_notes import missing_path_note
+    from snapkit.snapshot.paths import is_path
 
     for name, column in frame.items():
-        if _is_path(name) and len(frame) and all(isinstance(value, list) and not value for value in column.dropna()):
+        if is_path(name) and len(frame) and all(isinstance(value, list) and not value for value in column.dropna()):
             note(missing_path_note(str(name)))
 
 

@@ -238,11 +238,8 @@ def apply_filter(columns: Sequence[Column], count: int, filter: str) -> tuple[Ma
             continue
         condition = condition_of(term, columns)
         frame = _frame_for(condition, columns)
-        is_met = condition.mask(frame)
-        is_found = ~is_met if term.sign.startswith("!") else is_met
-        if not is_found.any():  # a table of changes has both plain and masked values
-            condition.require_unmasked(frame)
-        matches &= is_met
+        notes += condition.require_unmasked(frame, allow_some=True)  # A table of changes has both kinds of values.
+        matches &= condition.mask(frame)
         notes += notes_on(condition, frame)
     return matches, notes
 

@@ -13,6 +13,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import numpy as np
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
@@ -27,9 +28,9 @@ from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.errors import SnapshotError
 from snapkit.investigate.overview.health_tables import TONES, Tone, failure_reason
 from snapkit.jupyter.browser import is_recoverable
-from snapkit.jupyter.grid_columns import Column, apply_filter, columns, filter_for
 from snapkit.jupyter.summary import Section, Summaries
 from snapkit.snapshot import Snapshot
+from snapkit.snapshot.conditions import comparison_of
 
 MAX_LENGTH = 4_000  # characters of one value
 MAX_CHILDREN = 500  # shown entries of one list or map
@@ -85,7 +86,7 @@ class RecordReader:
         #: The number of records in each table.
         self.counts = {str(name): int(count) for name, count in snapshot.tables["Count"].items()}
         self._is_file = Path(snapshot.meta.source).is_file()
-        self._related_columns: dict[tuple[str, ...], list[Column]] = {}  # by table and columns
+        self._related_rows: dict[tuple[str, ...], pd.DataFrame] = {}  # by table and columns
         self._names: dict[str, dict[tuple[str, ...], str]] = {}  # by table and key
 
     def read(self, record: Record, path: str, trail: Iterable[Record]) -> dict[str, Any]:
@@ -143,11 +144,11 @@ class RecordReader:
         if self.counts[relation.table] > MAX_SCANNED:
             return None
         names = (relation.table, *relation.values)
-        if names not in self._related_columns:
-            self._related_columns[names] = columns(self._snapshot.table(relation.table, names[1:]))
-        related = self._related_columns[names]
-        matches, _ = apply_filter(related, len(related[0].series), filter_for(relation.values))
-        return int(matches.sum())
+        if names not in self._related_rows:
+            self._related_rows[names] = self._snapshot.table(relation.table, names[1:])
+        conditions = [comparison_of(name, "=", value, names[1:]) for name, value in relation.values.items()]
+        matches = [condition.mask(self._related_rows[names]) for condition in conditions]
+        return int(np.logical_and.reduce(matches).sum())
 
     def _find_link(self, record: Record, field: str, value: Any, namespace: str) -> Record | None:
         """Return a link to the record that a value names. None if it names no record, or the open one."""

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from snapkit._internal.display.html import plain_line
+from snapkit._internal.schema.codec import parse_time
 from snapkit.snapshot.condition_operators import FieldComparison, MaskedText
 
 if TYPE_CHECKING:
@@ -59,12 +60,17 @@ class ConditionCheck:
             if item is None:
                 notes.append(missing_path_note(path, row))
                 continue
-            kind = _KINDS.get(type(item), "text")
-            test = f"{comparison.sign} {json.dumps(comparison.value):.60}"
-            notes.append(f"No value of {path} can be compared with `{test}`: it holds {kind}.")
+            value = f"{json.dumps(comparison.value, ensure_ascii=False):.60}"
+            notes.append(f"{path} can't be compared with {value} in this way, because it holds {_kind_of(item)}.")
         for path in self._versions:
             notes.append(f"{path} is compared as text, in which 1.10.0 comes before 1.9.0. Use `=`, `in` or `~`.")
         return list(dict.fromkeys(notes))
+
+
+def _kind_of(item: Any) -> str:
+    if parse_time(item) is not None:
+        return "times, such as '2026-11-23 22:00'"
+    return _KINDS.get(type(item), "text")
 
 
 def missing_path_note(path: str, row: str = "row") -> str:

@@ -44,6 +44,8 @@ _DURATION_TEXTS = {place.partition(".")[2] for place in TEXT_DURATIONS}
 _JSON_TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)")
 #: The start of a time, with its hour, minute and second.
 _TIME_PARTS = re.compile(r"\d{4}-\d\d-\d\d([T ]\d\d)?(:\d\d)?(:\d\d)?")
+#: Text that sorts like a time in Nomad's JSON, such as `2026-11`, or that is empty.
+_START_OF_TIME = re.compile(r"\d{4}(?:-|$)|$")
 _NUMBER = re.compile(r"-?[0-9]{1,40}(\.[0-9]{1,40})?")
 _ZEROS = ("0", "00", "000")
 _DURATION = re.compile(r"-?[0-9.][0-9.a-zµ]{0,40}[smh]")
@@ -142,6 +144,8 @@ class FieldComparison:
             booleans = isinstance(quantity, bool) + isinstance(self.quantity, bool)
             if quantity is not None and (booleans == 0 or (booleans == 2 and self.sign == "=")):
                 return bool(_ORDER[self.sign](quantity, self.quantity))
+        if are_texts and _JSON_TIME.fullmatch(item) and not _START_OF_TIME.match(self.value):
+            return None  # such as `23.11.2026`, whose order as text means nothing
         if are_texts:
             return bool(_ORDER[self.sign](item, self.value))
         return None

@@ -92,15 +92,24 @@ class Condition:
 
         return translated(self._node)
 
-    def require_unmasked(self, frame: pd.DataFrame) -> None:
-        """Raise ConditionError if the condition compares a value with masked ones. The result would be wrong."""
+    def require_unmasked(self, frame: pd.DataFrame, *, allow_some: bool = False) -> list[str]:
+        """Raise ConditionError if the condition compares a value with masked ones. The result would be wrong.
+
+        With `allow_some`, `=` and `~` may meet a field that has plain values too. Return a note on each such field.
+        """
+        notes = []
         for each in self.comparisons:
             if each.value in (None, "") or "masked:" in str(each.value):
                 continue
-            first = islice(each.present_items(frame), MASK_SAMPLE)
-            if any(isinstance(item, str) and MASKED.match(item) for item in first):
+            sample = [item for item in islice(each.present_items(frame), MASK_SAMPLE) if item != ""]
+            masked = sum(isinstance(item, str) and MASKED.match(item) is not None for item in sample)
+            if not masked:
+                continue
+            if not allow_some or masked == len(sample) or each.sign not in ("=", "~"):
                 advice = "Reveal the secrets, or use `snapkit show FILE TABLE --where CONDITION`."
                 raise ConditionError(f"{each.path} is masked, so it can't be compared here.", "", advice)
+            notes.append(f"Some values of {each.path} are masked, so the result is unknown for their rows.")
+        return notes
 
     def mask(self, frame: pd.DataFrame) -> RowMask:
         """Return True for each row that meets the condition. Index levels count as columns."""

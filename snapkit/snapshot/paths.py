@@ -37,6 +37,11 @@ class Path:
     type: Type  # the type of the value at the end. A list if the path passes through all items of a list or map
 
 
+def is_path(column: object) -> bool:
+    """Whether the name of a column is a path, and not one field."""
+    return "." in str(column) or "[" in str(column)
+
+
 def resolve(root: Type, text: str) -> Path:
     """Resolve a path from a struct, or raise NotInSnapshotError. The syntax is that of a field in a condition."""
     if not _PATH.fullmatch(text):

@@ -51,6 +51,7 @@ def test_the_attributes_of_nodes_can_be_compared(condition, names):
         ("Attributes.nomad.versio != '2.0.5'", 2, "Attributes.nomad.versio"),
         ("Name = 'app-1' or Attributes.kernel.name > 3", 1, "Attributes.kernel.name"),
         ("Attributes = 'linux'", 0, "Attributes"),
+        ("Drivers.UpdateTime > '23.11.2026'", 0, "Drivers.UpdateTime"),
         ("Attributes.nomad.version < '1.9.0'", 1, "Attributes.nomad.version"),
     ],
 )

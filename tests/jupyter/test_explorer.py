@@ -19,6 +19,7 @@ import snapkit
 from snapkit._internal.schema.types import ANY, BY_TABLE, Type
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.errors import NotInSnapshotError
+from snapkit.jupyter.tree import RecordReader, Related
 from tests.support import forge, samples
 
 from ..conftest import path_of
@@ -875,3 +876,12 @@ def test_the_permissions_table_also_has_its_released_name():
     browser = snapkit.browse(path_of("v2.0.5/thursday"))
     browser.show("Rights")
     assert browser.place == Place("Permissions")
+
+
+def test_a_masked_job_id_does_not_keep_another_job_from_opening() -> None:
+    allocs = [{"ID": "1", "Namespace": "shop", "JobID": "ghp_" + "a1B2c3D4e5" * 4}]
+    jobs = [{"Namespace": "shop", "ID": "web"}]
+    with snapkit.open(samples.archive({"jobs": jobs, "allocs": allocs})) as snapshot:
+        assert snapshot.allocs["JobID"].str.startswith("masked:").all()
+        reader = RecordReader(snapshot, ClusterHealth(snapshot), reveal=False)
+        assert reader._count(Related("allocs", {"Namespace": "shop", "JobID": "web"})) == 0

@@ -149,6 +149,16 @@ def test_a_filter_can_name_a_column() -> None:
     assert left(grid, "'write' in Roles") == [1]
 
 
+def test_masks_among_plain_values_get_a_note_and_have_no_order(monkeypatch: pytest.MonkeyPatch) -> None:
+    grid = Grid(pd.DataFrame({"After": ["masked:0123456789ab", "3"]}))
+    messages = sent_messages(grid, monkeypatch)
+    for filter, rows in {"After=3": [1], "After=9": []}.items():
+        assert (left(grid, filter), grid.error) == (rows, "")
+        assert "masked" in messages[-1]["note"]
+    assert left(grid, "After>2") == []
+    assert "masked" in grid.error
+
+
 def test_a_comparison_that_can_not_work_has_a_note_or_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     grid = Grid(pd.DataFrame({"Meta": [{"rack": "r1"}], "Meta.owner": ["masked:0123456789ab"]}))
     messages = sent_messages(grid, monkeypatch)

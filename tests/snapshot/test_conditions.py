@@ -115,6 +115,8 @@ RECORD: Mapping[str, Any] = {
         ("When = '2026-11-23 22:08'", True),
         ("When != '2026-11-23'", False),
         ("When <= '2026-11-23'", False),
+        ("When > '2026-11' and When < '2027' and When > ''", True),
+        ("When < '23.11.2025'", False),
         ("Meta.run = '2026-11-23'", False),
         ("ModifyTime < '2026-11-23'", False),
         ("ModifyTime = null and ModifyTime = 0", True),
