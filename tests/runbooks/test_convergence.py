@@ -100,6 +100,25 @@ def test_the_index_is_raised_for_clients_that_know_the_empty_servers(monkeypatch
         assert_converged(cluster, steady)
 
 
+def test_the_index_is_not_raised_if_that_would_revert_a_write(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No job is restarted first. A replacement can get its predecessor's port, and that node then takes no probe."""
+    with PracticeCluster(installed("1.11.3"), servers=1) as cluster:
+        lose_everything(cluster)
+        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
+        run = snapkit.RestoreCluster(**parameters(cluster))
+        run.connect(), run.choose_backup(), run.plan(), run.restore()
+        with pytest.raises(StepFailedError, match="ignore the scheduler: client-1, client-2"):
+            run.wait_for_clients()
+
+        client = api(cluster)
+        client.put("/v1/var/written/since", {"Items": {"a": "b"}})
+        outcome = snapkit.resume_restore(client, cluster.work / "restore.jsonl", raise_index=True, timeout=0)
+        assert (outcome.ok, outcome.state_ok) == (False, True)
+        assert "variables default/written/since" in outcome.report.to_text()
+        assert "raise-index" not in steps(cluster)
+        assert client.get("/v1/var/written/since").value["Items"] == {"a": "b"}
+
+
 def test_without_a_remedy_the_runbook_fails_and_restarted_clients_cure_it(tmp_path: Path) -> None:
     with PracticeCluster(installed("1.11.3"), servers=1) as cluster:
         steady = pids(cluster, "logs")
@@ -108,11 +127,6 @@ def test_without_a_remedy_the_runbook_fails_and_restarted_clients_cure_it(tmp_pa
         assert done.status == 1, done.text
         assert "ignore the scheduler: client-1, client-2" in done.text
         assert "Restart the Nomad agent of client-1, client-2." in done.text
-
-        api(cluster).put("/v1/var/written/since", {"Items": {"a": "b"}})
-        planned = snapkit.resume_restore(api(cluster), cluster.work / "restore.jsonl", raise_index=True, timeout=0)
-        assert (planned.ok, planned.state_ok) == (False, True)
-        assert "variables default/written/since" in str(planned.report.finding_list)
 
         cluster.restart_clients()
         done = restore(cluster, tmp_path)
