@@ -280,10 +280,14 @@ def _list_remote(source: str, access: BackupAccess, *, recursive: bool) -> list[
 
 
 def _list_url(system: Any, path: str, source: str, access: BackupAccess, *, recursive: bool) -> list[Location]:
-    if "*" in path or "[" in path:  # not "?", which begins the query of a URL
+    has_wildcard = "*" in path or "[" in path  # not "?", which begins the query of a URL
+    if has_wildcard and not (is_directory_url(source) and _has_files(system, path.rstrip("/"))):
+        folder = re.split(r"[*\[]", path)[0].rpartition("/")[0]
         matches = system.glob(path, detail=True).values()
         if not matches:
-            _require_bucket(system, re.split(r"[*\[]", path)[0].rpartition("/")[0])
+            _require_bucket(system, folder)
+        if not _is_hidden(path, folder):
+            matches = [info for info in matches if not _is_hidden(info["name"], folder)]
         return _remote_locations(system, re.split(r"[*\[]", source)[0].rpartition("/")[0], matches, access)
     if not is_directory_url(source) and (info := _object_info(system, path)):
         file = _remote_location(source, info, access)
@@ -336,7 +340,13 @@ def _files_below(system: Any, folder: str, name: str, *, recursive: bool) -> lis
         message = f"No file is listed in this directory, but there is an object {name.rstrip('/')}."
         advice = "Rename that object. On MinIO, it hides the files of the directory."
         raise SourceError(message, name, advice)
-    return [info for info in below if recursive or "/" not in info["name"].removeprefix(f"{folder}/")]
+    visible = [info for info in below if not _is_hidden(info["name"], folder)]
+    return [info for info in visible if recursive or "/" not in info["name"].removeprefix(f"{folder}/")]
+
+
+def _is_hidden(path: str, folder: str) -> bool:
+    """Whether a name in a path begins with a dot, below a folder. A local listing skips such files too."""
+    return "/." in path.removeprefix(folder)
 
 
 def _require_bucket(system: Any, folder: str) -> None:

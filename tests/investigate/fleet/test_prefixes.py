@@ -103,6 +103,25 @@ def test_a_command_reads_a_prefix_like_a_directory(command, bucket, cluster):
     assert_like_local(command, f"s3://{bucket}/prod/")
 
 
+@pytest.mark.parametrize("command", ["inspect DIR", "verify DIR", "timeline DIR"])
+def test_hidden_files_are_skipped(command, storage, bucket):
+    for key in ("prod/.upload.snap", "prod/.trash/old.snap"):
+        add_object(storage, bucket, key)
+    assert_like_local(command, f"s3://{bucket}/prod/")
+
+
+def test_a_pattern_matches_a_hidden_file_only_by_its_dot(storage, bucket):
+    add_object(storage, bucket, "prod/.upload.snap")
+    assert ".upload" not in run("verify", f"s3://{bucket}/prod/*.snap").out
+    assert ".upload" in run("verify", f"s3://{bucket}/prod/.u*.snap").out
+
+
+def test_a_prefix_can_have_a_bracket_in_its_name(storage, bucket):
+    add_object(storage, bucket, "prod[1]/monday.snap")
+    ran = run("verify", f"s3://{bucket}/prod[1]/")
+    assert (ran.status, "monday.snap" in ran.out) == (0, True), ran
+
+
 @pytest.mark.parametrize("storage", ["s3"], indirect=True)
 @pytest.mark.parametrize("command", COMMANDS)
 def test_a_command_ignores_an_object_with_the_name_of_the_prefix(command, storage, bucket, cluster):
