@@ -51,6 +51,8 @@ def job_record(number, facts):
         {"Name": f"t{position}", "Driver": "exec", "Config": config, "KillTimeout": seconds * SECOND}
         for position, seconds in enumerate(facts["timeouts"])
     ]
+    if facts["timeouts"][0] == 60:  # Any second task has none.
+        tasks[0]["Lifecycle"] = {"Hook": "prestart"}
     group = {"Name": "g", "Count": 1, "Tasks": tasks, "EphemeralDisk": {"Migrate": facts["migrate"]}}
     record = {"Namespace": "default", "ID": f"j{number}", "Type": "service", "Version": 0, "TaskGroups": [group]}
     record |= dict.fromkeys(("CreateIndex", "ModifyIndex", "JobModifyIndex"), 10 + number)
@@ -106,6 +108,7 @@ def questions(draw):
         (f"{config}.args[0]", sign, literal, lambda job: compares(next(iter(job["args"]), None), sign, literal)),
         ("TaskGroups.Tasks.KillTimeout", sign, "1m", lambda job: any(test(each, 60) for each in job["timeouts"])),
         ("TaskGroups.EphemeralDisk.Migrate", "=", json.dumps(flag), lambda job: job["migrate"] == flag),
+        ("TaskGroups.Tasks.Lifecycle.Hook", "=", "", lambda job: job["timeouts"][0] != 60),
         ("NodePool", "=", text, lambda job: compares(job["pool"], "=", text)),
         ("SubmitTime", sign, "2026-11-23", on_the_day),
     ]
@@ -157,7 +160,7 @@ def test_each_surface_agrees_with_plain_python(jobs, asked):
                 assert (len(catalog.when("jobs", "default", "j0", text)) > 0) == ("j0" in expected), text
 
 
-@pytest.mark.parametrize("condition", ["Object.Meta.tema = 'a'", "Object.Type > 5", "Name = 5"])
+@pytest.mark.parametrize("condition", ["Object.Meta.tema = 'a'", "Object.Type > 5", "Name = 5", "New > 5"])
 def test_a_rule_that_can_not_work_runs_with_a_warning(condition, tmp_path):
     file = tmp_path / "jobs.snap"
     facts = {"setting": None, "args": [], "timeouts": [5], "migrate": False, "pool": None, "submitted": 0}

@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 import re
 import warnings
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.schema.codec import parse_time
-from snapkit.snapshot.condition_operators import FieldComparison, MaskedText
+from snapkit.snapshot.condition_operators import FieldComparison, MaskedText, quantity_of
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from snapkit.snapshot.conditions import Condition
 
 _VERSION = re.compile(r"v?\d+\.\d+\.\d")
+_AMOUNT = re.compile(r"-?\d+(?:\.\d+)? ?[A-Za-z%]{0,5}")  # such as `4GB` or `16`
+_PAYLOAD = re.compile(r"(?:Object\.|Job\.)*Payload")
 _KINDS = {bool: "true or false", int: "numbers", float: "numbers", dict: "maps or objects", list: "lists"}
 
 
@@ -31,7 +33,7 @@ class ConditionCheck:
     def __init__(self, comparisons: Iterable[FieldComparison]) -> None:
         #: The comparisons that have met no such value yet, each with a value that it could not compare, or None.
         self._open: dict[FieldComparison, Any] = dict.fromkeys(comparisons)
-        self._versions: list[str] = []  # the paths at which the order of text is taken for that of versions
+        self._caveats: list[str] = []  # the notes on comparisons that work, but hardly as they are meant
 
     def see(self, record: Mapping[str, Any]) -> None:
         """Look at a record in Nomad's JSON."""
@@ -48,23 +50,44 @@ class ConditionCheck:
                 self._open[comparison] = item
                 continue
             del self._open[comparison]
-            if comparison.sign not in ("=", "~") and isinstance(item, str) and _VERSION.match(item):
-                self._versions.append(comparison.path)
+            if caveat := _caveat(comparison, item):
+                self._caveats.append(caveat)
             return
 
-    def notes(self, row: str) -> list[str]:
-        """Return a note for each comparison that can't work. `row` is the word for a record. No note has its values."""
+    def notes(self, row: str, may_be_empty: Collection[str] = ()) -> list[str]:
+        """Return a note for each comparison that can't work. No note has the values of a record.
+
+        `row` is the word for a record. The paths in `may_be_empty` get no note for having no value.
+        """
         notes = []
         for comparison, item in self._open.items():
             path = comparison.path
             if item is None:
-                notes.append(missing_path_note(path, row))
+                if path not in may_be_empty:
+                    notes.append(missing_path_note(path, row))
                 continue
             value = f"{json.dumps(comparison.value, ensure_ascii=False):.60}"
             notes.append(f"{path} can't be compared with {value} in this way, because it holds {_kind_of(item)}.")
-        for path in self._versions:
-            notes.append(f"{path} is compared as text, in which 1.10.0 comes before 1.9.0. Use `=`, `in` or `~`.")
-        return list(dict.fromkeys(notes))
+        return list(dict.fromkeys([*notes, *self._caveats]))
+
+
+def _caveat(comparison: FieldComparison, item: Any) -> str:
+    """Return a note if two texts are compared although they stand for something else, and otherwise ""."""
+    path = comparison.path
+    value = comparison.value
+    if not isinstance(item, str) or not isinstance(value, str):
+        return ""
+    if value and _PAYLOAD.fullmatch(path):
+        return f"{path} is compressed, so a condition can't read its text. Use `snapkit search`."
+    if comparison.sign in ("=", "~"):
+        return ""
+    if _VERSION.match(item):
+        return f"{path} is compared as text, in which 1.10.0 comes before 1.9.0. Use `=`, `in` or `~`."
+    has_unknown_unit = quantity_of(item) is None or comparison.quantity is None
+    if has_unknown_unit and _AMOUNT.fullmatch(item) and _AMOUNT.fullmatch(value):
+        advice = "Only two plain numbers, or two durations such as 24h, are compared by value."
+        return f"{path} is compared as text, in which 16GB comes before 4GB. {advice}"
+    return ""
 
 
 def _kind_of(item: Any) -> str:

@@ -93,8 +93,9 @@ class FieldComparison:
         name = path.rpartition(".")[2]
         #: The nanoseconds of one unit, if the field has times as integers. Otherwise 0.
         self.unit = _TIME_UNITS.get(name, 0)
+        self._is_duration = name in _DURATION_TEXTS
         #: Whether two texts are compared by their values. Otherwise, `'1.10'` would equal `'1.1'`.
-        self._is_by_value = sign != "=" or name in _DURATION_TEXTS
+        self._is_by_value = sign != "=" or self._is_duration
 
     def _precision(self) -> int:
         """Return the precision of the time in nanoseconds. Tables show whole seconds, and users copy them."""
@@ -114,7 +115,10 @@ class FieldComparison:
         """Return the single values of a record that are compared. [None] if there are none."""
         if self.path in record:  # a top-level field, the most frequent case
             return self._items_in(record[self.path]) or [None]
-        return [item for value in locate(record, self.path) for item in self._items_in(value)] or [None]
+        items = [item for value in locate(record, self.path) for item in self._items_in(value)]
+        if self.value == "":  # As in a column, the items of a list that lack the field don't count.
+            items = [item for item in items if item is not None]
+        return items or [None]
 
     def _items_in(self, value: Any) -> list[Any]:
         if isinstance(value, dict) and self.is_member:
@@ -139,7 +143,7 @@ class FieldComparison:
             return bool(_ORDER[self.sign](moment // self.precision, self.moment // self.precision))
         are_texts = isinstance(item, str) and isinstance(self.value, str)
         if self.quantity is not None and (self._is_by_value or not are_texts):
-            quantity = quantity_of(item)
+            quantity = 0 if self._is_duration and item == "" else quantity_of(item)  # Nomad writes 0s as ""
             # In Python, True == 1. Here, true and false only equal themselves, and have no order.
             booleans = isinstance(quantity, bool) + isinstance(self.quantity, bool)
             if quantity is not None and (booleans == 0 or (booleans == 2 and self.sign == "=")):

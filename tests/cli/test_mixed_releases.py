@@ -88,6 +88,19 @@ def test_people_get_the_text_of_a_payload_and_programs_the_stored_value():
     assert "clip-2" not in output_of(*arguments) + output_of("show", SECOND, "jobs", "--columns", "Payload")
 
 
+def test_a_condition_on_a_payload_points_to_the_search():
+    ran = run("show", SECOND, "jobs", "--reveal", "--where", "Payload ~ 'clip-2'")
+    assert (ran.status, "snapkit search" in ran.err) == (0, True)
+    assert "Payload" in output_of("search", SECOND, "clip-2")
+    assert run("show", SECOND, "jobs", "--where", "Payload != null").err == ""
+
+
+@pytest.mark.parametrize(("size", "has_note"), [("4GB", True), ("4 GiB", True), ("4000000000", False)])
+def test_a_size_with_a_unit_has_a_note(size, has_note):
+    _, notes = nodes_where(f"Attributes.memory.totalbytes > '{size}'")
+    assert ("is compared as text" in notes) == has_note
+
+
 def test_the_status_of_a_parameterized_job_names_its_failed_run():
     assert FAILED_RUN in output_of("why", "encode", SECOND)
 

@@ -149,6 +149,14 @@ def test_a_filter_can_name_a_column() -> None:
     assert left(grid, "'write' in Roles") == [1]
 
 
+@pytest.mark.parametrize("filter", ["Time=23.11.2026", "Time!=11/23/2026", "Time=23-11-2026", "Time=2026-23-11"])
+def test_a_mistyped_date_is_an_error(filter: str) -> None:
+    grid = Grid(pd.DataFrame({"Time": [pd.Timestamp("2026-11-23T22:08:21Z")]}))
+    assert left(grid, "Time=22:08") == [0]
+    left(grid, filter)
+    assert "2026-11-23 22:00" in grid.error
+
+
 def test_masks_among_plain_values_get_a_note_and_have_no_order(monkeypatch: pytest.MonkeyPatch) -> None:
     grid = Grid(pd.DataFrame({"After": ["masked:0123456789ab", "3"]}))
     messages = sent_messages(grid, monkeypatch)

@@ -11,7 +11,6 @@ from snapkit.analysis.actions import Action
 from snapkit.investigate.triage.rule_files import LIST_FACTS, FactFinder, Facts, Rule, load_rules
 from snapkit.investigate.triage.scoring import Match
 from snapkit.snapshot.condition_notes import ConditionCheck
-from snapkit.snapshot.condition_operators import FieldComparison
 from snapkit.snapshot.conditions import Condition
 
 _Conditions: TypeAlias = Sequence[tuple[Rule, Condition]]
@@ -22,7 +21,8 @@ class RuleChecks:
 
     def __init__(self, rules: Sequence[Rule]) -> None:
         built_in = {rule.condition for rule in load_rules()}
-        self._checks = {rule: ConditionCheck(_to_check(rule)) for rule in rules if rule.condition not in built_in}
+        own = [rule for rule in rules if rule.condition not in built_in]
+        self._checks = {rule: ConditionCheck(rule.condition.comparisons) for rule in own}
         self._applied: dict[Rule, ConditionCheck] = {}
 
     def see(self, rule: Rule, facts: Facts) -> None:
@@ -32,14 +32,8 @@ class RuleChecks:
 
     def notes(self) -> Iterator[str]:
         for rule, check in self._applied.items():
-            yield from (f"Rule {rule.id}: {note}" for note in check.notes("action that it applies to"))
-
-
-def _to_check(rule: Rule) -> Iterator[FieldComparison]:
-    """Yield the comparisons of a rule, except those with a list of facts, which is empty for most actions."""
-    for comparison in rule.condition.comparisons:
-        if comparison.path not in LIST_FACTS:
-            yield comparison
+            for note in check.notes("action that it applies to", may_be_empty=LIST_FACTS):
+                yield f"Rule {rule.id}: {note}"
 
 
 def find_matches(
