@@ -29,6 +29,7 @@ from snapkit.restore.screens.numbering import CheckedDisks
 from snapkit.restore.screens.plan_layout import PlanScreen
 from snapkit.restore.screens.plan_screen import rollback_screen
 from snapkit.restore.state.check_result import CheckResult
+from snapkit.restore.state.interrupted import was_prompted
 from snapkit.restore.state.planned_restore import preflight_error
 from snapkit.restore.state.run_context import RestoreRun
 from snapkit.restore.state.safety_save import details_of, unused_path
@@ -77,15 +78,17 @@ def confirm_and_save(session: RestoreSession, confirm: str | None) -> dict[str, 
     # This was checked when the journal was opened, but the cluster may not have responded then.
     require_cluster_of_journal(run.find_client(), run.plan, run.journal.path, run.safety)
     refuse_empty_state(run.find_client(), run.plan, session.sent)
-    _begin(session, confirm, saved)
+    # Without a new confirmation, the one in the journal still holds, and so does the check that its prompt promised.
+    is_prompted = session.dialog.was_prompted or (confirm is None and was_prompted(run.journal.path))
+    _begin(session, confirm, saved, is_prompted=is_prompted)
     details = _save_current_state(run, session, saved)
-    _require_saved_disks(session, session.states["before"] if details else None)
+    _require_saved_disks(session, session.states["before"] if details else None, is_prompted=is_prompted)
     return details
 
 
-def _require_saved_disks(session: RestoreSession, live: Snapshot | None) -> None:
+def _require_saved_disks(session: RestoreSession, live: Snapshot | None, *, is_prompted: bool) -> None:
     try:
-        if errors := check_rollback(session, live):
+        if errors := check_rollback(session, live, is_prompted=is_prompted):
             raise preflight_error(Report(session.run.safety, tuple(errors), levels=("preflight",)), errors)
     except SnapshotError:
         session.run.journal.repeat_end()
@@ -151,7 +154,7 @@ def _has_old_state(session: RestoreSession, seconds: float = 0, *, compare_all: 
     return not any(compare_all or finding.severity == "error" for finding in findings)
 
 
-def _begin(session: RestoreSession, confirm: str | None, saved: Path) -> None:
+def _begin(session: RestoreSession, confirm: str | None, saved: Path, *, is_prompted: bool) -> None:
     """Record the start of a rollback in the journal. Rolling back a finished restore requires confirmation."""
     run = session.run
     newest = [
@@ -164,7 +167,7 @@ def _begin(session: RestoreSession, confirm: str | None, saved: Path) -> None:
     is_finished = newest == JournalStep.END
     if is_finished and not confirms_rollback(confirm, run.plan):
         raise _not_confirmed(session, confirm, saved)
-    prompted = {"prompted": True} if session.dialog.was_prompted else {}
+    prompted = {"prompted": True} if is_prompted else {}
     run.journal.write(JournalStep.ROLLBACK, "begun", confirmed=run.plan.confirmation, **prompted)
 
 

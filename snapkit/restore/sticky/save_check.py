@@ -30,7 +30,7 @@ def check_restore(session: RestoreSession, jobs: Sequence[JobEffect], live: Snap
     return []
 
 
-def check_rollback(session: RestoreSession, live: Snapshot | None) -> list[Finding]:
+def check_rollback(session: RestoreSession, live: Snapshot | None, *, is_prompted: bool) -> list[Finding]:
     """Do the same for a rollback. `live` is None if the state can't be read after an interrupted restore."""
     run = session.run
     before = session.sent
@@ -45,7 +45,7 @@ def check_rollback(session: RestoreSession, live: Snapshot | None) -> list[Findi
     jobs = undo_effects(run.find_client(), predicted, inherited, before)
     in_list = session.sticky_script.listed()
     at_risk = [job for job in jobs if job.unsaved_disks]
-    if not session.dialog.was_prompted:
+    if not is_prompted:
         # Scripts have always rolled back without `accept`. So only data that somebody has saved once can stop one.
         valued = {disk.replica for disk in (*inherited.disks, *in_list)}
         at_risk = [job for job in jobs if any((job.namespace, disk.name) in valued for disk in job.unsaved_disks)]
@@ -84,14 +84,17 @@ def _is_loss_accepted(session: RestoreSession) -> bool:
 
 
 def _errors(session: RestoreSession, jobs: Sequence[JobEffect]) -> list[Finding]:
+    disks = [disk for job in jobs for disk in job.unsaved_disks]
     # The script's file may be older than some of these nodes.
-    nodes = sorted({disk.node for job in jobs for disk in job.unsaved_disks})
-    save = session.sticky_script.command("save", *nodes)
+    save = session.sticky_script.command("save", *sorted({disk.node for disk in disks}))
     way_out = remedy("accept_data_loss")
     if session.is_rollback:
         journal = shell_line([str(session.run.journal.path.absolute())])
         way_out = remedy("accept_loss_in_rollback", journal=journal)
     advice = f"Run `{save}`, and try again. If the allocation is pending, first wait for its tasks to start."
+    if silent := sorted({disk.node for disk in disks if disk.save == "unknown"}):
+        names = listed(silent, MAX_LISTED)
+        advice = f"If the Nomad agent is stopped or cut off on {names}, first bring it back: snapkit asks it. {advice}"
     advice += f" To give up ALL unsaved disks, {way_out}."
     if not session.is_rollback and has_tar_commands(session.run.plan):
         advice += " Do that too if you have saved them with this plan's tar commands, which snapkit can't check."
