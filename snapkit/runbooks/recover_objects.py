@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import warnings
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, NoReturn
 
 import pandas as pd
@@ -25,7 +26,7 @@ from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.objects.selection import TABLES, TableAndKey, finished_jobs, is_pattern, matching, parse
 from snapkit.restore.objects.suspicious_jobs import SuspiciousJobWarning
-from snapkit.restore.planning.impact import effects
+from snapkit.restore.planning.impact import Effect, effects
 from snapkit.restore.recover import RecoverError, Recovery, Step, recover
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.runbook import Runbook, step
@@ -97,7 +98,7 @@ class RecoverObjects(Runbook):
                 self._staged = delete(self.served, selected or objects_to_delete(backup, self.keystore))
             finished = finished_jobs(backup)
             with self.client.snapshot() as live:
-                since_backup = effects(backup, live)
+                since_backup = list(_effects_by_name(backup, live))
                 self._rewritten = _registered_since(backup, live)
                 is_other_cluster = live.meta.cluster_id != backup.meta.cluster_id
         labels = {"goes away": "deleted", "changes": "changed"}
@@ -252,10 +253,13 @@ class RecoverObjects(Runbook):
             todo=[*tasks, *todo],
         )
 
+    def _recovered_earlier(self, dry_run: Recovery) -> list[Step]:
+        """Return the jobs that an earlier run has taken back to the backup."""
+        return [each for each in dry_run._steps if each.action == "same" and each.obj.live_key in self._rewritten]
+
     def _deploy_again(self, dry_run: Recovery) -> list[str]:
         """Return the reminder for the jobs that this run, or an earlier one, takes back to the backup."""
-        unchanged = _keys(dry_run.steps[dry_run.steps["Action"] == "same"])
-        recovered = [key for key in unchanged if key in self._rewritten]
+        recovered = [each.obj.live_key for each in self._recovered_earlier(dry_run)]
         jobs = sorted(key_text(key[1:]) for key in (*recovered, *self._writes(dry_run)) if key[0] == "jobs")
         if not jobs:
             return []
@@ -304,6 +308,7 @@ class RecoverObjects(Runbook):
         # These come from the live state, so they stay in each further run until they are done.
         tasks = [each._suspicion for each in dry_run._steps if each._suspicion]
         tasks += [_task(each, note) for each in dry_run._steps for note in each._tasks]
+        tasks += [_task(each, note) for each in self._recovered_earlier(dry_run) for note in each.obj.todo]
         todo = f"Decide whether the changed objects should stay as they are. {_OVERWRITE}" if changed else ""
         return self.ok(text, warn=changed or hidden or tasks, outcome=text, todo=[*tasks, todo])
 
@@ -339,6 +344,16 @@ class RecoverObjects(Runbook):
         note = "A job that is below its count ran no better at the time of the backup." if is_degraded else ""
         text = f"Running: {listed(list(described.values()), 20)}."
         return self.ok(text, note, warn=is_degraded, outcome=f"{text} Only Nomad's status of these jobs was read.")
+
+
+def _effects_by_name(backup: Snapshot, live: Snapshot) -> Iterator[Effect]:
+    """Yield the changes since a backup. A role that has come back under a new ID has changed, and is not deleted."""
+    roles = set(live.table("acl_roles", ["Name"])["Name"])
+    for effect in effects(backup, live):
+        if (effect.table, effect.happens) == ("acl_roles", "goes away") and effect.name in roles:
+            yield replace(effect, happens="changes", what="ID", values="")
+        else:
+            yield effect
 
 
 def _registered_since(backup: Snapshot, live: Snapshot) -> set[tuple[str, ...]]:

@@ -15,6 +15,7 @@ from snapkit import Client
 from snapkit.client.cluster_errors import PermissionDeniedError
 from snapkit.runbooks.suggestion import objects_line
 from snapkit.runbooks.verdict import Code, StepFailedError
+from tests import cli
 from tests.conftest import path_of
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
 from tests.restore.test_recover import ON_CALL
@@ -161,6 +162,32 @@ def test_the_summary_closes_when_a_token_has_the_permissions_of_its_role_again(o
             ci.nodes()
         summary = summary_of(client, ["acl_roles/ops", *re.findall(r"acl_tokens/[\w-]+", task)], True, backup)
         assert (summary.status, summary.todo, ci.nodes()) == ("ok", (), [])
+        assert "still deleted" not in summary_of(client, [f"acl_tokens/{token['AccessorID']}"], backup=backup).text
+
+
+@pytest.mark.nomad
+def test_the_summary_stays_open_while_a_recovered_job_is_stopped(operator, tmp_path, monkeypatch):
+    with servers(tmp_path, 1) as (server,):
+        client = Client(server.address, token=(secret := bootstrap(server.address)))
+        monkeypatch.setenv("NOMAD_TOKEN", secret)
+        monkeypatch.setenv("NOMAD_ADDR", server.address)
+        task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/true"}}
+        job = {"ID": "web", "Datacenters": ["dc1"], "TaskGroups": [{"Name": "g", "Tasks": [task]}]}
+        client.put("/v1/jobs", {"Job": job})
+        client.delete("/v1/job/web")
+        wait_for_key(server.address, secret)
+        backup = tmp_path / "night.snap"
+        client.save(backup)
+        client.delete("/v1/job/web", purge="true")
+
+        for _ in range(2):  # The second run writes nothing.
+            summary = summary_of(client, ["jobs/default/web"], backup=backup)
+            (command,) = re.findall(r"`snapkit (recover .*?)`", " ".join(summary.todo))
+            assert "not finished" in summary.text
+        names = {"BACKUP": backup, "jobs/NAMESPACE/JOB": "jobs/default/web"}
+        with snapkit.open(backup) as saved:
+            ran = cli.run(*(names.get(word, word) for word in command.split()), "--confirm", saved.meta.cluster_id[:8])
+        assert (ran.status, client.get("/v1/job/web").value["Stop"]) == (0, False), ran
 
 
 def test_a_new_secret_keeps_the_summary_open_and_a_deleted_token_is_not_suggested(client):
