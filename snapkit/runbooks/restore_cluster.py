@@ -298,9 +298,7 @@ class RestoreCluster(RestoreSteps):
                 f"back, use the runbook recover-objects with the backup `{self.outcome.safety}`. "
                 "To get all back, use undo-restore."
             )
-        findings = self.planned.report.finding_list
-        if groups := [finding.place for finding in findings if finding.check == DATA_LOST]:
-            self._open_tasks.append(f"Check the sticky disks of {listed(groups, 10)}: unsaved data is deleted.")
+        self._open_tasks += self._tasks_for_disks(self.planned.jobs, is_rollback=False)
         return text
 
     def _resume(self, journal: Path, options: Mapping[str, Any]) -> Verdict:

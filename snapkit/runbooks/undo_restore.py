@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from snapkit._internal.display.dates import format_time
-from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.display.text import counted, listed
 from snapkit._internal.parameters import check_arguments
 from snapkit.archive import describe
 from snapkit.restore.journal import CHANGED_NOTHING, moved_with, read, state_of
+from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.lock_outs import INCIDENTS
 from snapkit.restore.restore import apply_restore, plan_restore
 from snapkit.restore.screens.numbering import CheckedDisks
@@ -33,7 +34,7 @@ class UndoRestore(RestoreSteps):
 
     _goal = Goal(("Connect", "Plan", REPLACE, *AFTER_REPLACE))
     _deleted: Sequence[str] = ()  # the objects that the rollback deletes
-    _sticky: Sequence[str] = ()  # the groups whose sticky data it deletes
+    _jobs: Sequence[JobEffect] = ()  # its effects on the jobs
     _change = ""  # the description of the rollback, for the confirmation
 
     @check_arguments(Runbook)
@@ -110,7 +111,7 @@ class UndoRestore(RestoreSteps):
             self.client, self._plan, journal, self._wanted_source(), self._wanted, checked=checked
         )
         deleted = self._deleted = deleted_objects(changes)
-        self._sticky = [key_text(job.key) for job in jobs if job.disks]
+        self._jobs = jobs
         counts = f"The rollback changes {counted(len(changes), 'object')}, and removes {len(deleted):,} of them."
         text = f"{screen.decision} {counts} {screen.data_loss}".strip()
         self._change = f"This replaces its whole state with the one from before the restore. {text}"
@@ -133,9 +134,7 @@ class UndoRestore(RestoreSteps):
         text = f"The cluster has the state from before the restore{when}."
         if self._deleted:
             text += f" The rollback deleted {listed(self._deleted, 5)}."
-        self._open_tasks = []
-        if self._sticky:
-            self._open_tasks.append(f"Check the sticky disks of {listed(self._sticky, 10)}: unsaved data is deleted.")
+        self._open_tasks = self._tasks_for_disks(self._jobs, is_rollback=True)
         return text
 
     @step(REPLACE, after="Plan")

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, cast
 
 from snapkit._internal.display.shell import shell_line
-from snapkit._internal.display.text import listed
+from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.model import acl
 from snapkit._internal.parameters import as_list, expand_home
 from snapkit.archive import describe
@@ -28,12 +28,13 @@ from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.messages import DELETE_THE_COPIES
 from snapkit.restore.options import TIMEOUT, RestoreOptions
 from snapkit.restore.outcome.result import Outcome
+from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, Plan
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.opening import reopen, session_of
 from snapkit.restore.state.session import RestoreSession
-from snapkit.restore.sticky.disk_list import SavedDisk, read_record
+from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk, read_record
 from snapkit.runbooks.inputs import remembered
 from snapkit.runbooks.live_tokens import OWN_TOKEN_PATH
 from snapkit.runbooks.runbook import Runbook
@@ -219,6 +220,19 @@ class UploadStep(Runbook):
             if record := read_record(entries, is_rollback=is_rollback):
                 disks += record.disks
         self._saved_disks = disks
+
+    def _tasks_for_disks(self, jobs: Iterable[JobEffect], *, is_rollback: bool) -> list[str]:
+        """Return a task for the planned jobs whose sticky disks were not seen to be saved just before the upload."""
+        assert self.journal is not None
+        record = read_record(read(self.journal), is_rollback=is_rollback) or DiskRecord()
+        safe = record.checked.union(disk.source for disk in record.disks)
+        names = []
+        for job in jobs:
+            if job.possible_disks or any(disk.allocation not in safe for disk in job.disks):
+                names.append(key_text(job.key))
+        if names:
+            return [f"Check the sticky disks of {listed(names, 10)}: unsaved data is deleted."]
+        return []
 
     def _follow_ups(self) -> list[str]:
         copies = [f"`{disk.source}.keep` on {disk.node}" for disk in self._saved_disks]

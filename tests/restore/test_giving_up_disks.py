@@ -6,10 +6,11 @@ import shlex
 import pytest
 
 import snapkit
+from snapkit.restore.dialog import NotebookDialog
 from snapkit.restore.journal import read, state_of
 from snapkit.restore.planning.node_effects import DATA_LOST
 from tests.cli import run
-from tests.restore.sticky_site import RESUME, needs_clients, sticky_site
+from tests.restore.sticky_site import RESUME, needs_clients, script, sticky_site
 from tests.restore.terminal import at_terminal
 from tests.support.agents import until
 
@@ -69,6 +70,48 @@ def test_the_way_through_the_command(site):
         wait_for_new_disk(site, after)
 
 
+def test_a_repeated_rollback_keeps_the_check_that_its_prompt_promised(site):
+    run("restore", "night.snap", "--plan", "-o", "plan.json")
+    assert site.apply("--accept", DATA_LOST, "--restart-lost").status == 0
+    wait_for_new_disk(site, "1")
+
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    with pytest.MonkeyPatch.context() as patched:
+        patched.setattr("snapkit.restore.state.rollback._save_current_state", interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            snapkit.rollback_restore(site.client, JOURNAL, confirm=site.confirmation, dialog=NotebookDialog())
+    repeated = run("restore", "--rollback", JOURNAL)  # without a terminal
+    assert (repeated.status, release_of(site), site.rows("cache")) == (1, "1", "1"), repeated
+    assert "nothing was sent" in repeated.err
+
+
+def test_the_refusal_names_the_agent_that_has_to_confirm_a_save(site):
+    site.plan_and_save()
+    site.nodes["one"].stop(graceful=False)
+    refused = site.apply()
+    assert (refused.status, "agent is stopped or cut off on one" in refused.err) == (1, True), refused
+    site.nodes["one"].start()  # so that it stops its tasks at the end
+
+
+def test_disks_that_are_saved_after_the_plan_leave_no_task(site, tmp_path):
+    options = {"address": site.client.address, "work": tmp_path / "work"}
+    restore = snapkit.RestoreCluster(backup="night.snap", **options)
+    restore.connect(), restore.choose_backup()
+    undo = snapkit.UndoRestore(**options)
+    undo.connect()
+    for runbook, upload, rows in (restore, restore.restore, "121"), (undo, undo.roll_back, "1212"):
+        script("save", repr(runbook.plan()))
+        upload()
+        with pytest.raises(snapkit.SnapshotError, match="has to be put back"):
+            runbook.wait_for_clients()
+        script("put-back", repr(runbook.verdicts["Wait for the clients"]))
+        runbook.wait_for_clients(), runbook.restart_jobs()
+        site.wait_for_rows(cache=rows)
+        assert not [task for task in runbook.finish().todo if "unsaved" in task]
+
+
 def test_the_way_through_the_wizard(site):
     wizard = snapkit.RestoreWizard(site.client, "night.snap", JOURNAL)
     wizard.plan_button.click()
@@ -103,6 +146,7 @@ def test_the_way_through_the_runbooks(site, tmp_path):
     assert claims(repr(restore.plan([DATA_LOST]))) == [DELETION]
     restore.restore(), restore.wait_for_clients(), restore.restart_jobs()
     wait_for_new_disk(site, "1")
+    assert "Check the sticky disks of default/cache: unsaved data is deleted." in restore.finish().todo
 
     undo = snapkit.UndoRestore(**options)
     undo.connect()

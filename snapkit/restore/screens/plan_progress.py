@@ -6,15 +6,20 @@ from snapkit._internal.display.text import counted
 from snapkit.restore.screens.outcome_layout import short_names
 from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.session import RestoreSession
+from snapkit.restore.sticky.disk_list import read_record
 from snapkit.restore.sticky.saved_data import sticky_jobs, without_saved_disk
 
 MAX_LISTED = 5  # jobs in a sentence
 
 
 def saved_disks(session: RestoreSession) -> int:
-    """Return how many sticky disks the journal has as saved."""
+    """Return how many sticky disks the journal has as saved, without those that a rollback has merely inherited."""
     record = session.disk_record
-    return len(record.disks) if record else 0
+    if record is None:
+        return 0
+    earlier = read_record(session.run.journal.entries, is_rollback=False) if session.is_rollback else None
+    inherited = {disk.source for disk in earlier.disks} if earlier else set()
+    return sum(bool(disk.target) or disk.source not in inherited for disk in record.disks)
 
 
 def plans_sticky_disks(session: RestoreSession) -> bool:

@@ -163,7 +163,8 @@ def preflight_error(report: Report, errors: Sequence[Finding]) -> PreflightError
     first = errors[0]
     message = f"{first.check}: {as_sentence(first.message)}"
     if len(errors) > 1:
-        message += f" {len(errors) - 1:,} more errors follow."
+        others = [f"{error.check} ({error.place})" for error in errors[1:]]
+        message += f" Further errors: {listed(others, most=5)}."
     error = PreflightError(message, first.place, first.advice)
     error.report = report
     error.errors = tuple(errors)
