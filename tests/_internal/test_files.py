@@ -44,7 +44,8 @@ def test_devices_links_and_folders_are_never_replaced(kind: str, overwrite: bool
     before = target.lstat()
     with pytest.raises(SourceError if overwrite else TargetExistsError), atomic(target, overwrite) as file:
         file.write(b"new")
-    assert target.lstat() == before
+    after = target.lstat()  # Following a link changes its access time.
+    assert (after.st_ino, after.st_mode, after.st_mtime_ns) == (before.st_ino, before.st_mode, before.st_mtime_ns)
     assert names(tmp_path) == ["out"]
 
 
