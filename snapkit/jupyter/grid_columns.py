@@ -178,15 +178,17 @@ def condition_of(term: Term, columns: Sequence[Column]) -> Condition:
     if kind == "nested" and term.column.isidentifier():
         raise SnapshotError(f"There is no column {term.column!r:.60}", "", suggest(term.column, names))
     value = _value_of(term, kind)
-    if kind == "time" and term.sign in _SEARCH_INSTEAD and value and _is_part_of_time(value):
-        return comparison_of(term.column, _SEARCH_INSTEAD[term.sign], re.escape(value), names)
+    if kind == "time" and term.sign in _SEARCH_INSTEAD and value and (part := _part_of_time(value)):
+        return comparison_of(term.column, _SEARCH_INSTEAD[term.sign], part, names)
     return comparison_of(term.column, term.sign, value, names)
 
 
-def _is_part_of_time(text: str) -> bool:
-    """Whether a text has the form of `2026-11` or `22:08`. A whole date is compared, or else refused."""
-    form = re.sub("[0-9]", "0", text)
-    return form in "0000-00-00T00:00:00Z" and "0000-00-00" not in form and parse_time(text) is None
+def _part_of_time(text: str) -> str:
+    """Return a text such as `2026-11` or `22:08` as Nomad's JSON has it. Empty for a whole date, and for other text."""
+    part = text.replace(" ", "T").removesuffix("Z")  # The JSON has fractions of a second before the Z.
+    form = re.sub("[0-9]", "0", part)
+    is_part = form in "0000-00-00T00:00:00" and "0000-00-00" not in form
+    return part if is_part and parse_time(text) is None else ""
 
 
 def _value_of(term: Term, kind: str) -> Any:

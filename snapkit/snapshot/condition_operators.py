@@ -45,7 +45,7 @@ _JSON_TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:
 #: The start of a time, with its hour, minute and second.
 _TIME_PARTS = re.compile(r"\d{4}-\d\d-\d\d([T ]\d\d)?(:\d\d)?(:\d\d)?")
 #: Text that sorts like a time in Nomad's JSON, such as `2026-11`, or that is empty.
-_START_OF_TIME = re.compile(r"\d{4}(?:-|$)|$")
+_START_OF_TIME = re.compile(r"\d{4}(?:-0[1-9]|-1[0-2]|$)|$")
 _NUMBER = re.compile(r"-?[0-9]{1,40}(\.[0-9]{1,40})?")
 _ZEROS = ("0", "00", "000")
 _DURATION = re.compile(r"-?[0-9.][0-9.a-zµ]{0,40}[smh]")

@@ -101,6 +101,11 @@ def test_a_size_with_a_unit_has_a_note(size, has_note):
     assert ("is compared as text" in notes) == has_note
 
 
+def test_a_nested_time_has_a_note_if_day_and_month_are_swapped():
+    ran = run("show", SECOND, "allocs", "--where", "TaskStates.StartedAt > '2026-23-11'")
+    assert (ran.status, "can't be compared" in ran.err) == (0, True)
+
+
 def test_the_status_of_a_parameterized_job_names_its_failed_run():
     assert FAILED_RUN in output_of("why", "encode", SECOND)
 

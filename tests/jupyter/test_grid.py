@@ -157,6 +157,12 @@ def test_a_mistyped_date_is_an_error(filter: str) -> None:
     assert "2026-11-23 22:00" in grid.error
 
 
+@pytest.mark.parametrize("part", ["22:08:21Z", '"11-23 22:08"', "11-23t22"])
+def test_a_part_of_a_time_is_found_as_the_cell_shows_it(part: str) -> None:
+    grid = Grid(pd.DataFrame({"Time": pd.to_datetime(["2026-11-23T22:08:21.5Z", "2026-01-01T00:00:00.5Z"])}))
+    assert (left(grid, f"Time={part}"), left(grid, f"Time!={part}"), grid.error) == ([0], [1], "")
+
+
 def test_masks_among_plain_values_get_a_note_and_have_no_order(monkeypatch: pytest.MonkeyPatch) -> None:
     grid = Grid(pd.DataFrame({"After": ["masked:0123456789ab", "3"]}))
     messages = sent_messages(grid, monkeypatch)

@@ -94,7 +94,8 @@ def _errors(session: RestoreSession, jobs: Sequence[JobEffect]) -> list[Finding]
     advice = f"Run `{save}`, and try again. If the allocation is pending, first wait for its tasks to start."
     if silent := sorted({disk.node for disk in disks if disk.save == "unknown"}):
         names = listed(silent, MAX_LISTED)
-        advice = f"If the Nomad agent is stopped or cut off on {names}, first bring it back: snapkit asks it. {advice}"
+        agent = f"If the Nomad agent is stopped or cut off on {names}, first bring it back."
+        advice = f"{agent} Only that agent can confirm a save. {advice}"
     advice += f" To give up ALL unsaved disks, {way_out}."
     if not session.is_rollback and has_tar_commands(session.run.plan):
         advice += " Do that too if you have saved them with this plan's tar commands, which snapkit can't check."
