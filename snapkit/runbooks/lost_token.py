@@ -1,36 +1,307 @@
-"""The runbook lost-token, and its steps that replace one token. Its base classes have the other steps."""
+"""The runbook lost-token."""
 
 from __future__ import annotations
 
+import os
 import shlex
-from contextlib import suppress
-from functools import partial
-from typing import TYPE_CHECKING
+from collections.abc import Generator, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import replace
+from functools import cached_property, partial
+from pathlib import Path
+from typing import Any
 
-from snapkit._compat.modules import with_moved_names
+from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.text import counted, listed
 from snapkit._internal.files import atomic
-from snapkit._internal.parameters import as_text
+from snapkit._internal.manual import manual_page
+from snapkit._internal.model import acl
+from snapkit._internal.model.decoding import read
+from snapkit._internal.parameters import as_flag, as_list, as_text, is_number_of
+from snapkit.analysis.access.rotation import delete_command
+from snapkit.analysis.records.packed import index_of
+from snapkit.archive.age_encryption import IdentityMissingError
+from snapkit.client.client import Client
+from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError
-from snapkit.runbooks.access_step import SHORT_ID
-from snapkit.runbooks.bootstrap_reset import REMOVE_RESET_FILE, RESET_SERVER, reset_file_state
-from snapkit.runbooks.leak_step import CHECK, LeakStep
-from snapkit.runbooks.live_tokens import own_accessor, put_token
-from snapkit.runbooks.lock_out.check_step import SAVE_BACKUP
-from snapkit.runbooks.lock_out.leftovers import accepted_tokens
-from snapkit.runbooks.lock_out.steps import LIST, REVOKE
-from snapkit.runbooks.lock_out.work_files import EVIDENCE_FILE, refuse_other_cluster, token_file_lock
-from snapkit.runbooks.runbook import step
-from snapkit.runbooks.tokens import has_management_rights
-from snapkit.runbooks.verdict import Code, Verdict
+from snapkit.investigate.triage.rotation_list import Rotation, plan_rotation
+from snapkit.restore.messages import nomad_command
+from snapkit.restore.planning.lock_outs import INCIDENTS, RECORD_FILE
+from snapkit.runbooks import leak_step, rotation_tables
+from snapkit.runbooks.access_step import MAX_BACKUPS, SHORT_ID, other_directories_hint, saved_secrets
+from snapkit.runbooks.backups import ListedBackup, newest_first
+from snapkit.runbooks.bootstrap_reset import REMOVE_RESET_FILE, RESET_SERVER, reset_file_state, reset_instructions
+from snapkit.runbooks.inputs import ask_secret, in_notebook
+from snapkit.runbooks.leak_step import ANY_MANAGEMENT
+from snapkit.runbooks.live_tokens import live_tokens, own_accessor, put_token
+from snapkit.runbooks.lock_out import (
+    check_details,
+    check_step,
+    consequences,
+    leftovers,
+    root_keys,
+    steps,
+    way_back_details,
+    way_back_step,
+)
+from snapkit.runbooks.lock_out.check_step import NO_NEW_SECRETS, SAVE_BACKUP, UNSEEN
+from snapkit.runbooks.lock_out.incident import Incident, finished_lock_out
+from snapkit.runbooks.lock_out.procedure import LockOutProcedure
+from snapkit.runbooks.lock_out.removed import POLICIES
+from snapkit.runbooks.lock_out.situation import Situation
+from snapkit.runbooks.lock_out.steps import (
+    CHECK,
+    CHECK_LOCK_OUT,
+    CREATE,
+    LIST,
+    LOCK_OUT,
+    MAX_NAMES,
+    REGAIN,
+    REVOKE,
+    SET_BASELINE,
+    WAY_BACK,
+    wrapped,
+)
+from snapkit.runbooks.lock_out.way_back import Item, WayBack
+from snapkit.runbooks.lock_out.way_back_writes import WayBackWriter
+from snapkit.runbooks.lock_out.ways_in import known_regions, live_policies, ways_in
+from snapkit.runbooks.lock_out.work_files import (
+    EVIDENCE_FILE,
+    TOKEN_FILE,
+    LockOutRecord,
+    evidence_files,
+    read_record,
+    refuse_other_cluster,
+    token_file_lock,
+)
+from snapkit.runbooks.next_runbook import with_next_runbook, without_leader
+from snapkit.runbooks.practice import sample
+from snapkit.runbooks.runbook import Runbook, step
+from snapkit.runbooks.screen import show
+from snapkit.runbooks.step_runner import DeclinedError
+from snapkit.runbooks.summary import Goal
+from snapkit.runbooks.tokens import Token, has_management_rights, management_tokens
+from snapkit.runbooks.verdict import Code, Detail, Table, Verdict
+from snapkit.snapshot import Snapshot, open_snapshot
+
+_FIRST_STEPS = (REGAIN, LIST, CREATE, REVOKE)
+#: Older copies of the notebook lack the steps of the lock-out, so these count only if one is needed.
+_ACCESS_GOAL = Goal((*_FIRST_STEPS, CHECK), reached="You have management access")
+_LOCK_OUT_GOAL = Goal((*_FIRST_STEPS, LOCK_OUT, CHECK_LOCK_OUT, CHECK), reached="The lock-out has passed its check")
+_LOCK_OUT_FIRST = (
+    f'Rotate nothing until the steps "{LOCK_OUT}" and "{CHECK_LOCK_OUT}" have passed. If this notebook lacks them, '
+    "`snapkit lab --folder NEW_FOLDER` has a current copy."
+)
+_SAY_IF_LEAKED = (
+    "Decide whether somebody else may have the token. If so, set `leaked` to its name or accessor ID: until then, it "
+    "keeps working. If not, set `leaked = False`. Then run all cells again."
+)
 
 
-class LostToken(LeakStep):
+class LostToken(Runbook):
     """Regain management access, revoke a leaked token, lock out, and bring access back.
 
     `baseline` is a backup from before the leak. See `Runbook` for the other parameters.
     """
 
-    @step("Create your own token", after="Regain access")
+    _goal = _ACCESS_GOAL
+
+    def __init__(
+        self,
+        *,
+        address: str = "",
+        backup: str | os.PathLike[str] = "",
+        confirm: str | float | None = "",
+        work: str | os.PathLike[str] = "",
+        practice: bool | None = None,
+        tls: Mapping[str, str] | None = None,
+        keystore: str | os.PathLike[str] = "",
+        timeout: float = 120,
+        baseline: str | os.PathLike[str] = "",
+    ) -> None:
+        self._baseline_source = as_text(baseline)
+        self._incident = Incident()
+        super().__init__(
+            address=address,
+            backup=backup,
+            confirm=confirm,
+            work=work,
+            practice=None if practice is None else as_flag("practice", practice),
+            tls=tls,
+            keystore=keystore,
+            timeout=timeout,
+        )
+
+    def check_parameters(self, parameters: Mapping[str, Any]) -> None:
+        """Raise SnapshotError if a parameter would fail a later step."""
+        super().check_parameters(parameters)
+        if baseline := as_text(parameters.get("baseline")):
+            with suppress(IdentityMissingError):  # A later step prompts for it.
+                _only_backup(newest_first(baseline, self.identity))
+
+    # -- 1. Regain access
+
+    @step(REGAIN)
+    def regain_access(self) -> Verdict:
+        """Find a management token that the cluster accepts: your own, or one from a backup."""
+        self._incident.borrowed = ""
+        tried: set[Token] = set()
+        own_secrets = saved_secrets(self._token_file)
+        if not self.practice:
+            own_secrets += self.known_tokens()
+        client = self.management_client(own_secrets) or self._borrow(tried)
+        if client is None and self.practice:
+            self.client = self.client_with(self.served.token)
+            self.cluster_id = "practice"
+            self._incident.borrowed = "of the practice cluster"
+            return self.not_tried("The backup has no management token.", *reset_instructions(self._shown_address))
+        if client is None:
+            message = f"The cluster accepts neither your token nor any of {counted(len(tried), 'token')} from backups."
+            hint = self._other_directories_hint()
+            question = f"{message} Paste another secret, or press Enter to see how to reset the bootstrap: "
+            if hint:
+                question = f"{wrapped(hint)}\n{question}"
+            secret = ask_secret(question, self.address)
+            client = self.management_client([secret] if secret else [])
+            if client is None:
+                if not self._leader():  # A server that has restarted without a leader may know no token.
+                    self.fail(f"{message} It has no leader.", without_leader(self._name))
+                advice = (
+                    "Set `backup`, or reset the ACL bootstrap. Then run this cell again. "
+                    "If the servers are new and empty, use the runbook restore-cluster."
+                )
+                self._pause(message, advice, hint, *reset_instructions(self._shown_address))
+        self.client = client
+        with client.snapshot() as live:
+            self.cluster_id = live.meta.cluster_id or ""
+            if not live.records("acl_tokens") and not self.practice:
+                page = manual_page("investigate.md#without-acls")
+                advice = f"Check the parameter `address`. After an intrusion, follow {page}."
+                self.fail("The cluster has no ACLs, so it needs no token.", advice)
+        token = self._incident.borrowed or "that you have"
+        return self.ok(f"Cluster {self.cluster_id[:SHORT_ID]} accepts the management token {token}.")
+
+    def _borrow(self, tried: set[Token]) -> Client | None:
+        """Return a client with the first accepted token of earlier days or backups. Add the latter to `tried`."""
+        for file in self._files_of_all_days(TOKEN_FILE):
+            with suppress(SnapshotError):
+                if client := self.management_client(saved_secrets(file)):
+                    self._incident.borrowed = f"in `{file}`"
+                    return client
+        with closing(self._backups()) as backups:
+            for name, snapshot in backups:
+                untried = [token for token in management_tokens(snapshot, self.now) if token not in tried]
+                for token in untried:
+                    tried.add(token)
+                    if client := self.management_client([token.secret]):
+                        self._incident.borrowed = f"{token} from `{name}`"
+                        return client
+        return None
+
+    def _backups(self) -> Generator[tuple[str, Snapshot], None, None]:
+        """Yield the newest readable backups with their names. Each is closed when the next one is opened."""
+        if not self.backup and not self.practice:
+            return
+        for backup in self.list_backups()[:MAX_BACKUPS]:
+            try:
+                snapshot = self.open_backup(backup)
+            except SnapshotError:
+                continue
+            with snapshot:
+                yield backup.name, snapshot
+
+    # -- 2. List what to rotate
+
+    @step(LIST, after=REGAIN)
+    def list_secrets(self, leaked: str = "") -> Verdict:
+        """List the ACL objects to review, and the secrets that the token could read.
+
+        Args:
+            leaked: The token's accessor ID or name, or `management` for any management token or a stolen backup.
+                False if nothing has leaked.
+        """
+        incident = self._incident
+        incident.leak, incident.leaked, incident.leaked_index = "", None, 0
+        incident.needs_lock_out = False
+        self._goal = _ACCESS_GOAL
+        if as_text(leaked).lower() == "false":
+            return self.ok("Nothing was listed, because nothing has leaked.", outcome="You said that nothing leaked.")
+        incident.leak = as_text(leaked) or (ANY_MANAGEMENT if self.practice else "")
+        with ExitStack() as stack:
+            live = state = stack.enter_context(self.client.snapshot())
+            if incident.leak not in ("", ANY_MANAGEMENT):
+                token, state = leak_step.find_leaked(leaked, live, self._older_states(stack), self._heirs_of_leaked())
+                incident.leaked = token
+                incident.leaked_index = index_of(state.records("acl_tokens")[token.accessor,], "CreateIndex")
+                incident.leak_is_number = is_number_of(leaked, token.accessor[:SHORT_ID])
+            rotation, compared_with = self._rotation(stack, state, live)
+        # The runbook itself deletes the leaked token.
+        own_command = delete_command(incident.leaked.accessor) if incident.leaked else None
+        rows = [row for row in rotation.rows if row.command != own_command]
+        to_review = [row for row in rows if row.step == "review"]
+
+        if not incident.leak:
+            newer = [row for row in to_review if row.when and compared_with]
+            text = "Nobody has said whether the token has leaked."
+            return self.ok(text, *rotation_tables.tables(newer, compared_with), warn=True, todo=_SAY_IF_LEAKED)
+        if rotation.lock_out:
+            self._goal = _LOCK_OUT_GOAL
+            incident.needs_lock_out = True
+            incident.rotation_tasks = rotation_tables.rotation_tasks(rotation.others)
+            tables = rotation_tables.before_lock_out(to_review, rotation.others, compared_with)
+            text = "The leak exposes all tokens, so deleting one is not enough."
+            return self.ok(text, *tables, warn=True, todo=_LOCK_OUT_FIRST)
+        details: list[Detail] = []
+        if incident.leaked and state is live:
+            details.append(f"The leaked token {incident.leaked} still exists. Delete it before you rotate anything:")
+            command = nomad_command("acl token delete", incident.leaked.accessor, address=self._shown_address)
+            details.append(Code(command))
+        instructions = rotation_tables.instructions(rows, compared_with)
+        if todo := rotation_tables.rotation_tasks(rows):
+            return self.ok("Deleting the leaked token is not enough.", *details, *instructions, warn=True, todo=todo)
+        return self.ok("The leaked token could read no other secret.", *details, *instructions, warn=details)
+
+    def _older_states(self, stack: ExitStack) -> Iterator[Snapshot]:
+        """Yield the evidence and then the recent backups that can be opened, the newest first."""
+        for file in reversed(evidence_files(self.work)):
+            with suppress(SnapshotError):
+                yield stack.enter_context(open_snapshot(file))
+        for backup in self.list_backups()[:MAX_BACKUPS] if self.backup else ():
+            with suppress(SnapshotError):
+                yield stack.enter_context(self.open_backup(backup))
+
+    def _heirs_of_leaked(self) -> Sequence[str]:
+        """Return the accessor IDs of the tokens that the way back may have created in place of the revoked one."""
+        if not leak_step.earlier_deletions(self._incident, self._timeline):
+            return ()
+        record = read_record(self.work, self.cluster_id)
+        return record.new_tokens if record else ()
+
+    def _rotation(self, stack: ExitStack, state: Snapshot, live: Snapshot) -> tuple[Rotation, str]:
+        """Return the steps that end the leak, and words about the baseline or "".
+
+        Without the parameter `baseline`, it is the oldest of the recent backups, because the newest may already have
+        an intruder's token. `state` has the leaked token.
+        """
+        states = [live] if state is live else [state, live]
+        backups = []
+        with suppress(SnapshotError):  # The list needs no backup.
+            backups = self.list_backups()[:MAX_BACKUPS]
+        given = None
+        with suppress(SnapshotError):  # The check reports a bad baseline. It must not delay the revocation.
+            given = self._baseline() if self._baseline_source else None
+        accessor = self._incident.leaked.accessor if self._incident.leaked else None
+        for backup in [given, *reversed(backups)] if given else reversed(backups):
+            with suppress(SnapshotError):  # It is damaged, or from another cluster.
+                baseline = stack.enter_context(self.open_backup(backup))
+                rotation = plan_rotation([baseline, *states], token=accessor, now=self.now)
+                name = "baseline" if backup is given else "backup"
+                return rotation, f", compared with the {name} of {format_time(backup.time)} UTC"
+        return plan_rotation(states, token=accessor, now=self.now), ""
+
+    # -- 3. Create your own token
+
+    @step(CREATE, after=REGAIN)
     def create_token(self, name: str = "on-call") -> Verdict:
         """Create a management token if access came from a backup or from the leaked token.
 
@@ -41,8 +312,8 @@ class LostToken(LeakStep):
         """
         name = as_text(name)
         export_command = Code(f"export NOMAD_TOKEN=$(cat {shlex.quote(str(self._token_file))})")
-        todo = "" if self._needs_lock_out else self._keep_token_task  # The lock-out replaces this token.
-        if not self._borrowed and not self._uses_leaked():
+        todo = "" if self._incident.needs_lock_out else self._keep_token_task  # The lock-out replaces this token.
+        if not self._incident.borrowed and not self._uses_leaked():
             text = "You have a management token, so none was created."
             return self.ok(text, export_command, todo=todo) if self._token_file.exists() else self.ok(text)
         refuse_other_cluster(self.work, self.cluster_id)
@@ -52,7 +323,7 @@ class LostToken(LeakStep):
             token = put_token(self.client, {"Name": name, "Type": "management"})
             file.write(token.SecretID.encode())
         self.client = self.client.with_token(token.SecretID)
-        self._borrowed = ""
+        self._incident.borrowed = ""
         if self.practice:
             self._replacements[token.AccessorID] = "NEW-ACCESSOR"
             self._replacements[token.AccessorID[:SHORT_ID]] = "NEW-ACCESSOR"
@@ -70,13 +341,17 @@ class LostToken(LeakStep):
         )
 
     def _uses_leaked(self) -> bool:
-        return self._leaked is not None and own_accessor(self.client) == self._leaked.accessor
+        leaked = self._incident.leaked
+        return leaked is not None and own_accessor(self.client) == leaked.accessor
+
+    # -- 4. Revoke the leaked token
 
     @step(REVOKE, after=LIST)
     def revoke_token(self) -> Verdict:
         """Delete the token that `list_secrets()` found."""
-        token = self._leaked
-        if token is None and self._leak and not self._finished_lock_out():
+        incident = self._incident
+        token = incident.leaked
+        if token is None and incident.leak and not self._finished_lock_out():
             todo = "The leaked token works until the lock-out has deleted all tokens."
             return self.ok("Nothing was revoked, because `leaked` names no single token.", warn=True, todo=todo)
         if token is None:
@@ -86,16 +361,16 @@ class LostToken(LeakStep):
             return self.ok(f"The token {token} has already been deleted.")
         if self._uses_leaked():
             self.fail("This run uses the leaked token.", "Run the previous cell, which creates another one.")
-        if self._leak != token.name and len(self._leak) < SHORT_ID and not self._leak_is_number:
+        if incident.leak != token.name and len(incident.leak) < SHORT_ID and not incident.leak_is_number:
             self.fail(f"`leaked` is too short to be sure that it means {token}.", "Set it to the accessor ID.")
         # After a first run, the same name may belong to the replacement.
-        deletions = [entry.text for entry in self._timeline.entries() if entry.deleted_token == token.name]
-        if self._leak == token.name and deletions:
+        deletions = leak_step.earlier_deletions(incident, self._timeline)
+        if incident.leak == token.name and deletions:
             text = f"An earlier run deleted another token with the name of {token}."
             todo = "Set `leaked` to the accessor ID of the one that leaked, and run all cells again."
             return self.ok(text, f"The timeline has: {deletions[-1]}", warn=True, todo=todo)
         self.require_confirmation(f"This deletes the token {token}. Programs that use it lose their access.")
-        if self._needs_lock_out:  # A later run must find the token, which no backup may have.
+        if incident.needs_lock_out:  # A later run must find the token, which no backup may have.
             with suppress(SnapshotError):  # A full disk must not keep it valid.
                 self.client.save(self.new_file(EVIDENCE_FILE))
         self.client.delete(path)
@@ -103,27 +378,281 @@ class LostToken(LeakStep):
         self._wrote(text, deleted_token=token.name)
         return self.ok(text, "If its owner still needs access, give them a new token last.", outcome=text)
 
+    # -- 5. Lock out
+
+    @step(LOCK_OUT, after=REVOKE)
+    def lock_out(self) -> Verdict:
+        """Replace all tokens with one, close what gives access without a token, and rotate the root key.
+
+        It starts only after a person has typed a phrase. The parameter `confirm` does not cover it, because the
+        workspace of an unattended run may vanish with the only token.
+        """
+        if not self._incident.needs_lock_out:
+            return self.ok("Nothing was deleted, because `leaked` names nothing that could read other tokens.")
+        for title in (LIST, REVOKE):  # From here on, this step and the next one say what is left.
+            if title == LIST or self._incident.leaked is None:
+                self.verdicts[title] = replace(self.verdicts[title], status="ok", todo=())
+        for title in (CHECK_LOCK_OUT, WAY_BACK):
+            self.verdicts.pop(title, None)
+        regions = known_regions(self.client)
+        if len(regions) > 1:
+            return self._refuse_federation(regions)
+        refuse_other_cluster(self.work, self.cluster_id)
+
+        tokens = live_tokens(self.client)
+        record = read_record(self.work, self.cluster_id)
+        tables, warnings = self._consequences(len(tokens))
+        question = steps.Question(
+            cluster_id=self.cluster_id,
+            address=self.client.address,
+            token_count=len(tokens),
+            warnings=warnings,
+            earlier=steps.earlier_lock_outs(tokens, record),
+            finished=self._finished_lock_out(),
+            is_undone=record is not None and any(0 < token.CreateIndex < record.index for token in tokens),
+        )
+        answer = self._ask(question, [] if question.is_repeated else tables)
+        if answer != "lock out":
+            return self._skipped(question.earlier, answer)
+        return self._perform(steps.record_to_perform(record, question), tokens)
+
+    def _refuse_federation(self, regions: Sequence[str]) -> Verdict:
+        text = f"Nothing was deleted, because the cluster has the regions {listed(regions, MAX_NAMES)}."
+        reason = "Without its replication token, a region keeps the intruder's tokens."
+        todo = f"Lock out all regions by hand, in the order of {manual_page('investigate.md#in-several-regions')}."
+        return self.ok(text, reason, warn=True, todo=todo)
+
+    def _consequences(self, token_count: int) -> tuple[list[Table], list[str]]:
+        """Return the tables above the prompt, and the warnings in it."""
+        ways = ways_in(self.client)
+        policies = [live.policy for live in live_policies(self.client)]
+        clean_policies = None
+        with suppress(SnapshotError):  # The check reports a bad baseline. It must not delay the lock-out.
+            if backup := self._baseline():
+                with self.open_backup(backup) as baseline:
+                    clean_policies = read(baseline, POLICIES, acl.Policy)
+        grants = list(consequences.surviving_grants(policies, clean_policies or ()))
+        tables = [
+            consequences.consequences_table(token_count, ways, self._token_file),
+            consequences.grants_table(grants, has_baseline=clean_policies is not None),
+        ]
+        return tables, list(consequences.prompt_warnings(ways, grants))
+
+    def _ask(self, question: steps.Question, tables: Sequence[Table]) -> steps.Answer:
+        """Ask for the phrase, and record it. A practice run only shows the prompt."""
+        prompt = "\n".join(wrapped(self._reword(line)) for line in steps.prompt_lines(question)) + " "
+        if self.practice:
+            self._confirmations += [*tables, "A real run waits at this prompt before it writes:", Code(prompt)]
+            self._begin_writing()
+            return "only check" if question.finished else "lock out"
+        answer = steps.ask_question(question, tables, prompt)
+        if answer == "lock out":
+            self._record_confirmation(f"by typing `{question.phrase}`", " ".join([question.change, *question.warnings]))
+        return answer
+
+    def _skipped(self, earlier: Sequence[str], answer: steps.Answer) -> Verdict:
+        if answer in ("only check", "same leak"):
+            choice = "You said that the leak is older." if answer == "same leak" else "This run only checks it."
+            outcome = " ".join([*earlier, choice])
+            return self.ok(f"Nothing was deleted. {outcome}", outcome=outcome, todo=self._token_task())
+        todo = f'Run the step "{LOCK_OUT}" in JupyterLab, and answer its prompt.'
+        hint = ""
+        if answer == "skip" and earlier and not self._finished_lock_out():
+            todo = "If that lock-out is newer than the leak, check it from its work directory. Otherwise, start again."
+            hint = self._other_directories_hint()
+        return self.ok("Nothing was deleted, because nobody typed the phrase.", *earlier, hint, warn=True, todo=todo)
+
+    def _perform(self, record: LockOutRecord, tokens: Sequence[acl.Token]) -> Verdict:
+        if self.practice:
+            self._replacements[record.run] = "RUN"
+        procedure = LockOutProcedure(self.client, self.work, record, tokens, self._wrote)
+        try:
+            procedure.run(self.new_file(EVIDENCE_FILE))
+        except SnapshotError as error:
+            if not procedure.deleted_tokens:
+                raise
+            state = (
+                f"This attempt has deleted {counted(procedure.deleted_tokens, 'token')}. Old tokens and logins may "
+                "still work. When the cluster responds, run all cells again to finish the lock-out."
+            )
+            self.fail("The lock-out is HALF DONE.", with_next_runbook(error, self._name), state)
+        finally:
+            self.client = procedure.client
+        key = "and rotated the root key" if procedure.has_rotated_key else "but this server can't rotate a root key"
+        outcome = f"Replaced all tokens with one, {key}."
+        text = f"{outcome} The only copy of its secret is `{self._token_file}`."
+        files = ", ".join(f"`{file.name}`" for file in evidence_files(self.work))
+        evidence = f"The way back needs the evidence in that directory: {files}."
+        return self.ok(text, evidence, outcome=outcome, todo=self._token_task())
+
+    def _token_task(self) -> str:
+        return self._keep_token_task if self._token_file.exists() else ""
+
+    # -- 6. Check the lock-out
+
+    @step(CHECK_LOCK_OUT, after=LOCK_OUT)
+    def check_lock_out(self, baseline: str | os.PathLike[str] = "", accepted: str | Sequence[str] = ()) -> Verdict:
+        """List what could still receive or read a new secret, and the jobs that have gone down. This only reads.
+
+        Args:
+            baseline: A backup from before the leak. Default: the run's parameter.
+            accepted: The differences from it that somebody has accounted for, such as `jobs/shop/web@502`.
+        """
+        incident = self._incident
+        incident.checked = ()
+        if not incident.needs_lock_out:
+            return self.ok("There is no lock-out to check.")
+        backup = self._baseline(baseline)
+        poll(lambda: root_keys.is_reencrypting(self.client), min(check_step.REENCRYPTION_WAIT, self.timeout))
+        with self._situation(backup, accepted) as situation:
+            rows = check_step.listed_differences(situation, backup)
+            self._saw(check_details.observations(rows))
+            compared = check_details.differences_part(rows, situation.accepted, backup.name if backup else None)
+            record = situation.record
+            if record is None:
+                text = f"No lock-out is known to have finished since the leak. {NO_NEW_SECRETS}"
+                return self.ok(text, *compared.details, UNSEEN, warn=True, outcome=NO_NEW_SECRETS, todo=compared.tasks)
+            access = check_step.try_old_access(self.client, situation, record, self.timeout)
+            parts = check_step.check_parts(self.client, situation, record, compared)
+        incident.may_store_secrets = parts.may_store_secrets
+        incident.checked = [("Old tokens", access), *parts.states]
+
+        details: list[Detail] = []
+        if any(part.has_commands for part in parts):
+            setup = check_step.shell_setup(self.client.address, self._tls, self._token_file, practice=self.practice)
+            details += ["For the commands below, prepare a shell:", setup]
+        details += [detail for part in parts for detail in part.details]
+        others = [token for token in live_tokens(self.client) if token.AccessorID not in record.new_tokens]
+        details += [check_details.newer_tokens_table(others, record.index), UNSEEN]
+        secrets = check_step.NEW_SECRETS if parts.may_store_secrets else NO_NEW_SECRETS
+        text = f"{secrets} {access}"
+        if todo := [task for part in parts for task in part.tasks]:
+            return self.ok(text, *details, warn=True, outcome=secrets, todo=todo)
+        follow_ups = [*incident.rotation_tasks, SAVE_BACKUP, check_step.REOPEN_API]
+        passed = Table("What has passed", ("Subject", "State"), parts.states)
+        return self.ok(text, passed, *details, outcome=secrets, todo=follow_ups)
+
+    @contextmanager
+    def _situation(self, backup: ListedBackup | None, accepted: str | Sequence[str]) -> Iterator[Situation]:
+        """Open the baseline, the evidence and the current state."""
+        record = self._finished_lock_out() if self.verdicts[LOCK_OUT].status == "ok" else None
+        files = evidence_files(self.work)
+        if backup is not None:
+            is_evidence = Path(backup.source).resolve() in map(Path.resolve, files)
+            if is_evidence or (record and (backup.index or 0) >= record.index):
+                self.fail("The baseline was saved during or after the lock-out.", SET_BASELINE)
+        mask_key = "sample" if self.practice and not self.backup else None
+        with ExitStack() as stack:
+            live = stack.enter_context(self.client.snapshot(key=mask_key))
+            clean = stack.enter_context(self.open_backup(backup)) if backup else None
+            opened = [stack.enter_context(open_snapshot(file, key=mask_key)) for file in files]
+            saved = [state for state in opened if state.meta.cluster_id == live.meta.cluster_id]
+            leaked = self._incident.leaked.accessor if self._incident.leaked else ""
+            yield Situation(clean, saved, live, record, set(as_list(accepted)), leaked)
+
+    # -- 7. Bring back access
+
+    @step(WAY_BACK, after=CHECK_LOCK_OUT)
+    def bring_back(self, baseline: str | os.PathLike[str] = "", accepted: str | Sequence[str] = ()) -> Verdict:
+        """Bring back the tokens, binding rules and policies that the lock-out has removed, after one confirmation.
+
+        An object that is not as in the baseline needs acceptance. Nothing returns while it involves an unsettled
+        difference. Tokens get new secrets, which are saved in the work directory.
+
+        Args:
+            baseline: A backup from before the leak. Default: the run's parameter.
+            accepted: As in `check_lock_out()`, and the changed or new objects to bring back.
+        """
+        self._incident.returned = ()
+        if not self._incident.needs_lock_out:
+            return self.ok("There is nothing to bring back, because no lock-out is needed.")
+        self._add_to_goal()
+        if self.verdicts[LOCK_OUT].status != "ok":
+            return self.ok("Nothing was brought back, because no lock-out is known to have finished.", warn=True)
+        backup = self._baseline(baseline)
+        if backup is None:
+            todo = f"{SET_BASELINE} Then run all cells again."
+            return self.ok("Nothing was brought back, because there is no baseline.", warn=True, todo=todo)
+        with self._way_back(backup, accepted) as (plan, _):
+            self._saw(way_back_details.observations(plan.items))
+            offered = [item for item in plan.items if item.body is not None]
+            if not offered or not self._confirm_way_back(offered):
+                return self._way_back_verdict(plan, "Nothing was brought back in this run.", {})
+            confirmed = {(item.version.id, item.stage) for item in offered}
+        # The cluster may have changed while the prompt waited.
+        with token_file_lock(self.work), self._way_back(backup, accepted) as (plan, writer):
+            due = [item for item in plan.items if item.body is not None and (item.version.id, item.stage) in confirmed]
+            rejected = writer.write_all(due)
+            outcome = way_back_step.describe_writes([item for item in due if item.version.id not in rejected])
+        with self._way_back(backup, accepted) as (plan, _):
+            return self._way_back_verdict(plan, outcome, rejected)
+
+    def _add_to_goal(self) -> None:
+        """Let the summary expect this step. It can't before, because older copies of the notebook lack the step."""
+        titles = [title for title in self._goal.steps if title != WAY_BACK]
+        titles.insert(titles.index(CHECK_LOCK_OUT) + 1, WAY_BACK)
+        self._goal = replace(self._goal, steps=titles)
+
+    @contextmanager
+    def _way_back(self, backup: ListedBackup, accepted: str | Sequence[str]) -> Iterator[tuple[WayBack, WayBackWriter]]:
+        """Plan the way back from the current state, and complete a write that an earlier run has left unrecorded."""
+        with self._situation(backup, accepted) as situation:
+            record = situation.record
+            if record is None or not situation.evidence:
+                message = f"The work directory `{self.work}` has no evidence of the lock-out."
+                self.fail(message, "Put its files `lock-out.json` and `evidence*.snap` back, and run all cells again.")
+            old = leftovers.old_allocations(self.client, record.index, {})
+            plan = WayBack(situation, record, old, self.now)
+            writer = WayBackWriter(self.client, self.work, record, self._wrote)
+            writer.finish_interrupted(plan.items)
+            yield plan, writer
+
+    def _confirm_way_back(self, offered: Sequence[Item]) -> bool:
+        rows = way_back_details.write_rows(offered)
+        table = Table("To bring back now", way_back_details.COLUMNS, rows, always_open=True)
+        if self.practice:
+            self._confirmations.append(table)
+        else:
+            show(Verdict("ok", "This access can come back now.", (table,)))
+        is_shown = in_notebook() or self.practice
+        change = way_back_step.describe_change(offered, with_objects=not is_shown)
+        try:
+            self.require_confirmation(change)
+        except DeclinedError:
+            return False
+        return True
+
+    def _way_back_verdict(self, plan: WayBack, text: str, rejected: Mapping[str, str]) -> Verdict:
+        self._incident.returned = way_back_details.summary_rows(plan.items)
+        open_tasks = way_back_step.open_tasks(plan.items, rejected)
+        follow_ups = way_back_step.follow_ups(self._incident, plan, self.work)
+        details = way_back_details.remaining_details(plan.items)
+        return self.ok(text, *details, warn=open_tasks, todo=[*follow_ups, *open_tasks])
+
+    # -- 8. Check the result
+
     @step(CHECK, after=REVOKE)
     def check(self) -> Verdict:
         """Check that the leaked token is rejected, and that no reset file lets anybody bootstrap the ACLs again."""
         if not has_management_rights(self.client):
             self.fail("The cluster no longer accepts your token.", "Run all cells again.")
+        leaked = self._incident.leaked
         sentences = ["Your management token works."]
         todo = []
         is_accepted = False
-        if self._leaked is not None:
+        if leaked is not None:
             is_accepted = self.verdicts[REVOKE].status == "warning"
-            try_secret = partial(accepted_tokens, self.client, [self._leaked])
+            try_secret = partial(leftovers.accepted_tokens, self.client, [leaked])
             if not is_accepted and self.wait_until_empty(try_secret):
-                self.fail(f"The cluster still accepts the leaked token {self._leaked}.", "Run all cells again.")
-            sentences.append(f"The token {self._leaked} {'still works' if is_accepted else 'is rejected'}.")
+                self.fail(f"The cluster still accepts the leaked token {leaked}.", "Run all cells again.")
+            sentences.append(f"The token {leaked} {'still works' if is_accepted else 'is rejected'}.")
             todo.append(SAVE_BACKUP)
         has_reset_file = self._has_reset_file()
         if has_reset_file:
             sentences.append("The leader still has the file that resets the ACL bootstrap.")
             todo.append(f"On {RESET_SERVER}, run `{REMOVE_RESET_FILE}`. Otherwise a restore lets anybody bootstrap.")
         outcome = " ".join(sentences)
-        is_leak_open = bool(self._leak and self.verdicts[LIST].todo)
+        is_leak_open = bool(self._incident.leak and self.verdicts[LIST].todo)
         text = f"{outcome} The rotation is left to you." if is_leak_open else outcome
         return self.ok(text, warn=is_accepted or has_reset_file or is_leak_open, outcome=outcome, todo=todo)
 
@@ -138,6 +667,75 @@ class LostToken(LeakStep):
             self.fail(message, advice, Code(REMOVE_RESET_FILE))
         return state == "stale"
 
+    # -- Summary
 
-if not TYPE_CHECKING:  # mypy would accept any name
-    __getattr__ = with_moved_names(__name__)
+    def finish(self) -> Verdict:
+        """Say what was checked and what is still to do, and show the timeline of all attempts.
+
+        Raises:
+            StepFailedError: The last attempt of a step failed, or no step has run.
+        """
+        summary = super().finish()
+        if not self._incident.checked or CHECK_LOCK_OUT not in self.verdicts:
+            return summary
+        rows = list(self._incident.checked)
+        todo = summary.todo
+        if WAY_BACK in self.verdicts:
+            rows += self._incident.returned
+        else:
+            todo = (*todo, way_back_step.RUN_THE_STEP)
+        state = Table("State", ("Subject", "State"), rows)
+        return replace(summary, details=(state, *summary.details), todo=todo)
+
+    # -- what several steps use
+
+    @cached_property
+    def work(self) -> Path:
+        """The private directory for this run's files. By default, an earlier lock-out's directory is used again."""
+        # The default changes at midnight, and yesterday's directory may have the only token.
+        records = self._files_of_all_days(RECORD_FILE)
+        return records[0].parent if records else super().work
+
+    def _files_of_all_days(self, name: str) -> list[Path]:
+        """Return a file from each default work directory of this address, the newest first."""
+        if self.practice or self._given_work:
+            return []
+        return sorted(INCIDENTS.expanduser().glob(f"????-??-??-{self.host}/{name}"), reverse=True)
+
+    def _other_directories_hint(self) -> str:
+        if self.practice:
+            return ""
+        return other_directories_hint([self._token_file, *self._files_of_all_days(TOKEN_FILE)])
+
+    @property
+    def _token_file(self) -> Path:
+        return self.work / TOKEN_FILE
+
+    @property
+    def _keep_token_task(self) -> str:
+        return f"Copy the secret in `{self._token_file}` to your password manager. Delete the file when you are done."
+
+    @property
+    def _shown_address(self) -> str:
+        """The cluster's address for a printed command."""
+        return self.client_with("").address
+
+    def _finished_lock_out(self) -> LockOutRecord | None:
+        return finished_lock_out(self._incident, self.work, self.cluster_id)
+
+    def _baseline(self, source: str | os.PathLike[str] = "") -> ListedBackup | None:
+        """Return the backup that a step's argument names, or else the one that the run's parameter names."""
+        source = as_text(source) or self._baseline_source
+        if not source and self.practice:
+            if self.backup:
+                return self.served_backup
+            source = str(sample().with_name("monday.snap"))
+            self._replacements |= {shlex.quote(source): "baseline.snap", source: "baseline.snap"}
+        return _only_backup(self._list_source(source)) if source else None
+
+
+def _only_backup(backups: Sequence[ListedBackup]) -> ListedBackup:
+    """Refuse to choose among several, because the newest may already have the intruder's changes."""
+    if len(backups) > 1:
+        raise SnapshotError(f"The parameter baseline matches {len(backups):,} backups.", "", SET_BASELINE)
+    return backups[0]

@@ -261,5 +261,5 @@ def test_a_stopped_system_allocation_is_replaced():
 
 
 def test_a_backup_without_management_tokens_serves_for_practice(monkeypatch):
-    monkeypatch.setattr("snapkit.runbooks.access_step.management_tokens", lambda *_: [])
+    monkeypatch.setattr("snapkit.runbooks.lost_token.management_tokens", lambda *_: [])
     assert run_cells("lost-token").finish().text.startswith("The practice run is complete.")
