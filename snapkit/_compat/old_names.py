@@ -7,6 +7,7 @@ _ARGUMENTS = "snapkit._compat.adapters.arguments"
 _BACKUPS = "snapkit._compat.adapters.backups"
 _EVIDENCE = "snapkit._compat.adapters.evidence"
 _RECORDS = "snapkit._compat.adapters.records"
+_RESTORE_STEPS = "snapkit._compat.adapters.restore_steps:RestoreSteps"
 _BUNDLED = ("IN_LAB", "notebook_for_this_python", "notebook_metadata", "shared")
 _COURSE = ("answers", "drill_timer", "exercises", "learner", "live", "results", "setup")
 _FLEET = ("anomalies", "check", "extract", "growth", "history", "list", "sql", "when")
@@ -91,9 +92,13 @@ NAMES = {
     "snapkit.runbooks.lock_out.steps:LockOutSteps": "snapkit.runbooks.lost_token:LostToken",
     "snapkit.runbooks.lock_out.steps:SAVE_BACKUP": "snapkit.runbooks.lock_out.check_step:SAVE_BACKUP",
     "snapkit.runbooks.lock_out.way_back_step:WayBackStep": "snapkit.runbooks.lost_token:LostToken",
+    "snapkit.runbooks.repair_steps:RepairSteps": _RESTORE_STEPS,
     "snapkit.runbooks.restore_steps:FOLLOW_THE_LIST": "snapkit.runbooks.repair_steps:FOLLOW_THE_LIST",
+    "snapkit.runbooks.restore_steps:REPLACE": "snapkit.runbooks.upload_step:REPLACE",
+    "snapkit.runbooks.restore_steps:RestoreSteps": _RESTORE_STEPS,
     "snapkit.runbooks.restore_steps:begin_entry": "snapkit.runbooks.upload_step:begin_entry",
     "snapkit.runbooks.restore_steps:clients_table": "snapkit.runbooks.repair_steps:clients_table",
+    "snapkit.runbooks.upload_step:UploadStep": _RESTORE_STEPS,
     "snapkit.state.access.who": "snapkit.analysis.access.who",
     "snapkit.state.changes.changes": "snapkit.diff.result",
     "snapkit.state.changes.compare": "snapkit.diff.compare",

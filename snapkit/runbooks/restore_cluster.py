@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -21,11 +21,13 @@ from snapkit.findings import Finding
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
 from snapkit.restore.messages import STOPS_NEWER_TASKS
-from snapkit.restore.options import Options, RestoreOptions
+from snapkit.restore.options import TIMEOUT, Options, RestoreOptions
+from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
+from snapkit.restore.procedure import require_known_jobs
 from snapkit.restore.restore import Plan
 from snapkit.restore.screens.plan_alternative import has_sticky_disks
 from snapkit.restore.screens.plan_layout import PlanScreen
@@ -38,22 +40,27 @@ from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.cancel import advising_cancel
 from snapkit.restore.sticky.markers import with_saves
 from snapkit.restore.sticky.script import StickyScript
+from snapkit.runbooks import repair_steps, restore_steps, upload_step
 from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.practice import delete, objects_to_delete
-from snapkit.runbooks.restore_steps import AFTER_REPLACE, RestoreSteps, deleted_objects, effects_table, newest_journal
-from snapkit.runbooks.runbook import step
+from snapkit.runbooks.restore_progress import RestoreProgress, reopen_wanted_state, wanted_state
+from snapkit.runbooks.restore_steps import AFTER_REPLACE, deleted_objects, effects_table, newest_journal
+from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.upload_step import REPLACE, begin_entry
-from snapkit.runbooks.verdict import Verdict
+from snapkit.runbooks.verdict import Detail, Verdict
 from snapkit.snapshot import Snapshot
 
 
-class RestoreCluster(RestoreSteps):
+class RestoreCluster(Runbook):
     """Restore a whole cluster from its newest valid backup."""
 
     _goal = Goal(("Connect", "Choose the backup", "Plan", REPLACE, *AFTER_REPLACE, "Save a new backup"))
     planned: Plan  #: The plan, after `plan()`
+    journal: Path | None = None  #: The journal of the restore, once there is one
+    outcome: Outcome  #: The result of the latest check
+    _restart: Sequence[str] = ()  # the parameter `restart`, if it is known before its step
     _first: Snapshot | None = None  # the state that `connect()` read, until a step has used it
     _is_raise_confirmed = False  # whether the confirmation of the restore has included it
     _has_lost_objects = False  # whether a practice run has deleted some
@@ -88,10 +95,13 @@ class RestoreCluster(RestoreSteps):
             timeout=timeout,
         )
         self._raises_index = raise_index
+        self._progress = RestoreProgress(self._stack, prompts=self._confirm == "")
 
     def check_parameters(self, parameters: Mapping[str, Any]) -> None:
         """Also check the parameters of the restore and of the new backup."""
         super().check_parameters(parameters)
+        self._restart = as_list(parameters.get("restart"))  # The step Plan checks it, which needs the state.
+        restore_steps.check_servers(self, parameters.get("servers"))
         as_flag("allow_changes", parameters.get("allow_changes"))
         if recipients := _recipients(parameters.get("encrypt_to")):
             age_encryption.parse_recipients(recipients)
@@ -99,41 +109,18 @@ class RestoreCluster(RestoreSteps):
         if save_to and "://" not in save_to and not self.practice:
             _require_writable(save_to)
 
-    def _first_state(self) -> AbstractContextManager[Snapshot]:
-        self._first = self._stack.enter_context(self.client.snapshot())
-        return nullcontext(self._first)
+    # -- `connect()` and `choose_backup()` are those of `Runbook`, and call these
 
-    def _current_state(self) -> Snapshot:
-        """Return the live state, for the caller to close. It is that of `connect()` if nothing was written since."""
-        first = self._first
-        self._first = None
-        if first is not None:
-            if is_unwritten_since(self.client, first.meta.index or 0):
-                return first
-            first.close()
-        return self.client.snapshot()
-
-    def _wanted_source(self) -> str:
-        return self.chosen.source
-
-    def _token_sources(self, journal: Path) -> list[str]:
-        """Also return the backup at its new path, if it has moved."""
-        sources = super()._token_sources(journal)
-        if any("://" not in source and not Path(source).exists() for source in sources):
+    def known_tokens(self) -> Iterator[str]:
+        """Yield the secrets to try, also those from the two states of a restore that this run continues."""
+        yield from super().known_tokens()
+        if (journal := self.find_journal()) is None:
+            return
+        sources = upload_step.token_sources(self, journal)
+        if any("://" not in source and not Path(source).exists() for source in sources):  # The backup has moved.
             with suppress(SnapshotError):
                 sources += [backup.source for backup in self._backups_of(journal) or self.list_backups()[:1]]
-        return sources
-
-    def _backups_of(self, journal: Path) -> list[ListedBackup]:
-        """Return the backups with the path that a journal names, or else those with its file name."""
-        source = begin_entry(journal).details["source"]
-        backups = self.list_backups()
-        same = [backup for backup in backups if source in (backup.source, backup.location.path)]
-        return same or [backup for backup in backups if Path(backup.location.path).name == Path(source).name]
-
-    def open_wanted(self) -> Snapshot:
-        """Open the chosen backup."""
-        return self.open_backup()
+        yield from upload_step.secrets_in(self, sources)
 
     def find_journal(self) -> Path | None:
         """Return the journal of a restore in the work directory that has begun, and was not rolled back."""
@@ -141,6 +128,16 @@ class RestoreCluster(RestoreSteps):
         if journal is None or state_of(read(journal)) in (*CHANGED_NOTHING, "rolled back"):
             return None
         return journal
+
+    def _first_state(self) -> AbstractContextManager[Snapshot]:
+        self._first = self._stack.enter_context(self.client.snapshot())
+        return nullcontext(self._first)
+
+    def candidates(self) -> list[ListedBackup]:
+        """Return the backups to choose from. A run that continues a restore keeps its backup."""
+        journal = self._current_journal()
+        same = self._backups_of(journal) if journal is not None else []
+        return same or super().candidates()
 
     def _current_journal(self) -> Path | None:
         """Return the same as `find_journal()`, unless the restored cluster has been lost again since."""
@@ -150,11 +147,74 @@ class RestoreCluster(RestoreSteps):
         restored_id = begin_entry(journal).details["plan"]["archive"]["cluster_id"]
         return journal if restored_id in (None, self.cluster_id) else None
 
-    def candidates(self) -> list[ListedBackup]:
-        """Return the backups to choose from. A run that continues a restore keeps its backup."""
-        journal = self._current_journal()
-        same = self._backups_of(journal) if journal is not None else []
-        return same or super().candidates()
+    def _backups_of(self, journal: Path) -> list[ListedBackup]:
+        """Return the backups with the path that a journal names, or else those with its file name."""
+        source = begin_entry(journal).details["source"]
+        backups = self.list_backups()
+        same = [backup for backup in backups if source in (backup.source, backup.location.path)]
+        return same or [backup for backup in backups if Path(backup.location.path).name == Path(source).name]
+
+    # -- the plan
+
+    @step("Plan", after="Choose the backup")
+    def plan(self, accept: str | Sequence[str] = ()) -> Verdict:
+        """List the changes of the restore, and fail if an error blocks it.
+
+        Args:
+            accept: The IDs of checks whose errors don't stop the restore.
+        """
+        self._progress.accept = as_list(accept)
+        wanted = reopen_wanted_state(self, self._progress)
+        require_known_jobs(wanted, self._restart)
+        token_note = self.choose_successor()
+        if (journal := self._started_journal()) is not None:
+            self.planned = Plan.from_json(begin_entry(journal).details["plan"])
+            advice = "To restore it once more, set `work` to a new directory."
+            return self.ok(
+                f"The restore of this backup has already begun: `{journal}`. The next step continues it.", advice
+            )
+        require_no_held_jobs(self.client, self.work / "restore.jsonl")
+        note = ""
+        if self.practice:
+            lost = objects_to_delete(wanted, self.keystore)
+            note = f"For practice, the cluster has lost {' and '.join(map(key_text, lost))}."
+            if not self._has_lost_objects:
+                delete(self.served, lost)
+                self._has_lost_objects = True
+        with (
+            RereadableSource(self.chosen.source) as source,
+            collect_inputs(self.client, source, Options.from_keywords(self.options()), self._current_state) as inputs,  # type: ignore[arg-type]
+        ):
+            self.planned = plan_from(inputs)
+        screen = self._plan_screen()
+        file = StickyScript.of_restore(self.planned, self.work / "plan.json").write() if screen.commands else None
+        details = [*screen_details(screen, file), effects_table(self.planned.effects, collapsed=True)]
+        # A person can save the sticky data before the prompt, and a practice cluster has none.
+        tolerated = [DATA_LOST] if self.practice or self._progress.prompts else []
+        if errors := self.planned.errors([*self._progress.accept, *tolerated]):
+            first = errors[0]
+            advice = first.advice
+            if first.check == DATA_LOST:
+                way_out = remedy("accept_data_loss")
+                advice = f"Save it as shown below, and run this cell again. To give up ALL unsaved disks, {way_out}."
+            self.fail(f"{first.check}: {first.located}", advice, *details)
+        if self._raises_index:
+            raised_index.require_raisable(self.planned)
+        text = screen.decision
+        if screen.data_loss and DATA_LOST not in self._progress.accept:
+            text = f"Save the sticky data before you go on. {text}"
+        deletes_objects = deleted_objects(self.planned.effects) and not self.planned.live["empty"]
+        may_recover = (screen.alternative or deletes_objects) and not has_sticky_disks(self.planned)
+        alternative = remedy("recover_some") if may_recover else ""
+        return self.ok(text, note, token_note, *details, alternative, warn=self._has_warnings())
+
+    def open_wanted(self) -> Snapshot:
+        """Open the chosen backup."""
+        return self.open_backup()
+
+    def wanted_source(self) -> str:
+        """Return the file of the chosen backup."""
+        return self.chosen.source
 
     def _started_journal(self) -> Path | None:
         """Return the journal if this backup has already been fully or partly sent."""
@@ -169,57 +229,15 @@ class RestoreCluster(RestoreSteps):
             self.fail(message, "Set `backup` to that file to finish it, or use the runbook undo-restore.")
         return None
 
-    @step("Plan", after="Choose the backup")
-    def plan(self, accept: str | Sequence[str] = ()) -> Verdict:
-        """List the changes of the restore, and fail if an error blocks it.
-
-        Args:
-            accept: The IDs of checks whose errors don't stop the restore.
-        """
-        self._accept = as_list(accept)
-        self._forget_wanted()
-        self._require_known_jobs(self._restart)
-        token_note = self.choose_successor()
-        if (journal := self._started_journal()) is not None:
-            self.planned = Plan.from_json(begin_entry(journal).details["plan"])
-            advice = "To restore it once more, set `work` to a new directory."
-            return self.ok(
-                f"The restore of this backup has already begun: `{journal}`. The next step continues it.", advice
-            )
-        require_no_held_jobs(self.client, self.work / "restore.jsonl")
-        note = ""
-        if self.practice:
-            lost = objects_to_delete(self._wanted, self.keystore)
-            note = f"For practice, the cluster has lost {' and '.join(map(key_text, lost))}."
-            if not self._has_lost_objects:
-                delete(self.served, lost)
-                self._has_lost_objects = True
-        with (
-            RereadableSource(self.chosen.source) as source,
-            collect_inputs(self.client, source, Options.from_keywords(self.options()), self._current_state) as inputs,  # type: ignore[arg-type]
-        ):
-            self.planned = plan_from(inputs)
-        screen = self._plan_screen()
-        file = StickyScript.of_restore(self.planned, self.work / "plan.json").write() if screen.commands else None
-        details = [*screen_details(screen, file), effects_table(self.planned.effects, collapsed=True)]
-        # A person can save the sticky data before the prompt, and a practice cluster has none.
-        tolerated = [DATA_LOST] if self.practice or self._confirm == "" else []
-        if errors := self.planned.errors([*self._accept, *tolerated]):
-            first = errors[0]
-            advice = first.advice
-            if first.check == DATA_LOST:
-                way_out = remedy("accept_data_loss")
-                advice = f"Save it as shown below, and run this cell again. To give up ALL unsaved disks, {way_out}."
-            self.fail(f"{first.check}: {first.located}", advice, *details)
-        if self._raises_index:
-            raised_index.require_raisable(self.planned)
-        text = screen.decision
-        if screen.data_loss and DATA_LOST not in self._accept:
-            text = f"Save the sticky data before you go on. {text}"
-        deletes_objects = deleted_objects(self.planned.effects) and not self.planned.live["empty"]
-        may_recover = (screen.alternative or deletes_objects) and not has_sticky_disks(self.planned)
-        alternative = remedy("recover_some") if may_recover else ""
-        return self.ok(text, note, token_note, *details, alternative, warn=self._has_warnings())
+    def _current_state(self) -> Snapshot:
+        """Return the live state, for the caller to close. It is that of `connect()` if nothing was written since."""
+        first = self._first
+        self._first = None
+        if first is not None:
+            if is_unwritten_since(self.client, first.meta.index or 0):
+                return first
+            first.close()
+        return self.client.snapshot()
 
     def _plan_findings(self) -> tuple[Finding, ...]:
         """Return the findings without the warnings about the file, which the step before has shown."""
@@ -232,7 +250,9 @@ class RestoreCluster(RestoreSteps):
 
     def _plan_screen(self) -> PlanScreen:
         report = replace(self.planned.report, finding_list=self._plan_findings())
-        return plan_screen(replace(self.planned, report=report), accept=self._accept)
+        return plan_screen(replace(self.planned, report=report), accept=self._progress.accept)
+
+    # -- the upload
 
     @step(REPLACE, after="Plan")
     def restore(self, allow_changes: bool = False) -> Verdict:
@@ -241,8 +261,8 @@ class RestoreCluster(RestoreSteps):
         Args:
             allow_changes: Restore even if the cluster has changed since the plan.
         """
-        self._allows_changes = as_flag("allow_changes", allow_changes)
-        options = self.options() | {"allow_changes": self._allows_changes}
+        self._progress.allows_changes = as_flag("allow_changes", allow_changes)
+        options = self.options() | {"allow_changes": self._progress.allows_changes}
         if (journal := self._started_journal()) is not None:
             return self._resume(journal, options)
         journal = self.new_file("restore.jsonl")
@@ -266,9 +286,9 @@ class RestoreCluster(RestoreSteps):
             cast("RestoreOptions", options),
             journal=self.journal,
             confirm=self.planned.confirmation,
-            accept={*self._accept, DATA_LOST} if self.practice else self._accept,
+            accept={*self._progress.accept, DATA_LOST} if self.practice else self._progress.accept,
         ) as session:
-            self._replace_state(session)
+            upload_step.replace_state(self, self._progress, session)
 
     def _change(self) -> str:
         """Describe the restore for its confirmation."""
@@ -283,7 +303,26 @@ class RestoreCluster(RestoreSteps):
         sentences.append(screen.lock_out)
         return " ".join(filter(None, sentences))
 
+    def _resume(self, journal: Path, options: Mapping[str, Any]) -> Verdict:
+        self.journal = journal
+        state = state_of(read(journal))
+        if state == "rolling back":
+            self.fail("A rollback of this restore is unfinished.", "Finish it with the runbook undo-restore.")
+        if state == "uploading":  # the backup may be sent again
+            self.require_confirmation(
+                self._change(), self.cluster_id, self.planned.live["cluster_id"] or self.planned.id
+            )
+        self.check_again(**options)
+        self.switch_token()
+        with self._current_state() as live:
+            changes = effects(live, wanted_state(self, self._progress))
+        advice = "To restore it once more, set `work` to a new directory." if changes else ""
+        text = f"This backup has already been restored. Objects that differ from it now: {len(changes):,}."
+        return self.judge_state(text, advice, effects_table(changes, "Changes from another restore"), warn=changes)
+
     def _note_replacement(self) -> str:
+        """Set the open tasks that follow from the upload, and return its outcome for the summary."""
+        assert self.journal is not None
         text = f"The cluster was restored to the backup of {format_time(self.chosen.time)} UTC."
         self._open_tasks = []
         if self.planned.live["empty"]:
@@ -298,25 +337,15 @@ class RestoreCluster(RestoreSteps):
                 f"back, use the runbook recover-objects with the backup `{self.outcome.safety}`. "
                 "To get all back, use undo-restore."
             )
-        self._open_tasks += self._tasks_for_disks(self.planned.jobs, is_rollback=False)
+        self._open_tasks += upload_step.tasks_for_disks(self.journal, self.planned.jobs, is_rollback=False)
         return text
 
-    def _resume(self, journal: Path, options: Mapping[str, Any]) -> Verdict:
-        self.journal = journal
-        state = state_of(read(journal))
-        if state == "rolling back":
-            self.fail("A rollback of this restore is unfinished.", "Finish it with the runbook undo-restore.")
-        if state == "uploading":  # the backup may be sent again
-            self.require_confirmation(
-                self._change(), self.cluster_id, self.planned.live["cluster_id"] or self.planned.id
-            )
-        self.check_again(**options)
-        self.switch_token()
-        with self._current_state() as live:
-            changes = effects(live, self._wanted)
-        advice = "To restore it once more, set `work` to a new directory." if changes else ""
-        text = f"This backup has already been restored. Objects that differ from it now: {len(changes):,}."
-        return self.judge_state(text, advice, effects_table(changes, "Changes from another restore"), warn=changes)
+    # -- after the upload
+
+    @step("Wait for the clients", after=REPLACE, writes=True)
+    def wait_for_clients(self) -> Verdict:
+        """Wait for the clients of the restored state, and check with a probe job that each one accepts allocations."""
+        return repair_steps.wait_for_clients(self, self._progress, self._confirm_raise, self._offer_raise)
 
     def _confirm_raise(self, session: RestoreSession, ignoring: Sequence[Probed]) -> bool:
         """Return whether to raise the index. Otherwise, the step ends with the numbered list."""
@@ -328,16 +357,37 @@ class RestoreCluster(RestoreSteps):
             change = (
                 f"The next write restores the backup once more, with a higher Raft index. That {STOPS_NEWER_TASKS}."
             )
-            self._require_confirmation_again(f"{self._about_ignoring(ignoring)} {change}")
+            repair_steps.require_confirmation_again(self, f"{repair_steps.about_ignoring(self, ignoring)} {change}")
         return True
 
-    def _without_restart(self, session: RestoreSession) -> str:
+    def _offer_raise(self, session: RestoreSession) -> str:
         if self._raises_index or raised_index.refusal(session.run.plan, session.run.journal):
             return ""
         return (
             "If you can't restart the agents, set `raise_index = True` (in an old copy, use "
             f"`{session.run.resume_command} --raise-index`). Nomad does not support this."
         )
+
+    @step("Restart jobs", after=REPLACE, writes=True)
+    def restart_jobs(self, restart: str | Sequence[str] = ()) -> Verdict:
+        """Restart service and system jobs whose processes no longer exist, and wait for them to run at their counts.
+
+        Addresses without a process are deleted from Nomad's service discovery. What snapkit can't repair safely fails
+        the step, with the operator's steps in their order. The next call checks them.
+
+        Args:
+            restart: More jobs to restart if they may not be running, such as batch jobs: `NAMESPACE/JOB`.
+        """
+        return repair_steps.restart_jobs(self, self._progress, restart)
+
+    @step("Compare the servers", after=REPLACE)
+    def compare_servers(self, servers: str | Sequence[str] = ()) -> Verdict:
+        """Check that every server has the restored state, and not only the leader.
+
+        Args:
+            servers: The HTTP addresses of the servers. For other followers, only the Raft index is compared.
+        """
+        return restore_steps.compare_servers(self, self._progress, servers)
 
     @step("Save a new backup", after=REPLACE)
     def save_backup(self, save_to: str = "", encrypt_to: str | Sequence[str] = ()) -> Verdict:
@@ -351,6 +401,32 @@ class RestoreCluster(RestoreSteps):
         if not recipients and self.chosen.encrypted and self.identity:
             recipients = age_encryption.recipients_of(self.identity)
         return self.save_new_backup(as_text(save_to), recipients)
+
+    def _follow_ups(self) -> list[str]:
+        return restore_steps.follow_ups(self._progress)
+
+    # -- parts of the steps, which programs call or override
+
+    def require_same_cluster(self, journal: Path) -> None:
+        upload_step.require_same_cluster(self, journal)
+
+    def choose_successor(self) -> str:
+        return upload_step.choose_successor(self, self._progress)
+
+    def switch_token(self) -> None:
+        upload_step.switch_token(self, self._progress)
+
+    def options(self, timeout: float = TIMEOUT) -> dict[str, Any]:
+        return upload_step.restore_options(self, self._progress, timeout)
+
+    def check_again(self, **more: Any) -> Outcome:
+        return upload_step.check_again(self, self._progress, more)
+
+    def judge_state(self, text: str, *details: Detail, warn: object = False) -> Verdict:
+        return upload_step.judge_state(self, self._progress, self._note_replacement, text, *details, warn=warn)
+
+    def save_new_backup(self, save_to: str, encrypt_to: Sequence[str]) -> Verdict:
+        return restore_steps.save_new_backup(self, self._progress, save_to, encrypt_to)
 
 
 def _recipients(encrypt_to: object) -> list[str]:

@@ -1,4 +1,4 @@
-"""The base of restore-cluster and undo-restore, with their last steps: compare the servers, and save a backup.
+"""The last steps of restore-cluster and undo-restore: compare the servers, and save a backup.
 
 `restore/procedure.py` does the work of each step. The runbooks ask for confirmations, and word the verdicts.
 """
@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from snapkit._compat.modules import with_moved_names
-from snapkit._internal.display.text import counted, key_text
+from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.parameters import as_list, expand_home
 from snapkit.archive import age_encryption
 from snapkit.checks import verify
@@ -18,12 +18,11 @@ from snapkit.client.polling import poll
 from snapkit.client.upload_result import origin_of, raft_index, table_indexes
 from snapkit.findings import Finding, Report
 from snapkit.restore import procedure
-from snapkit.restore.messages import CHECKS
+from snapkit.restore.messages import CHECKS, DELETE_THE_COPIES
 from snapkit.restore.planning.impact import Effect
 from snapkit.runbooks.live_servers import health_reports
-from snapkit.runbooks.repair_steps import RepairSteps
-from snapkit.runbooks.runbook import step
-from snapkit.runbooks.upload_step import REPLACE
+from snapkit.runbooks.restore_progress import RestoreProgress, RestoreRunbook, wanted_state
+from snapkit.runbooks.upload_step import continuing, index_before
 from snapkit.runbooks.verdict import Table, Verdict
 from snapkit.snapshot import Snapshot
 
@@ -50,90 +49,102 @@ def deleted_objects(effects: Iterable[Effect]) -> list[str]:
     return [f"{effect.table} {key_text(effect.key)}" for effect in effects if effect.happens == "goes away"]
 
 
-class RestoreSteps(RepairSteps):
-    """A runbook that replaces the whole state of a cluster."""
+def check_servers(run: RestoreRunbook, servers: str | Sequence[str] | None) -> None:
+    """Raise SnapshotError if the parameter `servers` has an invalid address."""
+    if not run.practice:
+        for address in as_list(servers):
+            run.client_with("").at(address)
 
-    @step("Compare the servers", after=REPLACE)
-    def compare_servers(self, servers: str | Sequence[str] = ()) -> Verdict:
-        """Check that every server has the restored state, and not only the leader.
 
-        Args:
-            servers: The HTTP addresses of the servers. For other followers, only the Raft index is compared.
-        """
-        if self.practice:
-            return self.not_tried("A served snapshot is a single server.")
-        index, rows = self._wait_for_followers()
-        table = Table("Servers", ("Server", "Raft index", "Healthy"), rows)
-        if behind := _behind(rows, index):
-            message = f"These servers are unhealthy, or have not reached index {index}: {', '.join(behind)}."
-            self.fail(message, "Check their logs, and run this cell again.", table)
-        findings = self._compare_states(as_list(servers))
-        if failures := [finding for finding in findings if finding.check in _SERVER_CHECKS]:
-            self.fail(failures[0].located, failures[0].advice, self.findings("Findings", failures))
-        if not_compared := [finding.message for finding in findings if finding.check == "check.server-not-compared"]:
-            text = f"The leader has the restored state, and all {len(rows)} servers have reached its Raft index."
-            advice = "To compare their states too, set `servers` to their HTTP addresses, which Nomad does not report."
-            return self.ok(f"{text} {not_compared[0]}", advice, table, warn=True, outcome=text)
-        return self.ok(f"{len(rows)} of {counted(len(rows), 'server')} compared: each has the restored state.", table)
+def compare_servers(run: RestoreRunbook, progress: RestoreProgress, servers: str | Sequence[str]) -> Verdict:
+    """Check that every server has the restored state, and not only the leader."""
+    if run.practice:
+        return run.not_tried("A served snapshot is a single server.")
+    index, rows = _wait_for_followers(run)
+    table = Table("Servers", ("Server", "Raft index", "Healthy"), rows)
+    if behind := _behind(rows, index):
+        message = f"These servers are unhealthy, or have not reached index {index}: {', '.join(behind)}."
+        run.fail(message, "Check their logs, and run this cell again.", table)
+    findings = _compare_states(run, progress, as_list(servers))
+    if failures := [finding for finding in findings if finding.check in _SERVER_CHECKS]:
+        run.fail(failures[0].located, failures[0].advice, run.findings("Findings", failures))
+    if not_compared := [finding.message for finding in findings if finding.check == "check.server-not-compared"]:
+        text = f"The leader has the restored state, and all {len(rows)} servers have reached its Raft index."
+        advice = "To compare their states too, set `servers` to their HTTP addresses, which Nomad does not report."
+        return run.ok(f"{text} {not_compared[0]}", advice, table, warn=True, outcome=text)
+    return run.ok(f"{len(rows)} of {counted(len(rows), 'server')} compared: each has the restored state.", table)
 
-    def _compare_states(self, servers: Sequence[str]) -> list[Finding]:
-        """Download the state of each of these servers once. They have all caught up, so there is no need to poll."""
-        with self._continuing(servers=servers, timeout=0) as session:
-            return procedure.compare_servers(session)
 
-    def _wait_for_followers(self) -> tuple[int, list[ServerRow]]:
-        """Return the leader's Raft index, and the name, index and health of each server once it has caught up."""
-        # Autopilot's indexes are a few seconds old, and may be from before the upload.
-        index = max(raft_index(self.client), self._index_before + 1, *table_indexes(self.client).values())
-        rows = [("all", 0, False)]
+def _compare_states(run: RestoreRunbook, progress: RestoreProgress, servers: Sequence[str]) -> list[Finding]:
+    """Download the state of each of these servers once. They have all caught up, so there is no need to poll."""
+    with continuing(run, progress, servers=servers, timeout=0) as session:
+        return procedure.compare_servers(session)
 
-        def behind() -> list[str]:
-            if servers := health_reports(self.client):
-                rows[:] = sorted((server.Name, server.LastIndex, server.Healthy) for server in servers)
-            return _behind(rows, index)
 
-        poll(behind, self.timeout)
-        return index, rows
+def _wait_for_followers(run: RestoreRunbook) -> tuple[int, list[ServerRow]]:
+    """Return the leader's Raft index, and the name, index and health of each server once it has caught up."""
+    # Autopilot's indexes are a few seconds old, and may be from before the upload.
+    index = max(raft_index(run.client), index_before(run) + 1, *table_indexes(run.client).values())
+    rows = [("all", 0, False)]
 
-    def save_new_backup(self, save_to: str, encrypt_to: Sequence[str]) -> Verdict:
-        """Save the current state, and verify the file."""
-        target = expand_home(save_to) if save_to else ""
-        if self.practice or not target:
-            target = str(self.new_file("after-restore.snap" + (age_encryption.SUFFIX if encrypt_to else "")))
-        elif not target.lower().endswith((".snap", age_encryption.SUFFIX)):
-            target = f"{target.rstrip('/')}/"
-        saved = self.client.save(target, encrypt_to=encrypt_to)
-        try:
-            report = self._verify_new_backup(saved.path)
-        except (age_encryption.IdentityMissingError, age_encryption.WrongIdentityError):
-            return self.ok(
-                f"Saved `{saved.path}`. Only its checksums were verified, because its age identity is missing.",
-                warn=True,
-            )
-        relevant = (f for f in report.finding_list if f.severity == "error" or f.check == "refs.variable-key")
-        table = self.findings("Findings", relevant)
-        if not report.ok:
-            self.fail(f"The new backup {saved.path} does not pass verification.", "Run this cell again.", table)
-        key_findings = [finding for finding in report.finding_list if finding.check == "refs.variable-key"]
-        todo = ["Check that your backup job runs, and restart programs that watch the cluster, such as proxies."]
-        todo += dict.fromkeys(finding.advice for finding in key_findings)
-        text = f"Saved {'and encrypted ' if encrypt_to else ''}`{saved.path}`. It passes verification."
-        return self.ok(text, table, warn=key_findings, outcome=f"The new backup is `{saved.path}`.", todo=todo)
+    def behind() -> list[str]:
+        if servers := health_reports(run.client):
+            rows[:] = sorted((server.Name, server.LastIndex, server.Healthy) for server in servers)
+        return _behind(rows, index)
 
-    def _verify_new_backup(self, path: str) -> Report:
-        """Verify a backup of the cluster, and fail if it does not descend from the restored state."""
-        origins = []
+    poll(behind, run.timeout)
+    return index, rows
 
-        def identify(saved: Snapshot) -> None:
-            with saved:
-                origins.append(origin_of(saved, {"sent": self._wanted}, self._index_before))
 
-        target = None if self.practice else self.release or None
-        report = verify(path, target=target, identity=self.identity, on_snapshot=identify)
-        if "other" in origins:
-            check = CHECKS["check.other-restore"]
-            self.fail(f"{check.title} The new backup {path} has that state.", check.advice)
-        return report
+def save_new_backup(run: RestoreRunbook, progress: RestoreProgress, save_to: str, encrypt_to: Sequence[str]) -> Verdict:
+    """Save the current state, and verify the file."""
+    target = expand_home(save_to) if save_to else ""
+    if run.practice or not target:
+        target = str(run.new_file("after-restore.snap" + (age_encryption.SUFFIX if encrypt_to else "")))
+    elif not target.lower().endswith((".snap", age_encryption.SUFFIX)):
+        target = f"{target.rstrip('/')}/"
+    saved = run.client.save(target, encrypt_to=encrypt_to)
+    try:
+        report = _verify_new_backup(run, progress, saved.path)
+    except (age_encryption.IdentityMissingError, age_encryption.WrongIdentityError):
+        return run.ok(
+            f"Saved `{saved.path}`. Only its checksums were verified, because its age identity is missing.",
+            warn=True,
+        )
+    relevant = (f for f in report.finding_list if f.severity == "error" or f.check == "refs.variable-key")
+    table = run.findings("Findings", relevant)
+    if not report.ok:
+        run.fail(f"The new backup {saved.path} does not pass verification.", "Run this cell again.", table)
+    key_findings = [finding for finding in report.finding_list if finding.check == "refs.variable-key"]
+    todo = ["Check that your backup job runs, and restart programs that watch the cluster, such as proxies."]
+    todo += dict.fromkeys(finding.advice for finding in key_findings)
+    text = f"Saved {'and encrypted ' if encrypt_to else ''}`{saved.path}`. It passes verification."
+    return run.ok(text, table, warn=key_findings, outcome=f"The new backup is `{saved.path}`.", todo=todo)
+
+
+def _verify_new_backup(run: RestoreRunbook, progress: RestoreProgress, path: str) -> Report:
+    """Verify a backup of the cluster, and fail if it does not descend from the restored state."""
+    origins = []
+
+    def identify(saved: Snapshot) -> None:
+        with saved:
+            origins.append(origin_of(saved, {"sent": wanted_state(run, progress)}, index_before(run)))
+
+    target = None if run.practice else run.release or None
+    report = verify(path, target=target, identity=run.identity, on_snapshot=identify)
+    if "other" in origins:
+        check = CHECKS["check.other-restore"]
+        run.fail(f"{check.title} The new backup {path} has that state.", check.advice)
+    return report
+
+
+def follow_ups(progress: RestoreProgress) -> list[str]:
+    """Return the tasks for the summary that don't keep the incident open."""
+    tasks = list(progress.can_wait)
+    if copies := [f"`{disk.source}.keep` on {disk.node}" for disk in progress.saved_disks]:
+        places = f"The saved sticky disks stay in `$DATA_DIR/alloc` until you delete them: {listed(copies, 10)}."
+        tasks.append(f"{places} First check each application's data, and read {DELETE_THE_COPIES}")
+    return tasks
 
 
 def _behind(rows: Iterable[ServerRow], index: int) -> list[str]:

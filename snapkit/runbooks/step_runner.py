@@ -40,6 +40,13 @@ def step_failure(title: str, verdict: Verdict) -> StepFailedError:
     return error
 
 
+def pause(message: str, advice: str = "", *details: Detail) -> NoReturn:
+    """End a step at which the procedure needs the operator. If nobody attends the run, this is a failure."""
+    error = StepFailedError(message, "", advice)
+    error.verdict = Verdict("failed", str(error), details, needs_action=is_attended())
+    raise error
+
+
 class StepRunner:
     """The part of `Runbook` that knows nothing of clusters and backups."""
 
@@ -127,11 +134,13 @@ class StepRunner:
     def _begin_writing(self) -> None:
         self._may_have_written = self._has_written = True
 
-    def _wrote(self, text: str, *, at: datetime | None = None, deleted_token: str = "") -> None:
+    def note_write(self, text: str, *, at: datetime | None = None, deleted_token: str = "") -> None:
         """Add a write to the timeline, with its own time. By default, that is now."""
         clock = format_time(at) if at and not self.practice else self._clock()
         entry = Entry(uuid.uuid4().hex, clock, self._name, self._step, WRITTEN, self._reword(text), "", deleted_token)
         self._timeline.add(entry)
+
+    _wrote = note_write
 
     def _saw(self, observations: Mapping[str, str]) -> None:
         """Add observations to the timeline, each only the first time. Their keys identify them."""
@@ -185,11 +194,7 @@ class StepRunner:
         error.verdict = Verdict("failed", str(error), details)
         raise error
 
-    def _pause(self, message: str, advice: str = "", *details: Detail) -> NoReturn:
-        """End a step at which the procedure needs the operator. If nobody attends the run, this is a failure."""
-        error = StepFailedError(message, "", advice)
-        error.verdict = Verdict("failed", str(error), details, needs_action=is_attended())
-        raise error
+    _pause = staticmethod(pause)
 
     def _for_display(self, verdict: Verdict) -> Verdict:
         details = (*verdict.details, *self._confirmations)

@@ -3,36 +3,44 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, listed
-from snapkit._internal.parameters import check_arguments
+from snapkit._internal.parameters import as_list, check_arguments
 from snapkit.archive import describe
 from snapkit.restore.journal import CHANGED_NOTHING, moved_with, read, state_of
+from snapkit.restore.options import TIMEOUT
+from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.job_effect import JobEffect
 from snapkit.restore.planning.lock_outs import INCIDENTS
+from snapkit.restore.procedure import require_known_jobs
 from snapkit.restore.restore import apply_restore, plan_restore
 from snapkit.restore.screens.numbering import CheckedDisks
 from snapkit.restore.state.rollback import preview, refuse_empty_state
 from snapkit.restore.sticky.cancel import advising_cancel
+from snapkit.runbooks import repair_steps, restore_steps, upload_step
 from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.practice import delete, objects_to_delete
-from snapkit.runbooks.restore_steps import AFTER_REPLACE, RestoreSteps, deleted_objects, effects_table, newest_journal
+from snapkit.runbooks.restore_progress import RestoreProgress, reopen_wanted_state
+from snapkit.runbooks.restore_steps import AFTER_REPLACE, deleted_objects, effects_table, newest_journal
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.upload_step import REPLACE, begin_entry
-from snapkit.runbooks.verdict import Verdict
+from snapkit.runbooks.verdict import Detail, Verdict
 from snapkit.snapshot import Snapshot, open_snapshot
 
 
-class UndoRestore(RestoreSteps):
+class UndoRestore(Runbook):
     """Roll back a restore, using its journal."""
 
     _goal = Goal(("Connect", "Plan", REPLACE, *AFTER_REPLACE))
+    journal: Path | None = None  #: The journal of the restore, once there is one
+    outcome: Outcome  #: The result of the latest check
+    _restart: Sequence[str] = ()  # the parameter `restart`, if it is known before its step
     _deleted: Sequence[str] = ()  # the objects that the rollback deletes
     _jobs: Sequence[JobEffect] = ()  # its effects on the jobs
     _change = ""  # the description of the rollback, for the confirmation
@@ -48,6 +56,21 @@ class UndoRestore(RestoreSteps):
         """
         super().__init__(**options)
         self._given_journal = Path(journal).expanduser() if journal and not self.practice else None
+        self._progress = RestoreProgress(self._stack, prompts=self._confirm == "")
+
+    def check_parameters(self, parameters: Mapping[str, Any]) -> None:
+        """Also check the parameters of the steps after the rollback."""
+        super().check_parameters(parameters)
+        self._restart = as_list(parameters.get("restart"))  # The step Plan checks it, which needs the state.
+        restore_steps.check_servers(self, parameters.get("servers"))
+
+    # -- `connect()` is that of `Runbook`, and calls these
+
+    def known_tokens(self) -> Iterator[str]:
+        """Yield the secrets to try, also those from the two states of the restore."""
+        yield from super().known_tokens()
+        if (journal := self.find_journal()) is not None:
+            yield from upload_step.secrets_in(self, upload_step.token_sources(self, journal))
 
     def find_journal(self) -> Path | None:
         """Return the journal that the parameters select."""
@@ -57,25 +80,7 @@ class UndoRestore(RestoreSteps):
             return newest_journal([self.work])
         return newest_journal(INCIDENTS.expanduser().glob(f"????-??-??-{self.host}"))
 
-    def open_wanted(self) -> Snapshot:
-        """Open the state that was saved before the restore. Users may move it together with the journal."""
-        return open_snapshot(self._wanted_source())
-
-    def _wanted_source(self) -> str:
-        assert self.journal is not None
-        return moved_with(self.journal, begin_entry(self.journal).details["safety"])
-
-    def _stage_restore(self) -> None:
-        """Restore the backup into the practice cluster, so that there is something to undo."""
-        with self.open_backup(self.served_backup) as backup:
-            delete(self.served, objects_to_delete(backup, self.keystore))
-        source = self.served_backup.source
-        planned = plan_restore(self.client, source, **self.options())
-        accept = [error.check for error in planned.errors()]
-        journal = self.work / "restore.jsonl"
-        apply_restore(
-            self.client, planned, source, journal=journal, confirm=planned.confirmation, accept=accept, **self.options()
-        )
+    # -- the plan
 
     @step("Plan", after="Connect")
     def plan(self) -> Verdict:
@@ -100,15 +105,16 @@ class UndoRestore(RestoreSteps):
         source = begun.details["plan"]["archive"]["source"]
         name = describe(source).rpartition("/")[2]
         origin = f"{actor} restored `{name}`."
-        self._forget_wanted()
-        self._require_known_jobs(self._restart)
+        wanted = reopen_wanted_state(self, self._progress)
+        require_known_jobs(wanted, self._restart)
         token_note = self.choose_successor()
         if state == "rolled back":
             return self.ok(f"{origin} It has already been rolled back. The next step only checks the cluster.")
-        refuse_empty_state(self.client, self._plan, self._wanted)
-        checked: CheckedDisks = "all" if self._confirm == "" else "saved before"
+        planned = upload_step.journal_plan(self)
+        refuse_empty_state(self.client, planned, wanted)
+        checked: CheckedDisks = "all" if self._progress.prompts else "saved before"
         screen, file, changes, jobs = preview(
-            self.client, self._plan, journal, self._wanted_source(), self._wanted, checked=checked
+            self.client, planned, journal, self.wanted_source(), wanted, checked=checked
         )
         deleted = self._deleted = deleted_objects(changes)
         self._jobs = jobs
@@ -127,15 +133,28 @@ class UndoRestore(RestoreSteps):
             warn=deleted or screen.lock_out or any(job.stopping or job.disconnected or job.disks for job in jobs),
         )
 
-    def _note_replacement(self) -> str:
+    def _stage_restore(self) -> None:
+        """Restore the backup into the practice cluster, so that there is something to undo."""
+        with self.open_backup(self.served_backup) as backup:
+            delete(self.served, objects_to_delete(backup, self.keystore))
+        source = self.served_backup.source
+        planned = plan_restore(self.client, source, **self.options())
+        accept = [error.check for error in planned.errors()]
+        journal = self.work / "restore.jsonl"
+        apply_restore(
+            self.client, planned, source, journal=journal, confirm=planned.confirmation, accept=accept, **self.options()
+        )
+
+    def open_wanted(self) -> Snapshot:
+        """Open the state that was saved before the restore. Users may move it together with the journal."""
+        return open_snapshot(self.wanted_source())
+
+    def wanted_source(self) -> str:
+        """Return the file of that state."""
         assert self.journal is not None
-        started = datetime.fromisoformat(begin_entry(self.journal).time)
-        when = "" if self.practice else f" of {format_time(started)} UTC"
-        text = f"The cluster has the state from before the restore{when}."
-        if self._deleted:
-            text += f" The rollback deleted {listed(self._deleted, 5)}."
-        self._open_tasks = self._tasks_for_disks(self._jobs, is_rollback=True)
-        return text
+        return moved_with(self.journal, begin_entry(self.journal).details["safety"])
+
+    # -- the upload
 
     @step(REPLACE, after="Plan")
     def roll_back(self) -> Verdict:
@@ -146,9 +165,75 @@ class UndoRestore(RestoreSteps):
             return self.judge_state("The cluster already has the state from before the restore.")
         confirmation = begin_entry(self.journal).details["plan"]["confirmation"]
         with advising_cancel(self.journal):
-            self.require_confirmation(self._change, self.cluster_id, self._plan.live["cluster_id"] or confirmation)
-            with self._reopened(self.options(), rollback=True) as session:
-                self._replace_state(session, confirmation)
+            id_before = upload_step.journal_plan(self).live["cluster_id"]
+            self.require_confirmation(self._change, self.cluster_id, id_before or confirmation)
+            with upload_step.reopened(self, self._progress, self.options(), rollback=True) as session:
+                upload_step.replace_state(self, self._progress, session, confirmation)
         if self.outcome.status == "unchanged":
             self.fail(self.outcome.message)
         return self.judge_state(self.outcome.message)
+
+    def _note_replacement(self) -> str:
+        """Set the open tasks that follow from the upload, and return its outcome for the summary."""
+        assert self.journal is not None
+        started = datetime.fromisoformat(begin_entry(self.journal).time)
+        when = "" if self.practice else f" of {format_time(started)} UTC"
+        text = f"The cluster has the state from before the restore{when}."
+        if self._deleted:
+            text += f" The rollback deleted {listed(self._deleted, 5)}."
+        self._open_tasks = upload_step.tasks_for_disks(self.journal, self._jobs, is_rollback=True)
+        return text
+
+    # -- after the upload
+
+    @step("Wait for the clients", after=REPLACE, writes=True)
+    def wait_for_clients(self) -> Verdict:
+        """Wait for the clients of the restored state, and check with a probe job that each one accepts allocations."""
+        return repair_steps.wait_for_clients(self, self._progress)
+
+    @step("Restart jobs", after=REPLACE, writes=True)
+    def restart_jobs(self, restart: str | Sequence[str] = ()) -> Verdict:
+        """Restart service and system jobs whose processes no longer exist, and wait for them to run at their counts.
+
+        Addresses without a process are deleted from Nomad's service discovery. What snapkit can't repair safely fails
+        the step, with the operator's steps in their order. The next call checks them.
+
+        Args:
+            restart: More jobs to restart if they may not be running, such as batch jobs: `NAMESPACE/JOB`.
+        """
+        return repair_steps.restart_jobs(self, self._progress, restart)
+
+    @step("Compare the servers", after=REPLACE)
+    def compare_servers(self, servers: str | Sequence[str] = ()) -> Verdict:
+        """Check that every server has the restored state, and not only the leader.
+
+        Args:
+            servers: The HTTP addresses of the servers. For other followers, only the Raft index is compared.
+        """
+        return restore_steps.compare_servers(self, self._progress, servers)
+
+    def _follow_ups(self) -> list[str]:
+        return restore_steps.follow_ups(self._progress)
+
+    # -- parts of the steps, which programs call or override
+
+    def require_same_cluster(self, journal: Path) -> None:
+        upload_step.require_same_cluster(self, journal)
+
+    def choose_successor(self) -> str:
+        return upload_step.choose_successor(self, self._progress)
+
+    def switch_token(self) -> None:
+        upload_step.switch_token(self, self._progress)
+
+    def options(self, timeout: float = TIMEOUT) -> dict[str, Any]:
+        return upload_step.restore_options(self, self._progress, timeout)
+
+    def check_again(self, **more: Any) -> Outcome:
+        return upload_step.check_again(self, self._progress, more)
+
+    def judge_state(self, text: str, *details: Detail, warn: object = False) -> Verdict:
+        return upload_step.judge_state(self, self._progress, self._note_replacement, text, *details, warn=warn)
+
+    def save_new_backup(self, save_to: str, encrypt_to: Sequence[str]) -> Verdict:
+        return restore_steps.save_new_backup(self, self._progress, save_to, encrypt_to)

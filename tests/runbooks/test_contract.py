@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -46,6 +47,16 @@ def planned_restore(cluster: ServedCluster, **parameters: object) -> snapkit.Res
     run = snapkit.RestoreCluster(**{"address": cluster.address, "backup": THURSDAY, "timeout": 0} | parameters)
     run.connect(), run.choose_backup(), run.plan()
     return run
+
+
+@pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
+def test_a_runbook_is_one_class_in_the_order_of_its_notebook(path: Path) -> None:
+    code = "\n".join(cell.source for cell in nbformat.read(path, 4).cells if cell.cell_type == "code")
+    runbook = getattr(snapkit, path.stem.title().replace("-", ""))
+    assert runbook.__bases__ == (snapkit.Runbook,)
+    called = re.findall(r"^run\.(\w+)\(", code, re.MULTILINE)
+    own_steps = [name for name in called if name not in vars(snapkit.Runbook)]
+    assert [name for name in vars(runbook) if name in own_steps] == own_steps
 
 
 @pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
