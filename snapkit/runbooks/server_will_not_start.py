@@ -48,11 +48,13 @@ from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.keyring import keyring_of
 from snapkit.snapshot.release import parse
 
-#: A pattern in Nomad's output -> its cause.
+#: A pattern in Nomad's output -> its cause. BoltDB's errors don't tell raft.db from the wal-meta.db of a WAL.
 CAUSES = {
-    "invalid freelist page": "The freelist of raft.db is damaged. The next step shows whether entries are lost too.",
-    "Page expected to be|invalid page type|page \\d+ already freed": "A page of raft.db is damaged.",
-    "invalid database|checksum error|file size too small": "The meta pages of raft.db are damaged.",
+    "invalid freelist page": (
+        "The freelist of the log's database is damaged. The next step shows whether entries are lost too."
+    ),
+    "Page expected to be|invalid page type|page \\d+ already freed": "A page of the log's database is damaged.",
+    "invalid database|checksum error|file size too small": "The meta pages of the log's database are damaged.",
     "failed to decode request|failed to get last log": "An entry of the Raft log is damaged.",
     "log not found": "Entries are missing between the Raft snapshot and the Raft log.",
     "failed to load any existing snapshots": "Nomad can't load any of its Raft snapshots.",

@@ -44,6 +44,12 @@ def test_practice_rescues_the_sample_and_leaves_no_file(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.parametrize("message", ["invalid database", "invalid freelist page: 0", "invalid page type"])
+def test_an_error_of_boltdb_is_not_blamed_on_a_file_that_a_wal_lacks(message: str) -> None:
+    verdict = snapkit.ServerWillNotStart(practice=True).read_error(message)
+    assert (verdict.status, "raft.db" in verdict.text) == ("ok", False)
+
+
 def test_a_new_directory_needs_a_confirmation_and_is_one_that_starts(tmp_path: Path) -> None:
     disk, work = damaged_disk("1.11.3", "state-cut", tmp_path / "disk"), tmp_path / "work"
     (disk / "server" / "serf.keyring").write_text('["rotated"]')
