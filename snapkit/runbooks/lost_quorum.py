@@ -29,6 +29,7 @@ from snapkit.restore.planning.preflight_inputs import region_servers
 from snapkit.runbooks.backup_comparison import BackupComparison, compare_with_backups
 from snapkit.runbooks.live_servers import gossip_members, raft_servers
 from snapkit.runbooks.runbook import Runbook, step
+from snapkit.runbooks.step_runner import pause
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.timeline import CONFIRMED
 from snapkit.runbooks.verdict import Code, Detail, StepFailedError, Table, Verdict
@@ -129,7 +130,7 @@ class LostQuorum(Runbook):
             return self.ok(f"{text}.", "No server was queried. Make sure that the others are off.", table, warn=True)
         if unlisted := self.wait_until_empty(self._unlisted_servers, GOSSIP_TIMEOUT):
             advice = "Add their HTTP addresses to `servers`. If they have only just failed, run this cell again."
-            self._pause(f"Nomad lists more servers as alive: {', '.join(unlisted)}.", advice, table)
+            pause(f"Nomad lists more servers as alive: {', '.join(unlisted)}.", advice, table)
         return self.ok(f"{text}.", table)
 
     def _query_servers(self, addresses: Sequence[str]) -> tuple[list[RaftServer], list[Survivor]]:
@@ -139,7 +140,7 @@ class LostQuorum(Runbook):
         except StepFailedError as error:
             if self._has_leader:
                 raise
-            self._pause(error.message, f"Check NOMAD_TOKEN. {_UNKNOWN_TOKEN} {_NO_SURVIVOR}")
+            pause(error.message, f"Check NOMAD_TOKEN. {_UNKNOWN_TOKEN} {_NO_SURVIVOR}")
         peers = raft_servers(self.client, stale=True)
         survivors = self._query_server(self.client, peers)
         if not survivors:
@@ -330,7 +331,7 @@ class LostQuorum(Runbook):
             return self.not_tried("A served snapshot can't be restarted with a peers.json.")
         if self.wait_until_empty(lambda: [] if self._leader() else ["no leader"]):
             advice = f"Install {self.work / 'peers.json'} as described in the previous step. Then run this cell again."
-            self._pause(f"There is no leader after {self.timeout:g} seconds.", advice)
+            pause(f"There is no leader after {self.timeout:g} seconds.", advice)
         self.client = self.log_in()
         missing = self.wait_until_empty(self._not_voting)
         peers = self._peers()
@@ -362,7 +363,7 @@ class LostQuorum(Runbook):
         with self.open_backup(backup) as saved, self._state_after_join() as live:
             if not grew_from(live, saved, saved.meta.index or 0):
                 advice = "Restore it with the runbook restore-cluster. Then run this cell again."
-                self._pause(f"{text} But it lacks writes that `{backup.name}` has.", advice)
+                pause(f"{text} But it lacks writes that `{backup.name}` has.", advice)
 
     @step("Add servers", after=_CHECK)
     def add_servers(self) -> Verdict:

@@ -78,7 +78,7 @@ from snapkit.runbooks.next_runbook import with_next_runbook, without_leader
 from snapkit.runbooks.practice import sample
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.screen import show
-from snapkit.runbooks.step_runner import DeclinedError
+from snapkit.runbooks.step_runner import DeclinedError, pause
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.tokens import Token, has_management_rights, management_tokens
 from snapkit.runbooks.verdict import Code, Detail, Table, Verdict
@@ -170,7 +170,7 @@ class LostToken(Runbook):
                     "Set `backup`, or reset the ACL bootstrap. Then run this cell again. "
                     "If the servers are new and empty, use the runbook restore-cluster."
                 )
-                self._pause(message, advice, hint, *reset_instructions(self._shown_address))
+                pause(message, advice, hint, *reset_instructions(self._shown_address))
         self.client = client
         with client.snapshot() as live:
             self.cluster_id = live.meta.cluster_id or ""
@@ -328,7 +328,7 @@ class LostToken(Runbook):
             self._replacements[token.AccessorID] = "NEW-ACCESSOR"
             self._replacements[token.AccessorID[:SHORT_ID]] = "NEW-ACCESSOR"
         created = f'Created the token "{name}" ({token.AccessorID})'
-        self._wrote(f"{created}.")
+        self.note_write(f"{created}.")
         # A follower may not have the new token yet.
         if self.wait_until_empty(lambda: [] if has_management_rights(self.client) else ["rejected"]):
             self.fail("The cluster does not accept the new token.", "Run all cells again.")
@@ -375,7 +375,7 @@ class LostToken(Runbook):
                 self.client.save(self.new_file(EVIDENCE_FILE))
         self.client.delete(path)
         text = f"Deleted the token {token}."
-        self._wrote(text, deleted_token=token.name)
+        self.note_write(text, deleted_token=token.name)
         return self.ok(text, "If its owner still needs access, give them a new token last.", outcome=text)
 
     # -- 5. Lock out
@@ -465,7 +465,7 @@ class LostToken(Runbook):
     def _perform(self, record: LockOutRecord, tokens: Sequence[acl.Token]) -> Verdict:
         if self.practice:
             self._replacements[record.run] = "RUN"
-        procedure = LockOutProcedure(self.client, self.work, record, tokens, self._wrote)
+        procedure = LockOutProcedure(self.client, self.work, record, tokens, self.note_write)
         try:
             procedure.run(self.new_file(EVIDENCE_FILE))
         except SnapshotError as error:
@@ -603,7 +603,7 @@ class LostToken(Runbook):
                 self.fail(message, "Put its files `lock-out.json` and `evidence*.snap` back, and run all cells again.")
             old = leftovers.old_allocations(self.client, record.index, {})
             plan = WayBack(situation, record, old, self.now)
-            writer = WayBackWriter(self.client, self.work, record, self._wrote)
+            writer = WayBackWriter(self.client, self.work, record, self.note_write)
             writer.finish_interrupted(plan.items)
             yield plan, writer
 

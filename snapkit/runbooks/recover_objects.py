@@ -30,6 +30,7 @@ from snapkit.restore.planning.impact import Effect, effects
 from snapkit.restore.recover import RecoverError, Recovery, Step, recover
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.runbook import Runbook, step
+from snapkit.runbooks.step_runner import pause
 from snapkit.runbooks.suggestion import objects_line
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.verdict import Code, Detail, Table, Verdict
@@ -156,7 +157,7 @@ class RecoverObjects(Runbook):
             except NotInSnapshotError as error:
                 problem = str(SnapshotError(error.message, error.place))
                 if older := self._older_backup(self._objects):
-                    self._pause(problem, older)
+                    pause(problem, older)
                 if_deleted = "If the name in `objects` is right, set `backup` to a file from before the deletion."
                 self.fail(str(error), if_deleted)
 
@@ -179,7 +180,7 @@ class RecoverObjects(Runbook):
         if self.recovery.warning:
             details.insert(0, self.recovery.warning)
         if (steps["Action"] == "keep").any():
-            self._pause(self.recovery.summary, "To replace the live objects, set `overwrite = True`.", *details)
+            pause(self.recovery.summary, "To replace the live objects, set `overwrite = True`.", *details)
         if (steps["Action"] == "blocked").any():
             self.fail(
                 self.recovery.summary, "See the notes. Add the dependencies to `objects`, or narrow it.", *details
@@ -193,21 +194,21 @@ class RecoverObjects(Runbook):
         message = "The parameter `objects` is empty."
         by_name = "Set `objects` to names from the table above. Then run all cells again."
         if self._doubts:
-            self._pause(message, "First check that this is the right backup.", *self._doubts, f"If it is: {by_name}")
+            pause(message, "First check that this is the right backup.", *self._doubts, f"If it is: {by_name}")
         if not self._deleted:
             advice = "Nothing was deleted since this backup. If something is missing, set `backup` to an older file."
             to_revert = "To revert a changed object, put its name into `objects`, and set `overwrite = True`."
-            self._pause(message, advice, to_revert)
+            pause(message, advice, to_revert)
         tokens = ""
         if any(key[0] == "acl_tokens" for key in self._deleted):
             tokens = "Deleted tokens are not suggested, because they may have been revoked. Add those that you need."
         line = objects_line(self._deleted)
         if not line:
-            self._pause(message, by_name, tokens)
+            pause(message, by_name, tokens)
         names = listed(list(map(key_text, self._deleted)), 10)
         advice = "Replace its line in the first cell with this one. Then run all cells again."
         deleted = f"Deleted since the backup: {names}. Leave out what was deleted on purpose."
-        self._pause(message, advice, Code(line), deleted, tokens)
+        pause(message, advice, Code(line), deleted, tokens)
 
     @step("Recover", after="Plan")
     def recover(self) -> Verdict:
@@ -269,7 +270,7 @@ class RecoverObjects(Runbook):
         """Remember the objects that must not be created again, and return the table of results."""
         steps = result.steps
         if written := _keys(steps[steps["Result"] == "written"]):
-            self._wrote(f"Wrote {listed(list(map(key_text, written)), 10)}.")
+            self.note_write(f"Wrote {listed(list(map(key_text, written)), 10)}.")
         renamed = steps[steps["Table"].isin(_NEW_IDS) & (steps["Result"] == "written") & (steps["Action"] == "create")]
         self._renamed = {*self._renamed, *_keys(renamed)}
         return _steps_table(result)

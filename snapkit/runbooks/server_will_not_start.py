@@ -42,6 +42,7 @@ from snapkit.runbooks.backup_comparison import BackupComparison, compare_with_ba
 from snapkit.runbooks.live_servers import gossip_members, health_reports
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.screen import clear_cell, show
+from snapkit.runbooks.step_runner import pause
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.verdict import Detail, Table, Verdict, numbered
 from snapkit.snapshot import open_snapshot
@@ -378,7 +379,7 @@ class ServerWillNotStart(Runbook):
         if self.practice:
             return self.not_tried("A practice run starts no server.")
         if not self.address:
-            self._pause("The result can't be checked without `address`.", "Set it to this server's HTTP address.")
+            pause("The result can't be checked without `address`.", "Set it to this server's HTTP address.")
         if title := self._step_with_instructions:
             text = f"This step waits for you to repair the server. Follow the numbered steps above, under “{title}”."
             show(Verdict("warning", text, needs_action=True))
@@ -387,7 +388,7 @@ class ServerWillNotStart(Runbook):
                 "Follow the previous steps, and start Nomad. Then run this cell again. "
                 "If this server runs, and the others are lost, use the runbook lost-quorum."
             )
-            self._pause(f"There is no leader after {self.timeout:g} seconds.", advice)
+            pause(f"There is no leader after {self.timeout:g} seconds.", advice)
         self.client = self.log_in()
         name = self._wait_for_vote()
         clear_cell()
@@ -460,5 +461,5 @@ class ServerWillNotStart(Runbook):
 
         if poll(is_missing, max(self.timeout, HEALTH_TIMEOUT), pause=1):
             advice = "Follow the previous steps, start Nomad, and read its log. Then run this cell again."
-            self._pause("The cluster has a leader, but this server has not joined it as a voter.", advice)
+            pause("The cluster has a leader, but this server has not joined it as a voter.", advice)
         return joined

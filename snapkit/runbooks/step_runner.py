@@ -140,8 +140,6 @@ class StepRunner:
         entry = Entry(uuid.uuid4().hex, clock, self._name, self._step, WRITTEN, self._reword(text), "", deleted_token)
         self._timeline.add(entry)
 
-    _wrote = note_write
-
     def _saw(self, observations: Mapping[str, str]) -> None:
         """Add observations to the timeline, each only the first time. Their keys identify them."""
         known = {entry.id for entry in self._timeline.entries()}
@@ -193,8 +191,6 @@ class StepRunner:
         error = StepFailedError(message, "", advice)
         error.verdict = Verdict("failed", str(error), details)
         raise error
-
-    _pause = staticmethod(pause)
 
     def _for_display(self, verdict: Verdict) -> Verdict:
         details = (*verdict.details, *self._confirmations)
