@@ -23,6 +23,7 @@ from snapkit._internal.schema.codec import to_json, unpack
 from snapkit._internal.schema.types import ANY, BY_TABLE, Type
 from snapkit._internal.time_units import HOUR, MINUTE, SECOND
 from snapkit.analysis.log.authors import SERVER, UNKNOWN, Authors, is_user_write
+from snapkit.analysis.log.clock_conflicts import clock_conflict
 from snapkit.analysis.log.frames import frame_of, is_token
 from snapkit.analysis.log.log_write import LogWrite
 from snapkit.analysis.log.outcomes import OutcomeEvidence
@@ -89,6 +90,7 @@ def open_log(
     states = [state for state in states if state.meta.cluster_id == log.cluster_id]
     given = [s if isinstance(s, Snapshot) else open_snapshot(s, key=key, progress=progress) for s in sources]
     require_one_cluster(given, log)
+    notes += filter(None, [clock_conflict(log._entries, given)])
     log = Log(entries, [*states, *given], notes, key=key, recovered=recovered)
     log._borrowed = [snapshot for snapshot in sources if isinstance(snapshot, Snapshot)]
     return log
@@ -125,7 +127,7 @@ class Log:
         first: The index of the first entry.
         last: The index of the last entry.
         gaps: The first and last index of each range of missing entries.
-        notes: Warnings about data that could not be read.
+        notes: Warnings about data that could not be read, and about times that contradict a given snapshot.
         snapshots: The snapshots in the data directory and the given ones, the newest last.
     """
 
@@ -176,7 +178,8 @@ class Log:
             return self
         together = [*self.snapshots, *missing]
         if self._extended is None or set(self._extended.snapshots) != set(together):
-            extended = Log(self._stored, together, self.notes, recovered=self._recovered)
+            notes = dict.fromkeys(filter(None, (*self.notes, clock_conflict(self._entries, missing))))
+            extended = Log(self._stored, together, notes, recovered=self._recovered)
             extended._mask = self._mask
             extended._borrowed = together
             self._extended = extended  # Finding the authors is slow, and a notebook asks several questions in a row.
