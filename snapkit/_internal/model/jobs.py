@@ -251,10 +251,17 @@ class GroupSummary(msgspec.Struct, gc=False):
     Lost: int = 0
 
 
+class ChildrenSummary(msgspec.Struct, gc=False):
+    """How many runs a parent job has had. Nomad also counts garbage-collected and purged ones."""
+
+    Dead: int = 0
+
+
 class JobSummary(msgspec.Struct, gc=False):
     Namespace: str = ""
     JobID: str = ""
     Summary: dict[str, GroupSummary | None] | None = None
+    Children: ChildrenSummary | None = None
 
 
 class ScalingPolicy(msgspec.Struct, gc=False):

@@ -104,6 +104,12 @@ class ClusterState:
         }
 
     @cached_property
+    def ended_runs(self) -> dict[JobKey, int]:
+        """For each parent job, the number of its runs that have ended, which may no longer exist."""
+        summaries = read(self.snapshot, "job_summaries", JobSummary)
+        return {(job.Namespace, job.JobID): job.Children.Dead for job in summaries if job.Children is not None}
+
+    @cached_property
     def identity_ttls(self) -> dict[str, int]:
         """For each node pool, the nanoseconds for which the identities of its nodes are valid. 0 before Nomad 1.11."""
         return {pool.Name: pool.NodeIdentityTTL for pool in read(self.snapshot, "node_pools", NodePool)}

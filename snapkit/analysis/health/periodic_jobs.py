@@ -51,7 +51,7 @@ def parent_health(cluster: ClusterState, job: Job, children: Sequence[tuple[Job,
         return JobHealth("scaled down", why, (job.path,), faults=(Fault(Kind.STOPPED, why, job=job.ID),))
     runs = [health for _, health in children]
     if job.is_parameterized:  # if it has a schedule, too, the schedule applies to its runs
-        health = _stuck_run(children, cluster.now) or _parameterized_health(children)
+        health = _stuck_run(children, cluster.now) or _parameterized_health(cluster, job, children)
     else:
         health = _periodic_health(cluster, job, children)
     if health.faults:
@@ -77,7 +77,7 @@ def _periodic_health(cluster: ClusterState, job: Job, children: Sequence[tuple[J
     if due := next_run(schedule, now):
         upcoming = f"next run at {clock_time(due, now)}"
     if not runs:
-        return JobHealth("scheduled", reason(upcoming, "no runs recorded"))
+        return JobHealth("scheduled", reason(upcoming, _without_runs(cluster, job)))
     active = sum(run.state in ACTIVE for run in runs)
     if active > 1 and schedule.ProhibitOverlap:
         why = reason(f"{active:,} runs overlap despite prohibit_overlap", upcoming)
@@ -148,13 +148,20 @@ def _stuck_run(children: Sequence[tuple[Job, JobHealth]], now: int) -> JobHealth
     return JobHealth(health.state, why, faults=health.faults, missing=health.missing, sentences=sentences)
 
 
-def _parameterized_health(children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
+def _without_runs(cluster: ClusterState, job: Job) -> str:
+    """Describe the past of a parent job that has no run in the snapshot."""
+    if ended := cluster.ended_runs.get(job.key, 0):
+        return f"{counted(ended, 'earlier run')} ended, with no result on record"
+    return "no runs recorded"
+
+
+def _parameterized_health(cluster: ClusterState, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
     failed = [run.ID for run, health in children if health.state == "failed"]
     if failed and len(failed) == len(children):
         _, last = children[-1]
         sentences = f"All recorded runs failed. The following is from the last one, {failed[-1]}.", *last.description
         return JobHealth("degraded", f"all its runs failed; the last one: {last.why}", sentences=sentences)
-    past = f"{counted(len(children), 'run')} recorded, none failed" if children else "no runs recorded"
+    past = f"{counted(len(children), 'run')} recorded, none failed" if children else _without_runs(cluster, job)
     if failed:
         past = f"{len(failed):,} of its {len(children):,} runs failed, most recently {failed[-1]}"
     return JobHealth("scheduled", f"ready for dispatch; {past}")

@@ -226,6 +226,16 @@ def test_the_schedule_of_a_parameterized_job_applies_to_its_runs() -> None:
     assert judged(jobs=[run | {"ID": "web"}]) == ("scheduled", "next run at 02:30 UTC; no runs recorded")
 
 
+@pytest.mark.parametrize(
+    "kind", [{"Periodic": {"Enabled": True, "Spec": "30 2 * * *"}}, {"ParameterizedJob": {"Payload": "optional"}}]
+)
+def test_runs_count_after_nomad_has_removed_them(kind: Any) -> None:
+    summary = {"Namespace": "default", "JobID": "web", "Children": {"Dead": 21}}
+    state, why = judged(jobs=[job(**kind)], job_summaries=[summary])
+    assert state == "scheduled"
+    assert why.endswith("; 21 earlier runs ended, with no result on record")
+
+
 def test_a_failure_counts_after_nomad_has_removed_the_allocation() -> None:
     """It does so after an hour, so most nightly backups have only the summary of the job."""
     summary = {"Namespace": "default", "JobID": "web", "Summary": {"app": {"Failed": 1}}}
