@@ -92,7 +92,7 @@ def who(
             namespace, path = _variable(snapshot, namespace, path)
             note_namespace(snapshot, namespace)
             actors = library.who_could(snapshot, can, namespace, path, scope=scope, now=moment, since=earlier)
-            _show_could(actors, json_, limit)
+            _show_could(actors, names_of_tokens([snapshot]), json_, limit)
         elif did:
             _show_did(snapshot, library.who_did(snapshot), names_of_tokens([snapshot]), json_, limit)
         elif earlier is not None:
@@ -154,13 +154,15 @@ def show_changes(
         raise typer.Exit(1)
 
 
-def _show_could(frame: pd.DataFrame, json_: bool, limit: int | None) -> None:
+def _show_could(frame: pd.DataFrame, tokens: Mapping[str, str], json_: bool, limit: int | None) -> None:
     from snapkit.analysis.access.scopes import listed
 
     where = [listed(names) for names in frame["Where"]]
-    short = frame[["AccessorID", "Name", "Could", "Why"]].assign(
-        Where=where, Valid=frame["Valid"], Expires=frame["ExpirationTime"].dt.floor("s")
-    )
+    # With --against, the library tells whether a token was valid at some time between the snapshots.
+    is_deleted = frame["AccessorID"].notna() & ~frame["AccessorID"].isin(list(tokens))
+    valid = frame["Valid"].mask(is_deleted & (frame["Valid"] == "yes"), "until deleted")
+    expires = frame["ExpirationTime"].dt.floor("s").mask(is_deleted)
+    short = frame[["AccessorID", "Name", "Could", "Why"]].assign(Where=where, Valid=valid, Expires=expires)
     all_yes = [column for column in ("Could", "Valid") if set(short[column]) == {"yes"}]
     if json_ or len(frame):
         _show(frame, short.drop(columns=all_yes), json_, limit)
@@ -198,7 +200,7 @@ def _show_did(
             names.append(_WITHOUT_TOKEN[kind].format(id_[:8]))
         else:
             names.append(known.get(id_) or id_ or kind)
-    certain = ["yes" if certain else "probably" for certain in frame["Certain"]]
+    certain = ["yes" if certain else "no" for certain in frame["Certain"]]
     short = frame[["Did"]].assign(Object=objects, Token=names, Certain=certain)
     short.insert(0, "Time", frame["Time"].dt.floor("s"))
     if json_ or len(frame):
@@ -208,7 +210,7 @@ def _show_did(
     if json_:
         return
     if not frame["Certain"].all():
-        echo('"probably" means that Nomad may have copied the token from an earlier version, as it does for scaling.')
+        echo('Where Certain is "no", the author is unknown: Nomad may have copied the token from an earlier version.')
     if tokens:
         echo("A snapshot records the token only for job registrations and node drains.")
         echo("For other actions, read a server's Raft log with `snapkit log`.")

@@ -10,6 +10,7 @@ import pytest
 
 import snapkit
 from snapkit.analysis.access.who import rights, rights_changes, subjects, who_could, who_did
+from tests.investigate.triage import builders
 from tests.support import samples
 
 from ..conftest import ORACLES, path_of
@@ -239,3 +240,11 @@ def test_limit_shortens_the_list_and_says_so() -> None:
     total = len(rows(MONDAY))
     assert f"{total} rows, 2 shown (--limit 0 for all)" in output_of("who", MONDAY, "--limit", "2")
     assert "shown" not in output_of("who", MONDAY), "a pipe gets all rows"
+
+
+def test_a_deleted_token_is_not_shown_as_valid(tmp_path: Path) -> None:
+    leaver = builders.token("leaver")
+    for name, archive in zip("ab", builders.snapshots(leaver, builders.gone(leaver)), strict=True):
+        (tmp_path / name).write_bytes(archive)
+    table = lines(output_of("who", tmp_path / "b", "--can", "management", "--against", tmp_path / "a"))
+    assert {row[0]: row[-1] for row in table if row[0] in ("root", "leaver")} == {"root": "yes", "leaver": "deleted"}

@@ -315,7 +315,8 @@ def who_could(
         - Could (str): `yes`, or `unknown` if rules can't be parsed or may have been different for a while.
         - Where (object): the namespaces, node pools or host volumes as a list; empty if the scope has none.
         - Why (str): the policies and roles.
-        - Valid (str): `yes`, `expired`, or `not yet` if the token was created later; `unknown` for a deleted token.
+        - Valid (str): `yes`, `expired`, or `not yet` if the token was created later; `unknown` for a token that
+          no snapshot has. With `since`, `yes` means valid in either snapshot, so the token may be deleted by now.
         - Expired (boolean), ExpirationTime, CreateTime (datetime64[ns, UTC]).
 
     Raises:
