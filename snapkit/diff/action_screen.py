@@ -130,9 +130,14 @@ class ActionScreen:
             names = self._names([acted_on[place] for place in different])
             yield f"After all these changes, the two snapshots differ only in {names}."
         elif different:
-            if reverted := [action for action in undone if all(self._presence(action))]:
-                names = self._names(reverted)
-                yield f"The changes to {names} had no net effect: both snapshots have the same settings."
+            reverted = [action for action in undone if all(self._presence(action))]
+            if others := [action for action in reverted if not action.changes_permissions]:
+                yield f"The changes to {self._names(others)} had no net effect: both snapshots have the same settings."
+            if acl_objects := [action for action in reverted if action.changes_permissions]:
+                yield (
+                    f"Both snapshots have the same settings for {self._names(acl_objects)}, "
+                    "so any access that was removed in between is granted again."
+                )
             if transient := [action for action in undone if not any(self._presence(action))]:
                 first, last = (snapshot.meta.source for snapshot in self._ends)
                 yield f"Neither {first} nor {last} has {self._names(transient, 'or')}."

@@ -46,7 +46,7 @@ def test_diff_accepts_more_than_two_snapshots() -> None:
 
 def test_diff_names_the_changes_that_left_no_difference() -> None:
     text = differs(*(path_of(f"v2.0.5/{day}") for day in ("tuesday", "wednesday", "thursday", "friday")))
-    assert "The changes to policy anonymous had no net effect" in text
+    assert "Both snapshots have the same settings for policy anonymous" in text
     assert 'has token "svc-backup" or job default/metrics-agent.' in text
 
 
