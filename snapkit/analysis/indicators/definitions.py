@@ -88,6 +88,9 @@ INDICATORS: Mapping[str, str] = {
     "secret-read-gained": "The policy or role now allows reading variables, logs, files or snapshots.",
     "cluster-wide-gained": "The policy or role grants new write access, or access to secrets, in the whole cluster.",
     "exec-gained": "The policy or role now grants alloc-exec or alloc-node-exec.",
+    "all-variables-gained": "The role now allows reading all variables in {value}.",
+    "granted-again": "This grants access that an earlier change had removed. No later change removes it again.",
+    "access-remains": "The object was reverted or deleted, but the access in question is granted in the end.",
     "write-lost": "The policy or role lost a write capability, and gained none.",
     "workload-writes-everywhere": "The policy gives {value} write access in all namespaces.",
     "workload-crosses-namespaces": "The policy gives {value} access outside the job's own namespace.",
@@ -111,7 +114,7 @@ SELF_EVIDENT = frozenset({
     "scaled-far-up", "item-changed", "similar-item", "rewritten", "permission-gained", "write-gained",
     "cluster-wide-gained", "exec-gained", "write-lost", "secret-read-gained", "no-successor", "bulk-deletion",
     "variable-reverted", "history-flooded", "recreated", "schedule-disabled", "new-rare-schedule", "rare-schedule",
-    "sparser-schedule", "returned-wider",
+    "sparser-schedule", "returned-wider", "access-remains",
 })  # fmt: skip
 #: The label of a command together with its arguments, such as `command/args`.
 _COMMAND_LINE = re.compile(r"(?:entrypoint|command)(?:/command|/args)+")

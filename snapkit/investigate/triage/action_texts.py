@@ -37,6 +37,8 @@ MAX_STEPS = 12  # of a trail
 _MINOR = frozenset({
     "image", "company-in-domain", "still-ineligible", "setting-reverted", "only-in-allocations", "differs-from-peers",
 })  # fmt: skip
+#: Indicators that add to the changes of permissions, and can't stand for them.
+_ON_GRANTS = frozenset({"granted-again", "all-variables-gained"})
 #: Indicators that nearly every job has, and that only a comparison with the baseline makes notable.
 _ONLY_IF_NEW = frozenset({"driver", "host-driver", "host", "artifact-host", "secret-path"})
 
@@ -49,7 +51,7 @@ class ActionTexts:
         self._cluster = cluster = finder.cluster
         #: The actions that rules match -> the IDs of the indicators that these rules name.
         self._suspicious: dict[Action, set[str]] = {}
-        for rule, action, _ in matches:
+        for rule, action, *_ in matches:
             self._suspicious.setdefault(action, set()).update(rule.condition.values_of("Indicators"))
         self._values = DecidingValues(cluster)
         self._entries: dict[Action, Entry] = {}
@@ -265,11 +267,14 @@ class ActionTexts:
     def difference(self, action: Action, rule: Rule) -> str:
         """Return what a rule has found in an action: its indicator, or else a line for each of its first changes."""
         named = rule.condition.values_of("Indicators")
+        remarks = []
         for indicator in self._indicators(action):
-            if indicator.id in named:
+            if indicator.id in _ON_GRANTS:
+                remarks.append(indicator.described(action.table, self._cluster.mask))
+            elif indicator.id in named:
                 return plain_line(indicator.described(action.table, self._cluster.mask))
         changes = _limited(self._text(action).changes, MAX_DIFFERENCES, "more change")
-        return "\n".join(map(plain_line, changes))
+        return "\n".join(map(plain_line, (*changes, *remarks[:MAX_DIFFERENCES])))
 
 
 def _as_datetime(nanoseconds: int | None) -> datetime | None:

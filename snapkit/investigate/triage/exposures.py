@@ -59,7 +59,7 @@ class Exposures:
     def of(self, matches: Sequence[Match]) -> Exposure | None:
         """Return the exposure that some matches on one object report, if any."""
         tokens: list[ExposedToken] = []
-        for rule, action, _ in matches:
+        for rule, action, *_ in matches:
             if rule.id in _TOKEN_TYPES:
                 tokens += self._exposed_in(action.table, action.key, _TOKEN_TYPES[rule.id])
         return Exposure(tuple(dict.fromkeys(tokens))) if tokens else None
@@ -69,7 +69,7 @@ class Exposures:
         exposure = self.of([match])
         if exposure is None:
             return match
-        rule, action, _ = match
+        rule, action, *_ = match
         if action.table == "jobs" and rule.next == NEXT_STEPS["who_can_read"]["command"]:
             rule = replace(rule, next=NEXT_STEPS["who_can_read_job"]["command"])
         if exposure.is_revoked or self._is_removed(action):

@@ -41,13 +41,13 @@ class FindingWriter:
         self._cluster = finder.cluster
         self._texts = texts
         self._holders = holders
-        self._outcomes = Outcomes(finder.cluster)
+        self._outcomes = Outcomes(finder.cluster, finder.objects.access)
 
     def finding(self, severity: Severity, group: Sequence[ObjectScore]) -> TriageFinding:
         """Return the finding for objects with the same change. It describes the first, and names the others."""
         cluster, texts = self._cluster, self._texts
         matches = group[0].described  # the matches of its highest-scoring actions
-        rule, action, _ = title_match(group[0], cluster)
+        rule, action, *_ = title_match(group[0], cluster)
         actions = self._described_actions(group[0])
         others = [score.matches[0].action for score in group[1:]]
 
@@ -64,7 +64,7 @@ class FindingWriter:
         # Without its title, a finding would not count the objects that have no entry.
         restates_action = rule.restates_action and action in entries[0].actions and len(others) <= MAX_NAMES
 
-        other_matches = [match for match in matches if match.rule.id != rule.id]
+        other_matches = [match for match in matches if match.rule.id != rule.id and not match.is_misleading]
         also = "; ".join(dict.fromkeys(match.rule.title for match in other_matches))
         all_matches = [match for score in group for match in score.matches]
         decisive = [match for match in all_matches if match.is_hard_evidence] or all_matches
@@ -112,7 +112,7 @@ class FindingWriter:
         return rule.title_for(name, self._texts.entry(action).clause)
 
     def _other_titles(self, matches: Sequence[Match], undoing: Action | None) -> Iterator[str]:
-        for rule, action, _ in matches:
+        for rule, action, *_ in matches:
             # `Policy p grants less than before` would seem to contradict the finding that it granted more.
             reverts_permissions = action == undoing and action.changes_permissions and action.action == Verb.CHANGED
             if not rule.restates_action and not reverts_permissions:
@@ -196,7 +196,7 @@ class FindingWriter:
             is_padding = score.is_minor(match.action) and (is_older or match.action in self._finder.routine)
             if match.is_hard_evidence or not is_padding:
                 actions.append(match.action)
-        reverts = list(filter(self._is_revert, actions))
+        reverts = [action for action in actions if action.is_revert or self._is_revert(action)]
         actions += filter(None, map(self._cluster.undone_by, reverts))
         actions = sorted(dict.fromkeys(actions), key=lambda action: action.latest_index)
         last = actions[-1]
@@ -208,10 +208,15 @@ class FindingWriter:
     def _is_revert(self, action: Action) -> bool:
         if action.action == Verb.SCALED:  # An autoscaler returns to each count.
             return False
+        access = self._finder.objects.access
+        if action.is_revert and (access.gain_lasts(action) or access.loss_is_back(action)):
+            return False
         return action.is_revert or any(indicator.id in _REVERTS for indicator in self._finder.indicators(action))
 
     def _start(self, action: Action) -> Action:
-        """Return the change that an action undid, or else the action."""
+        """Return the change that an action undid, or the deletion of a variable that it recreated, or else itself."""
+        if action.table == "variables" and any(each.id == "recreated" for each in self._finder.indicators(action)):
+            return self._cluster.deletions[action.table, action.key]
         if not self._is_revert(action):
             return action
         undone = self._cluster.undone_by(action)
@@ -250,5 +255,5 @@ def _short_name(action: Action) -> str:
 
 def _checks(matches: Sequence[Match]) -> tuple[str, ...]:
     """Return the distinct rule IDs of the matches."""
-    ids = [id_ for rule, action, _ in matches for id_ in with_old_ids(rule.id, action.table, action.action.value)]
+    ids = [id_ for rule, action, *_ in matches for id_ in with_old_ids(rule.id, action.table, action.action.value)]
     return tuple(f"triage.{id_}" for id_ in dict.fromkeys(ids))

@@ -6,7 +6,7 @@ Nomad records the token of a write, but neither the policy that allowed it nor t
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from functools import cache, cached_property
 from typing import Any
 
@@ -59,6 +59,9 @@ class GrantedAccess:
             permissions = self._finder.objects.gained_by(grant)
             writes = [write for holder in self._holders(grant) for write in self._by_author.get(holder, ())]
             uses = [write for write in writes if _needs_one_of(permissions, write)]
+            if name != ANONYMOUS:  # A request without a token has no other policy.
+                # An author who had done the same before the grant did not need it.
+                uses = [write for write in uses if self._first_of_kind[_kind(write)] > grant.limits[0]]
         return [use for use in uses if use.latest_index > grant.limits[0]]
 
     def _of_new_logins(self, grant: Action, rules: Sequence[Mapping[str, Any]]) -> Sequence[Action]:
@@ -132,11 +135,30 @@ class GrantedAccess:
     def _by_author(self) -> Mapping[str, Sequence[Action]]:
         actions = defaultdict(list)
         for action in self._cluster.actions:
-            author = action.accessor or action.sender
-            if not author and token_in_version(action) == ANONYMOUS:
-                author = ANONYMOUS
-            actions[author].append(action)
+            actions[_author(action)].append(action)
         return actions
+
+    @cached_property
+    def _first_of_kind(self) -> Mapping[Hashable, int]:
+        """The index of the first write of each `_kind()`, also before the baseline."""
+        first: dict[Hashable, int] = {}
+        for action in self._cluster.user_actions:
+            first.setdefault(_kind(action), action.latest_index)
+        return first
+
+
+def _author(action: Action) -> str:
+    author = action.accessor or action.sender
+    if not author and token_in_version(action) == ANONYMOUS:
+        return ANONYMOUS
+    return author
+
+
+def _kind(write: Action) -> Hashable:
+    """Return the author of a write, and what decides the permission that it needs."""
+    # The permissions on variables depend on their paths.
+    where = write.key if write.table == "variables" else write.key[:1]
+    return _author(write), write.action, write.table, where
 
 
 def _needs_one_of(permissions: Iterable[Permission], write: Action) -> bool:

@@ -12,6 +12,7 @@ from snapkit.analysis.actions import Action
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.packed import Key
 from snapkit.investigate.triage.action_index import ClusterActions, is_first_version
+from snapkit.investigate.triage.lasting_access import LastingAccess
 
 #: What became of a change. Empty if there is nothing to say: a dispatch or a deletion does not last, and the objects of
 #: one finding can have different outcomes.
@@ -36,8 +37,9 @@ _OPPOSITES = {
 class Outcomes:
     """Finds what became of the changes in one cluster."""
 
-    def __init__(self, cluster: ClusterActions) -> None:
+    def __init__(self, cluster: ClusterActions, access: LastingAccess) -> None:
         self._cluster = cluster
+        self._access = access
         #: The writes of each object in order. Nomad's count too: its rollback also ends a change.
         self._writes: dict[tuple[str, Key], list[Action]] = defaultdict(list)
         for action in cluster.all_actions:
@@ -57,12 +59,18 @@ class Outcomes:
         later = self._writes_after(change)
         for write in later[:MAX_COMPARED]:
             if self._undoes(write, change) and not self._is_redone(write, later[-1]):
-                return "undone", write
+                return "changed again" if self._leaves_access(change) else "undone", write
         if later:
             return "changed again", later[0]
         if change.action in _REMOVALS or self._has_vanished(change):
             return "", None
         return "no later change seen", None
+
+    def _leaves_access(self, change: Action) -> bool:
+        """Whether the access that a change is about is granted in the end. To give access back undoes nothing."""
+        if self._access.grants(change):
+            return self._access.gain_lasts(change)
+        return self._access.loss_is_back(change)
 
     def _is_redone(self, undoing: Action, last: Action) -> bool:
         """Whether the last write of an object has a change again, after another write had undone it."""

@@ -13,13 +13,16 @@ if TYPE_CHECKING:
     from snapkit.analysis.actions import Action
 
 #: How an action belongs to the trail of a finding.
-Relation: TypeAlias = Literal["same token", "same login name", "its token", "exposed token", "with that access"]
+Relation: TypeAlias = Literal[
+    "same token", "same login name", "its token", "exposed token", "with that access", "with other access"
+]
 _HEADINGS: Mapping[Relation, str] = {
     "same token": "Other actions with the same token:",
     "same login name": "Actions of other logins with the same name:",
     "its token": "What happened to the token that was used:",
     "exposed token": "Actions with the exposed token:",
     "with that access": "Actions that may have used the access that was granted:",
+    "with other access": "Actions that may have used access from another change by the same author:",
 }
 
 

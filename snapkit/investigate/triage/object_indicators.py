@@ -17,10 +17,12 @@ from snapkit.analysis.records.packed import Key, index_of, json_of
 from snapkit.investigate.triage.acl_records import as_role, as_token
 from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.changed_values import is_other_account, is_tuning, tenfold_direction, without_numbers
+from snapkit.investigate.triage.lasting_access import LastingAccess
 from snapkit.investigate.triage.logins import Logins, TokenProfile, token_profile
 from snapkit.investigate.triage.permissions import (
     Permission,
     acl_of,
+    all_variables_indicators,
     gained,
     permission_indicators,
     workload_indicators,
@@ -41,6 +43,7 @@ class ObjectIndicators:
     def __init__(self, cluster: ClusterActions) -> None:
         self._cluster = cluster
         self.logins = Logins(cluster)
+        self.access = LastingAccess(cluster)
         self._older_tokens = cache(self._find_older_tokens)
         self._tokens_by_name = cache(self._group_tokens)
 
@@ -61,6 +64,8 @@ class ObjectIndicators:
                 yield from self._of_deleted_token(action)
             case "nodes", _:
                 yield from self._of_node(action)
+        if action.changes_permissions:
+            yield from self._of_lasting_access(action)
         deletion = self._cluster.deletions.get((action.table, action.key))
         if action.action == Verb.CREATED and deletion and deletion.latest_index < action.latest_index:
             yield Indicator("recreated")
@@ -68,6 +73,18 @@ class ObjectIndicators:
             yield Indicator("rewritten")
 
     # -- permissions
+
+    def _of_lasting_access(self, action: Action) -> Iterator[Indicator]:
+        if self.access.grants_again(action):
+            yield Indicator("granted-again")
+        if action.is_revert:
+            only_grants = self.access.gain_lasts(action) and not self.access.removes(action)
+            remains = only_grants or self.access.loss_is_back(action)
+        else:
+            is_deleted = self._cluster.deletion_after(action, action.table, action.key) is not None
+            remains = action.action == Verb.CREATED and is_deleted and self.access.gain_lasts(action)
+        if remains:
+            yield Indicator("access-remains")
 
     def _of_permissions(self, action: Action) -> Iterator[Indicator]:
         """Yield indicators for the permissions that a policy or a role gained or lost."""
@@ -81,6 +98,8 @@ class ObjectIndicators:
             yield Indicator("returned-wider")
         if action.table == "acl_policies":
             yield from workload_indicators(action)
+        elif action.action == Verb.CHANGED and action.before is not None and self.access.gain_lasts(action):
+            yield from all_variables_indicators(was, self._acl(action.table, action.after))
 
     def gained_by(self, action: Action) -> set[Permission]:
         """Return the permissions that an action added to a policy or a role."""

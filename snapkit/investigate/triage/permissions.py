@@ -80,6 +80,14 @@ def permission_indicators(was: Acl, now: Acl) -> Iterator[Indicator]:
     return (Indicator(id_) for id_, is_observed in observed.items() if is_observed)
 
 
+def all_variables_indicators(was: Acl, now: Acl) -> Iterator[Indicator]:
+    """Yield an indicator for each namespace in which only `now` allows reading all variables."""
+    for grant in compare_acls(was, now).gained:
+        if (grant.scope, grant.path) == ("variable", "*") and "read" in grant.capabilities and not grant.exceptions:
+            where = "all namespaces" if grant.name == "*" else f"namespace {grant.name}"
+            yield Indicator("all-variables-gained", value=public(where))
+
+
 def workload_indicators(action: Action) -> Iterator[Indicator]:
     """Yield indicators for new permissions that a workload-associated policy grants outside its namespace."""
     policy = as_policy(action.after)

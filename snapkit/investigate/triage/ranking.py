@@ -40,6 +40,7 @@ from snapkit.investigate.triage.scoring import (
     discounted,
     find_suspects,
     score_objects,
+    with_lasting_access,
 )
 from snapkit.investigate.triage.token_trails import Trails
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
@@ -104,7 +105,7 @@ def _examine(cluster: ClusterActions, source: str, rules: Sequence[Rule]) -> Tri
     warn(checks.notes())
     exposures = Exposures(finder)
     matches = lower_returns(list(map(exposures.as_of_last_snapshot, matches)), cluster)
-    matches = discounted(matches, cluster)
+    matches = discounted(with_lasting_access(matches, finder), cluster)
     texts = ActionTexts(finder, matches)
     ranked = list(_findings(finder, matches, texts, exposures))
     findings = linked([finding for finding, _ in ranked], finder.jobs)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple
 
@@ -18,11 +18,13 @@ from snapkit.analysis.actions import Action
 from snapkit.findings import Severity
 from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.routines import Routines
-from snapkit.investigate.triage.rule_files import Rule
+from snapkit.investigate.triage.rule_files import FactFinder, Rule
 
 #: The default weight of a rule, by level.
 POINTS: dict[Severity, int] = {"error": 4, "warning": 2, "note": 1}
 DISCOUNT = 0.5  # the factor for routine work, and for actions up to the baseline
+SURCHARGE = 2  # the factor for a change that grants access again
+_ROLE_GAINS = ("role-changed", "role-sees-more")
 MAX_ACTIONS = 4  # actions of an object that its finding describes
 MAX_JOBS = 5  # a token that worked on more jobs is probably a pipeline
 MANY_RULES = 3  # if a token matches so many, it is a suspect
@@ -34,6 +36,8 @@ class Match(NamedTuple):
     rule: Rule
     action: Action
     factor: float = 1
+    lasts: bool = False  # whether the action granted access that is granted in the end
+    is_misleading: bool = False  # whether the title says that access ended, although some is granted in the end
 
     @property
     def is_hard_evidence(self) -> bool:
@@ -45,11 +49,37 @@ class Match(NamedTuple):
         return (self.rule.weight or POINTS[self.rule.level]) * self.factor
 
 
+def with_lasting_access(matches: Sequence[Match], finder: FactFinder) -> list[Match]:
+    """Return the matches, with what became of the access that their actions granted or removed."""
+    access = finder.objects.access
+    gains = {match.action for match in matches if match.action.changes_permissions}
+    gains = {action for action in gains if action.action != Verb.DELETED and access.gain_lasts(action)}
+    # The creation of an object grants all of its access, so it says nothing about a later change.
+    widened = {(action.table, action.key) for action in gains if action.action == Verb.CHANGED}
+    weighed = []
+    for match in matches:
+        action = match.action
+        if match.rule.id == "rights-put-back":
+            match = match._replace(is_misleading=(action.table, action.key) in widened)
+        elif match.rule.id == "policy-narrower":
+            match = match._replace(is_misleading=access.write_access_is_back(action))
+        elif action in gains:
+            indicators = {indicator.id for indicator in finder.indicators(action)}
+            match = match._replace(lasts=True)
+            if "granted-again" in indicators and action.action == Verb.CHANGED:
+                match = match._replace(factor=SURCHARGE)
+            if "all-variables-gained" in indicators and match.rule.id in _ROLE_GAINS and match.rule.level == "note":
+                # Teams often get this on purpose, so it keeps its rank.
+                match = match._replace(rule=replace(match.rule, level="warning", weight=match.rule.weight or 1))
+        weighed.append(match)
+    return weighed
+
+
 def discounted(matches: Sequence[Match], cluster: ClusterActions) -> list[Match]:
     """Return matches with a lower factor for routine and baseline actions. Hard evidence is never discounted."""
     routines = Routines((_activity(match), match.action.between[0]) for match in matches)
     return [
-        match._replace(factor=DISCOUNT)
+        match._replace(factor=match.factor * DISCOUNT)
         if not match.is_hard_evidence and (_activity(match) in routines or not cluster.is_recent(match.action))
         else match
         for match in matches
@@ -142,9 +172,10 @@ def score_objects(matches: Iterable[Match]) -> list[ObjectScore]:
     #: The number of objects that each rule matches.
     common = Counter(id for of_object in objects.values() for id in {each.rule.id for each in of_object})
 
-    def title_order(match: Match) -> tuple[bool, bool, float, int]:
+    def title_order(match: Match) -> tuple[bool, bool, bool, float, bool, int]:
         """Prefer hard evidence, then rules about the change over rules about its author, then points, then rarity."""
-        return not match.is_hard_evidence, match.rule.is_about_author, -match.points, common[match.rule.id]
+        kind = not match.is_hard_evidence, match.is_misleading, match.rule.is_about_author
+        return *kind, -match.points, not match.lasts, common[match.rule.id]
 
     for of_object in objects.values():
         of_object.sort(key=title_order)
@@ -162,8 +193,8 @@ def find_suspects(scores: Iterable[ObjectScore], cluster: ClusterActions) -> set
         if score.points >= POINTS["error"]:
             urgent.update({each.action.accessor for each in score.matches if each.points >= POINTS["warning"]})
         if score.points >= POINTS["warning"]:
-            rule, action, _ = score.matches[0]
-            kinds[action.accessor].add(rule.id)
+            first = score.matches[0]
+            kinds[first.action.accessor].add(first.rule.id)
     jobs = Counter(accessor for accessor, _ in {(a.accessor, a.key) for a in cluster.actions if a.table == "jobs"})
     # A pipeline works on many jobs. A single urgent finding does not make it a suspect.
     with_urgent_findings = {accessor for accessor, count in urgent.items() if count > 1 or jobs[accessor] <= MAX_JOBS}

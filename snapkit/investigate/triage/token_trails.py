@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 
 from snapkit._internal.raftlog.verbs import Verb
@@ -37,14 +37,19 @@ class Trails:
                 trail.setdefault(action, "same token" if action.accessor == accessor else "same login name")
             for action in filter(self._cluster.is_recent, self._cluster.history.get(("acl_tokens", (accessor,)), ())):
                 trail.setdefault(action, "its token")
-        grants = [*finding.actions, *filter(self.is_telling, trail)]
-        for _ in range(MAX_DEPTH):
-            grants = list(dict.fromkeys(use for grant in grants for use in self._access.uses(grant)))
-            for use in grants:
-                trail.setdefault(use, "with that access")
+        other_grants = list(filter(self.is_telling, trail))
+        for use in self._uses(finding.actions):
+            trail.setdefault(use, "with that access")
+        for use in self._uses(other_grants):
+            trail.setdefault(use, "with other access")
         in_order = sorted(trail, key=lambda action: action.latest_index)
         own = finding.displayed_actions.union(finding.actions)
         return {action: trail[action] for action in in_order if action not in own}
+
+    def _uses(self, grants: Sequence[Action]) -> Iterator[Action]:
+        for _ in range(MAX_DEPTH):
+            grants = list(dict.fromkeys(use for grant in grants for use in self._access.uses(grant)))
+            yield from grants
 
     def is_telling(self, action: Action) -> bool:
         """Whether an action of a trail is more than the ordinary work of its author."""

@@ -83,4 +83,4 @@ def test_after_any_restore_a_live_policy_is_not_undone():
 )
 def test_the_report_advises_no_second_lock_out(later, advises_lock_out):
     page = snapkit.handout(snapshots([], rule("a"), later)).to_html()
-    assert ("revoke all tokens with the runbook lost-token" in page) == advises_lock_out
+    assert ("consider a lock-out with the runbook lost-token" in page) == advises_lock_out

@@ -44,7 +44,7 @@ def test_logins_are_no_finding_and_a_returning_policy_has_gained(has_log, tmp_pa
     by_place = {finding.place: finding for finding in found.finding_list}
     assert [place for place in by_place if place.startswith("acl_tokens")] == []
     assert by_place["acl_policies/vendor-sync"].checks == ("triage.policy-wider",)
-    assert by_place["acl_policies/vendor-sync"].difference == "Now allowed in namespace finance: submit jobs"
+    assert by_place["acl_policies/vendor-sync"].difference.startswith("Now allowed in namespace finance: submit jobs\n")
     assert found.finding_list[0].difference.splitlines()[0] == 'Added to the selector: or "guests" in list.groups'
     assert found.lacks_authors != has_log
 
@@ -66,7 +66,7 @@ def test_a_returning_policy_has_lost_only_what_it_lacks(level, has_lost, has_sna
     steps = [deletion, policy(level)] if has_snapshot_between else [[deletion, policy(level)]]
     checks = {check for finding in triage(policy("write"), *steps).finding_list for check in finding.checks}
     assert ("triage.policy-narrower" in checks) == has_lost
-    assert "triage.policy-wider" not in checks
+    assert ("triage.policy-wider" in checks) == has_snapshot_between
 
 
 def test_a_role_that_returns_with_another_id_has_gained():
@@ -83,7 +83,7 @@ def test_an_urgent_finding_leads_to_other_logins_and_to_the_use_of_the_access(tm
     assert 'Token "sso-guest7 (ea6291a3)" was created' in urgent.follow_ups[2].line.what
     assert rows[:2] + rows[3:] == [
         ("same login name", "acl_policies/vendor-sync"),
-        ("with that access", "jobs/finance/ledger"),
+        ("with other access", "jobs/finance/ledger"),
         ("with that access", "variables/finance/payout"),
         ("same login name", "jobs/shop/helper"),
     ]
@@ -107,6 +107,14 @@ def test_a_grant_explains_only_later_writes_in_its_namespace():
     grant = policy("write", "lab", "anonymous")
     steps = [anonymous_job("early", "lab"), grant, anonymous_job("late", "lab"), anonymous_job("other", "shop")]
     assert followed(triage([], steps).finding_list[0]) == [("with that access", "jobs/lab/late")]
+
+
+@pytest.mark.parametrize(("earlier_namespace", "is_a_use"), [("lab", False), ("shop", True)])
+def test_who_did_the_same_before_a_grant_did_not_need_it(earlier_namespace, is_a_use):
+    start = [policy("read", "lab"), token("bob", "team", "own"), job("early", by="bob", Namespace=earlier_namespace)]
+    grant = policy("write", "*", JobACL={"Namespace": "ops"})
+    [finding] = triage(start, grant, job("late", by="bob", Namespace="lab")).finding_list
+    assert followed(finding) == [("with that access", "jobs/lab/late")] * is_a_use
 
 
 def test_a_pipeline_is_not_followed_or_asked():

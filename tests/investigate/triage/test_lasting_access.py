@@ -1,0 +1,144 @@
+"""Access that is granted in the last snapshot is reported as gained, and never as temporary."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+import snapkit
+from tests.investigate.triage.builders import gone, policy, put, role, snapshots, token, variable
+
+CLOSED = re.compile(r"revert|temporar|undid|undone|restored earlier|was revoked|only briefly|and then deleted")
+POLICIES = [policy("read", name="ro"), policy("write", name="rw"), policy("write", name="rw2")]
+
+
+def triage(first, *steps):
+    return snapkit.triage(*snapshots([*POLICIES, first], *steps))
+
+
+def capabilities(*names, **fields):
+    listed = ", ".join(f'"{name}"' for name in names)
+    return put("acl_policies", Name="team", Rules=f'namespace "default" {{ capabilities = [{listed}] }}', **fields)
+
+
+def rule(selector="", name="rw", id="b1"):
+    return put("acl_binding_rules", ID=id, AuthMethod="sso", BindType="policy", BindName=name, Selector=selector)
+
+
+def method(keys="a", audiences=""):
+    config = {"JWTValidationPubKeys": list(keys), "BoundAudiences": list(audiences)}
+    return put("acl_auth_methods", Name="sso", Type="JWT", Config=config)
+
+
+#: The narrower and the wider version of an object.
+PAIRS = {
+    "policy": (policy("read"), policy("write")),
+    "policy that only reads": (capabilities("list-jobs"), capabilities("list-jobs", "read-logs")),
+    "workload of a policy": (policy("write"), policy("write", JobACL={"Namespace": "default", "JobID": "web"})),
+    "role": (role("ro"), role("ro", "rw")),
+    "role with another policy": (role("ro"), role("rw")),
+    "token": (token("bob", "ro"), token("bob", "ro", "rw")),
+    "target of a binding rule": (rule(name="ro"), rule(name="rw")),
+    "alternative in a selector": (rule("a in list.g"), rule("a in list.g or b in list.g")),
+    "term in a selector": (rule("a in list.g and b in list.g"), rule("a in list.g")),
+    "no selector": (rule("a in list.g"), rule()),
+    "key of an auth method": (method("a"), method("ab")),
+    "audience of an auth method": (method(audiences="x"), method()),
+}
+
+
+def assert_is_gained(found, snapshot):
+    [finding] = found.finding_list
+    assert CLOSED.findall(found.to_text(details=True) + finding.also) == []
+    assert finding.outcome == "no later change seen"
+    assert finding.start.snapshot == snapshot
+    return finding
+
+
+@pytest.mark.parametrize("name", PAIRS)
+def test_access_that_was_removed_and_given_back(name):
+    narrow, wide = PAIRS[name]
+    finding = assert_is_gained(triage(wide, narrow, wide), 2)
+    assert finding.severity == "warning"
+    assert len(finding.entries) == 2
+    assert "triage.rights-put-back" not in finding.checks
+
+
+@pytest.mark.parametrize("name", PAIRS)
+def test_access_that_was_granted_removed_and_granted_again(name):
+    narrow, wide = PAIRS[name]
+    assert assert_is_gained(triage(narrow, wide, narrow, wide), 3).severity == "warning"
+
+
+@pytest.mark.parametrize("name", PAIRS)
+def test_access_that_is_gone_was_temporary(name):
+    narrow, wide = PAIRS[name]
+    [finding] = triage(narrow, wide, narrow).finding_list
+    assert finding.outcome == "undone"
+    assert ("triage.rights-put-back" in finding.checks) == (name != "token")
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        [role("ro"), role("ro", "rw"), role("ro"), role("ro", "rw2")],
+        [policy("read"), policy("write", "*"), policy("read"), policy("write")],
+        [policy("write"), policy("read"), capabilities("list-jobs", "read-job", "alloc-exec")],
+        [capabilities("alloc-exec"), capabilities("read-logs"), capabilities("alloc-exec")],
+        [policy("write"), gone(policy("write")), policy("write")],
+    ],
+    ids=["other policy", "one namespace", "one capability", "exchange", "deleted"],
+)
+def test_access_that_returns_in_another_form(steps):
+    assert_is_gained(triage(*steps), len(steps) - 1)
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        [role("ro"), role("ro", "rw", "rw2"), role("ro", "rw2")],
+        [capabilities("read-job"), capabilities("read-job", "alloc-exec", "read-fs"), capabilities("alloc-exec")],
+        [token("bob", "ro"), token("bob", "ro", "rw"), token("bob", "rw")],
+    ],
+)
+def test_a_partial_reversion_undoes_nothing(steps):
+    [finding] = triage(*steps).finding_list
+    assert (finding.start.snapshot, finding.outcome) == (1, "changed again")
+
+
+def test_the_revert_of_a_later_grant_does_not_hide_an_earlier_one():
+    kept = capabilities("read-job", "alloc-exec")
+    [finding] = triage(capabilities("read-job"), kept, policy("write"), kept).finding_list
+    assert (finding.check, finding.start.snapshot) == ("triage.policy-opens-shells", 1)
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        (policy("write"), policy("write")),
+        (role("rw"), put("acl_roles", ID="r2", Name="ops", Policies=[{"Name": "rw"}])),
+        (rule(), rule(id="b2")),
+        (method(), method()),
+    ],
+    ids=["policy", "role", "binding rule", "auth method"],
+)
+def test_an_object_that_exists_again_did_not_come_and_go(first, second):
+    found = triage(policy("read", name="other"), first, gone(first), second)
+    assert found.finding_list
+    assert CLOSED.findall(found.to_text(details=True)) == []
+    assert "undone" not in {finding.outcome for finding in found.finding_list}
+
+
+@pytest.mark.parametrize(("path", "severity"), [("*", "warning"), ("app/*", "note")])
+def test_a_role_that_may_now_read_all_variables_is_a_warning(path, severity):
+    rules = f'namespace "pci" {{ variables {{ path "{path}" {{ capabilities = ["read"] }} }} }}'
+    start = [*POLICIES, put("acl_policies", Name="secrets", Rules=rules), role("ro")]
+    [finding] = snapkit.triage(*snapshots(start, role("ro", "secrets"))).finding_list
+    assert (finding.check, finding.severity) == ("triage.role-sees-more", severity)
+    assert ("all variables in namespace pci" in finding.difference) == (path == "*")
+
+
+def test_a_recreated_variable_is_dated_at_its_deletion():
+    [finding] = triage(variable(a="1"), gone(variable()), variable(a="1")).finding_list
+    assert (finding.start.verb, finding.end.verb) == ("deleted", "created")
