@@ -61,7 +61,7 @@ def cluster_headline(jobs: Iterable[Job], nodes: Iterable[Node]) -> str:
         clauses = ["No job is down", f"{counted(promotions, 'deployment')} {waits} for manual promotion"]
     lost = _lost_nodes(nodes)
     if not clauses:
-        lead = "No job needs attention" if counts else "The cluster has no jobs"
+        lead = "No job is down or impaired" if counts else "The cluster has no jobs"
         return f"{lead}, but {lost}" if lost else lead
     if lost:
         clauses.append(lost)

@@ -30,7 +30,7 @@ from snapkit.analysis.access.possible_actors import PossibleActor, possible_acto
 from snapkit.analysis.access.scopes import MANAGEMENT, SECRET_READS, explain, required_right
 from snapkit.analysis.health.cluster_health import ClusterHealth, headline, label_counts, ranked
 from snapkit.analysis.health.tasks import exit_code
-from snapkit.analysis.starting.working_jobs import jobs_at_risk, risk_headline
+from snapkit.analysis.starting.working_jobs import JobAtRisk, jobs_at_risk, risk_headline
 from snapkit.errors import SnapshotError
 from snapkit.investigate.overview.health_tables import LEGACY_STATES, TONES, Tone, failed_allocs, why_failed
 from snapkit.snapshot import Snapshot, opens_snapshots
@@ -215,6 +215,13 @@ def cluster_overview(
     snapshot: Snapshot, *, now: datetime | None = None, workload: ClusterHealth | None = None
 ) -> Overview:
     """Return the cluster overview: jobs by health, nodes, recent failures, and the holders of management access."""
+    return build_overview(snapshot, now, workload or ClusterHealth(snapshot), None)
+
+
+def build_overview(
+    snapshot: Snapshot, now: datetime | None, workload: ClusterHealth, risks: Sequence[JobAtRisk] | None
+) -> Overview:
+    """Return the overview. `risks`: the jobs that would not start again, if they are known already."""
     meta = snapshot.meta
     facts = [
         ("Nomad", format_version_range(meta.version_range) or "unknown"),
@@ -223,7 +230,6 @@ def cluster_overview(
     ]
     if snapshot.salvage is not None:
         facts.append(("DAMAGED, and some records are missing", str(snapshot.salvage)))
-    workload = workload or ClusterHealth(snapshot)
     with suppress(SnapshotError):  # The part about jobs reports damaged records.
         if workload.backlog:
             facts.append(("Pending evaluations", workload.backlog))
@@ -253,14 +259,14 @@ def cluster_overview(
         tuple(alerts),
         _headline(workload),
         open_access,
-        _at_risk(workload),
+        _at_risk(workload, risks),
     )
 
 
-def _at_risk(workload: ClusterHealth) -> OverviewPart | None:
+def _at_risk(workload: ClusterHealth, risks: Sequence[JobAtRisk] | None) -> OverviewPart | None:
     rows = []
     with suppress(SnapshotError):  # the other parts report damaged records
-        for job in jobs_at_risk(workload):
+        for job in jobs_at_risk(workload) if risks is None else risks:
             state = workload.jobs[job.key].state
             rows.append(OverviewRow(LEGACY_STATES[state], ("/".join(job.key), job.reason), ("jobs", *job.key), state))
     if not rows:
@@ -345,7 +351,8 @@ def _failures(workload: ClusterHealth) -> OverviewPart:
         rows.append(OverviewRow("failed", cells, ("allocs", alloc.ID)))
     summary = counted(len(failed), "allocation") if failed else "none"
     columns = ("State", "Allocation of", "Last change", "Why")
-    return OverviewPart("Recent failures", summary, columns, tuple(rows), len(failed), "allocs")
+    caption = "" if failed else "none on record. Nomad garbage-collects failed allocations."
+    return OverviewPart("Recent failures", summary, columns, tuple(rows), len(failed), "allocs", caption)
 
 
 class _AnonymousAccess(NamedTuple):
@@ -372,8 +379,12 @@ def _anonymous_access(access: Access) -> _AnonymousAccess:
 def _managers(snapshot: Snapshot, now: datetime | None) -> OverviewPart:
     access = Access(snapshot, now)
     rows: list[OverviewRow] = []
+    uncertain = 0
     for actor in possible_actors(access, required_right(MANAGEMENT, None, None, None, None)):
-        if actor.Type == ANONYMOUS or actor.Could != "yes" or actor.Valid != "yes":
+        if actor.Type == ANONYMOUS or actor.Valid != "yes":
+            continue
+        if actor.Could != "yes":
+            uncertain += 1
             continue
         link = ("acl_tokens", actor.AccessorID) if actor.AccessorID else ()
         how = _INDIRECT_MANAGEMENT.get(actor.Type, "token")
@@ -385,6 +396,11 @@ def _managers(snapshot: Snapshot, now: datetime | None) -> OverviewPart:
         holders = counted(len(rows), "token" if all(row.link for row in rows) else "identity")
         verb = "has" if len(rows) == 1 else "have"
         caption = f"{holders} {verb} full access. A snapshot does not show whether ACLs are still enabled."
+    if uncertain:
+        others = f"{uncertain:,} more" if rows else counted(uncertain, "identity")
+        caption = (
+            f"{caption or 'none is certain.'} {others} may be able to get full access: see `who --can management`."
+        )
     anonymous = _anonymous_access(access)
     if anonymous.permissions:
         reason = (

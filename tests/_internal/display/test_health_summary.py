@@ -18,8 +18,8 @@ FAILED_RUN = JobHealth("failed", "", parent="backup")
     ("jobs", "node_states", "headline"),
     [
         ([], [], "The cluster has no jobs"),
-        ([HEALTHY], ["ready", "draining"], "No job needs attention"),
-        ([HEALTHY], ["down"], "No job needs attention, but node a is down"),
+        ([HEALTHY], ["ready", "draining"], "No job is down or impaired"),
+        ([HEALTHY], ["down"], "No job is down or impaired, but node a is down"),
         ([HEALTHY, CANARY], [], "No job is down, and 1 deployment waits for manual promotion"),
         ([HEALTHY, DEGRADED], [], "1 of 2 jobs needs attention"),
         ([FAILED, FAILED_RUN, DEGRADED], [], "1 of 2 jobs failed"),

@@ -14,6 +14,7 @@ from snapkit.investigate.overview.health_tables import failure_reason, failures,
 from snapkit.investigate.overview.overview import Overview, OverviewPart, overview
 from tests.cli import output_of
 from tests.conftest import path_of
+from tests.investigate.triage.test_incidents import days
 from tests.support import forge, samples
 
 Open = Callable[[str], snapkit.Snapshot]
@@ -189,3 +190,11 @@ def test_the_json_has_named_fields(opened):
     assert jobs["rows"][0]["fields"].items() >= {"Health": "degraded", "Job": "payments/payments"}.items()
     assert nodes["rows"][1]["fields"].items() >= {"Node": "client0", "Allocations": "7 running"}.items()
     assert managers["rows"][0]["fields"]["Who"] == "Bootstrap Token"
+
+
+def test_tokens_that_may_get_full_access_are_counted() -> None:
+    with snapkit.open(days("thief")[-1]) as snapshot:
+        possible = snapkit.who_could(snapshot, "management")
+        managers = part(overview(snapshot), "Management rights")
+    assert (managers.count, (possible["Could"] == "unknown").sum()) == (2, 2)
+    assert "2 more may" in managers.caption
