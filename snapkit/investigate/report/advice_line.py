@@ -7,10 +7,11 @@ from collections.abc import Container, Sequence
 
 from snapkit._internal.display.text import counted, joined, listed
 from snapkit._internal.shortening import shorten
+from snapkit.investigate.report.checklists import LOCK_OUT_COST
 from snapkit.investigate.report.evidence_files import EvidenceFile
 from snapkit.investigate.report.facts import Incident, JobFacts
 from snapkit.investigate.report.flagged_jobs import flagged_jobs
-from snapkit.investigate.report.headline import how_ended, named_jobs
+from snapkit.investigate.report.headline import MAX_NAMES, how_ended, named_jobs
 from snapkit.investigate.report.later_lock_out import later_lock_out
 from snapkit.investigate.triage.display import MAX_OPEN
 from snapkit.investigate.triage.findings import TriageFinding
@@ -25,9 +26,10 @@ MAX_JOBS = 2  # to stop, and to revert
 
 def what_to_do(incident: Incident, files: Sequence[EvidenceFile]) -> list[str]:
     """Return the first steps, each for its own line."""
-    for_jobs = _shared_problem(incident) or _for_jobs(incident)
+    for_jobs = [_shared_problem(incident) or _for_jobs(incident)]
+    for_jobs.insert(1 if incident.in_trouble else 0, _for_jobs_at_risk(incident.at_risk))
     for_findings = _for_findings(incident)
-    sentences = [for_jobs, *for_findings] if incident.leads_with_jobs else [*for_findings, for_jobs]
+    sentences = [*for_jobs, *for_findings] if incident.leads_with_jobs else [*for_findings, *for_jobs]
     if not incident.snapshots:
         sentences.append("Get an intact copy, or an older backup. The folded sections show what could still be read.")
     elif any(file.verdict == "damaged" for file in files):
@@ -65,7 +67,7 @@ def _for_jobs(incident: Incident) -> str:
     untraced = [job for job in jobs if not (job.explanation and job.explanation.cause)]
     sentences = []
     if traced:
-        sentences.append(f"Start with the changes to {_changed_objects(traced)}, which can explain the trouble.")
+        sentences.append(f"Repair {_names(traced)}. {_about_causes(traced)}")
     if untraced:
         sentences.append(f"Find out what is wrong with {named_jobs(untraced)}.")
     if sentences:
@@ -79,8 +81,21 @@ def _for_jobs(incident: Incident) -> str:
     return ""
 
 
-def _changed_objects(jobs: Sequence[JobFacts]) -> str:
-    """Return the objects whose changes broke some jobs. Those that broke the most come first."""
+def _for_jobs_at_risk(jobs: Sequence[JobFacts]) -> str:
+    if len(jobs) == 1:
+        return f"Repair {_names(jobs)} before it has to start again: {jobs[0].obstacle}."
+    return f"Repair {_names(jobs)} before they have to start again." if jobs else ""
+
+
+def _names(jobs: Sequence[JobFacts]) -> str:
+    names = [shorten(job.name, MAX_NAME) for job in jobs[:MAX_NAMES]]
+    if others := len(jobs) - len(names):
+        names.append(f"{others:,} more")
+    return f"{'job' if len(jobs) == 1 else 'jobs'} {joined(names)}"
+
+
+def _about_causes(jobs: Sequence[JobFacts]) -> str:
+    """Return a sentence on the objects whose changes broke some jobs. Those that broke the most come first."""
     objects: Counter[str] = Counter()
     for job in jobs:
         if cause := job.explanation and job.explanation.cause:
@@ -88,7 +103,7 @@ def _changed_objects(jobs: Sequence[JobFacts]) -> str:
     names = [name for name, _ in objects.most_common(MAX_CAUSES)]
     if others := len(objects) - len(names):
         names.append(counted(others, "other object"))
-    return joined(names)
+    return f"Changes to {joined(names)} can explain the trouble."
 
 
 def _for_findings(incident: Incident) -> list[str]:
@@ -105,14 +120,16 @@ def _for_findings(incident: Incident) -> list[str]:
         sentences.append(sentence)
         covered.update(of_question)
     remedies = _for_flagged_jobs(incident, covered)
+    cost = ""
     if lock_out := later_lock_out(incident):
         sentences.append(lock_out)
+    elif incident.errors and incident.has_tokens:
+        remedies.append("consider a lock-out with the runbook lost-token")
+        cost = f" {LOCK_OUT_COST}"
     elif incident.errors:
-        remedies.insert(
-            0, "revoke all tokens with the runbook lost-token" if incident.has_tokens else "restrict access to the API"
-        )
+        remedies.insert(0, "restrict access to the API")
     if remedies:
-        sentences.append(f"If nobody can account for these changes, {joined(remedies)}.")
+        sentences.append(f"If nobody can account for these changes, {joined(remedies)}.{cost}")
     if others := len(to_review.keys() - covered):
         sentences.append(f"Then review {counted(others, 'more finding')}.")
     return sentences

@@ -16,6 +16,7 @@ from snapkit.investigate.triage.links import exposure_lines
 MAX_OPEN = 5  # steps of a checklist before its fold
 MAX_NAMES = 4  # in one step
 NO_LIMIT = "--limit 0 (in Python: rows=None)"
+LOCK_OUT_COST = "A lock-out deletes all tokens, so logins, CI and backups stop."
 
 
 class ChecklistItem(NamedTuple):
@@ -37,8 +38,7 @@ class Checklist(NamedTuple):
 
 _USE_RUNBOOK = ChecklistItem(
     "Lock out with the runbook lost-token",
-    'Set `leaked = "management"`, and `baseline` to a backup that you know to be clean. A lock-out deletes all '
-    "tokens, so logins, CI and backups stop.",
+    f'{LOCK_OUT_COST} Set `leaked = "management"`, and `baseline` to a backup that you know to be clean.',
 )
 _WITHOUT_ACLS = ChecklistItem(
     "Restrict access to the API",
@@ -51,27 +51,31 @@ def checklists(
 ) -> list[Checklist]:
     """Return the checklists that have steps, the most urgent first. `limit`: the number of items of a list."""
     used = [file for file in files if file.verdict in ("intact", "errors")]
-    repair = Checklist(
-        "Bring the jobs back", "Suggestions. Check each against the live cluster.", _repairs(incident, used)
-    )
-    ordered = [Checklist("Account for each change", "", _inquiries(incident, limit))]
+    remark = "Suggestions. Check each against the live cluster."
+    precautions = _repairs(incident.at_risk, used)
+    repairs = [
+        Checklist("Bring the jobs back", remark, _repairs(incident.in_trouble, used)),
+        Checklist("Repair the jobs that would not start again", remark, precautions, len(precautions)),
+    ]
+    inquiries = _inquiries(incident, limit)
+    review = Checklist("Account for each change", "", inquiries, len(inquiries))
+    ordered = [*repairs, review] if incident.leads_with_jobs else [review, *repairs]
     if incident.to_review or incident.unflagged or lock_out.differences or lock_out.problem:
         ordered.append(_lock_out(incident, used, lock_out, limit))
-    ordered.insert(0 if incident.leads_with_jobs else 1, repair)
     ordered.append(Checklist("Check the evidence", "", _file_checks(files)))
     return [checklist for checklist in ordered if checklist.steps]
 
 
-def _repairs(incident: Incident, files: Sequence[EvidenceFile]) -> list[ChecklistItem]:
+def _repairs(to_repair: Sequence[JobFacts], files: Sequence[EvidenceFile]) -> list[ChecklistItem]:
     """Return one step for the jobs with the same cause and advice, and one for all that got no advice."""
     groups: dict[tuple[str, str, str], list[JobFacts]] = {}
     without_advice = []
-    for job in incident.in_trouble:
+    for job in to_repair:
         explanation = job.explanation
         if explanation is None or not explanation.advice:
             without_advice.append(job)
             continue
-        problem = explanation.diagnosis or job.reason
+        problem = explanation.diagnosis or (job.reason if job.is_in_trouble else job.obstacle)
         if cause := explanation.cause:
             problem = f"{cause.role}: {cause.headline}"
         groups.setdefault((problem, explanation.advice, explanation.command), []).append(job)
@@ -109,6 +113,7 @@ def _lock_out(incident: Incident, files: Sequence[EvidenceFile], lock_out: LockO
     steps = [_USE_RUNBOOK if incident.has_tokens else _WITHOUT_ACLS]
     if earlier := later_lock_out(incident):
         text = f"{earlier} If it is, verify it with the runbook lost-token. If not, lock out with that runbook."
+        text += f" {LOCK_OUT_COST}"
         steps = [ChecklistItem("Check the lock-out that came after the errors", text)]
     if lock_out.problem:
         steps.append(ChecklistItem("The list of objects is missing", lock_out.problem))

@@ -25,6 +25,7 @@ from snapkit.analysis.health.job_states import JobHealth
 from snapkit.analysis.log import Log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import has_tokens
+from snapkit.analysis.starting.working_jobs import JobAtRisk, jobs_at_risk
 from snapkit.errors import SnapshotError
 from snapkit.investigate.triage import triage
 from snapkit.investigate.triage.display import log_columns
@@ -64,9 +65,10 @@ class JobFacts:
     reason: str = ""  # for its state in the last snapshot
     last_down: int | None = None  # the position of the last snapshot in which it was down
     reason_when_down: str = ""
-    explanation: Explanation | None = None  # of its present trouble, or else of its last outage. None: not examined
+    explanation: Explanation | None = None  # of its trouble or obstacle, or else of its last outage. None: not examined
     ending: Ending | None = None
     is_followed: bool = True  # False: only its last state is known, so it is counted, but gets no row
+    obstacle: str = ""  # why it would not start again, although it works
 
     @property
     def name(self) -> str:
@@ -113,6 +115,7 @@ class Incident:
     jobs: list[JobFacts] = field(default_factory=list)  # the worst first
     jobs_problem: str = ""  # why the health of the jobs is unknown
     workload: ClusterHealth | None = None  # of the last snapshot
+    risks: list[JobAtRisk] | None = None  # in the last snapshot. None: unknown
     node_count: int = 0
     lost_nodes: list[str] = field(default_factory=list)  # the names of those that are down or disconnected
     has_tokens: bool = True  # False: no snapshot has an ACL token, so there is none to name or to revoke
@@ -195,6 +198,11 @@ class Incident:
         return [job for job in self.jobs if job.now.tone == "impaired"]
 
     @property
+    def at_risk(self) -> list[JobFacts]:
+        """The jobs that are in no trouble in the last snapshot, but would not start again."""
+        return [job for job in self.jobs if job.obstacle and not job.is_in_trouble]
+
+    @property
     def down_earlier(self) -> list[JobFacts]:
         """The jobs that were down in an earlier snapshot, and are in no trouble in the last one."""
         return [job for job in self.jobs if job.last_down is not None and not job.is_in_trouble]
@@ -216,11 +224,13 @@ class Incident:
 
     @property
     def leads_with_jobs(self) -> bool:
-        """Whether the jobs matter more than the findings."""
+        """Whether the jobs come before the findings."""
+        if self.down or self.at_risk:
+            return True
         if self.errors:
             return False
-        has_new_outage = any(not self.was_so_throughout(job) for job in (*self.down, *self.failed))
-        return not self.to_review or has_new_outage or bool(self.down_earlier)
+        has_new_failure = any(not self.was_so_throughout(job) for job in self.failed)
+        return not self.to_review or has_new_failure or bool(self.down_earlier)
 
     def was_so_throughout(self, job: JobFacts) -> bool:
         """Whether several snapshots all show a job in the same tone, so that this is no news."""
@@ -252,8 +262,12 @@ def gather_facts(
 def _add_jobs(incident: Incident, series: SnapshotSeries, max_rows: int | None) -> None:
     """Add the jobs and the nodes to an incident, and explain the worst outages."""
     incident.workload = series.latest
+    with suppress(SnapshotError):  # The health of the jobs needs the same records, and reports the error.
+        incident.risks = jobs_at_risk(series.latest)
+    obstacles = {job.key: job.reason for job in incident.risks or ()}
+    flagged = {finding.place for finding in incident.to_review.values()}
     try:
-        incident.jobs = _job_facts(series, {finding.place for finding in incident.to_review.values()}, max_rows)
+        incident.jobs = _job_facts(series, flagged, obstacles, max_rows)
         nodes = series.latest.nodes
     except SnapshotError as error:
         incident.jobs, incident.jobs_problem = [], str(error)
@@ -261,7 +275,7 @@ def _add_jobs(incident: Incident, series: SnapshotSeries, max_rows: int | None) 
     incident.node_count = len(nodes)
     incident.lost_nodes = [node.name or id for id, node in nodes.items() if node.state in ("down", "disconnected")]
     examined = {job.key for job in incident.in_trouble[:MAX_EXPLAINED]}
-    _explain(incident.in_trouble[:MAX_EXPLAINED], series)
+    _explain([*incident.in_trouble, *incident.at_risk][:MAX_EXPLAINED], series)
     # The longest outage comes first, so that the picture is a staircase.
     incident.jobs.sort(key=lambda job: _order(job) if job.key in examined else (3, 0))
     if not incident.is_dense:
@@ -272,7 +286,9 @@ def _add_jobs(incident: Incident, series: SnapshotSeries, max_rows: int | None) 
         _add_endings(ended, series, incident.log)
 
 
-def _job_facts(series: SnapshotSeries, flagged: Container[str], max_rows: int | None) -> list[JobFacts]:
+def _job_facts(
+    series: SnapshotSeries, flagged: Container[str], obstacles: Mapping[JobKey, str], max_rows: int | None
+) -> list[JobFacts]:
     """Return the jobs of all snapshots, the worst in the last snapshot first. `flagged`: the places of findings."""
     count = len(series.snapshots)
     jobs: dict[JobKey, JobFacts] = {}
@@ -281,10 +297,12 @@ def _job_facts(series: SnapshotSeries, flagged: Container[str], max_rows: int | 
         job = jobs[key] = JobFacts(key, [ABSENT] * count, health.type in _SERVICES, health.why)
         job.states[-1] = _state(health.state, health.is_down)
         batch_jobs += not job.is_service
-        job.is_followed = job.is_service or batch_jobs <= MAX_BATCH_JOBS or job.place in flagged
+        job.obstacle = obstacles.get(key, "")
+        job.is_followed = job.is_service or batch_jobs <= MAX_BATCH_JOBS or job.place in flagged or key in obstacles
     unfollowed = {key for key, job in jobs.items() if not job.is_followed}
     only_if_down = _without_row(list(jobs.values()), max_rows)
     to_explain = [key for key, job in jobs.items() if job.is_in_trouble]
+    to_explain += [key for key, job in jobs.items() if job.obstacle and not job.is_in_trouble]
     for position, cluster in enumerate(series.observe_all(to_explain[:MAX_EXPLAINED])):
         healths = cluster.jobs if cluster is series.latest else _health_without(cluster, unfollowed, only_if_down)
         for key, health in _without_runs(healths).items():
@@ -303,7 +321,7 @@ def _without_row(jobs: Sequence[JobFacts], max_rows: int | None) -> set[JobKey]:
     in_trouble = sum(job.is_followed and job.is_in_trouble for job in jobs)
     if max_rows is None or in_trouble <= MAX_EXPLAINED + max_rows:
         return set()
-    return {job.key for job in jobs if job.is_service and job.now.tone == "healthy"}
+    return {job.key for job in jobs if job.is_service and job.now.tone == "healthy" and not job.obstacle}
 
 
 def _health_without(

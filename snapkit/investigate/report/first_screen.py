@@ -16,10 +16,9 @@ from snapkit.investigate.report.headline import answers, headline
 from snapkit.investigate.report.job_rows import job_rows
 from snapkit.investigate.report.sections import Section
 from snapkit.investigate.report.ways_in import lock_out_of
-from snapkit.investigate.triage.display import MAX_OPEN, finding_rows, fold_title, split_rows
+from snapkit.investigate.triage.display import finding_rows, fold_title, split_rows
 from snapkit.version import __version__
 
-MAX_OPEN_WHEN_DENSE = 3  # findings before the fold, if they lead although many jobs are in trouble
 NAME_WIDTHS = (100, 230)  # pixels of the column with the names of jobs, at least and at most
 
 
@@ -53,10 +52,7 @@ def page_html(
 
 
 def _picture(incident: Incident, limit: int | None) -> str:
-    room = MAX_OPEN
-    if incident.is_dense:
-        room = 1 if incident.leads_with_jobs else MAX_OPEN_WHEN_DENSE
-    open_count = min(len(incident.to_review), room)
+    open_count = len(list(incident.to_review)[:limit])  # Only notes are folded, unless the page has no more rows.
     shown, folded = split_rows(finding_rows(incident.findings, incident.axis), open_count)
     jobs = job_rows(incident, 2 * open_count, limit)
     longest_name = max((len(row.job.name) for row in jobs.shown), default=30)
@@ -75,13 +71,22 @@ def _picture(incident: Incident, limit: int | None) -> str:
     )
 
 
-def _harmed_jobs(incident: Incident) -> dict[int, str]:
-    """Return the names of the jobs that have a finding as their cause, by the number of the finding."""
+def _harmed_jobs(incident: Incident) -> dict[int, tuple[str, str]]:
+    """Return which of its changes is a cause, and the names of the harmed jobs, by the number of the finding."""
     names: dict[int, list[str]] = {}
+    by_other_change = set()  # A row has the time and the author of only one change.
     for job in incident.jobs:
-        if number := incident.flagged_causes.get(job.key):
-            names.setdefault(number, []).append(job.name)
-    return {number: listed(jobs, 3) for number, jobs in names.items()}
+        number = incident.flagged_causes.get(job.key)
+        if not number or job.explanation is None or job.explanation.cause is None:
+            continue
+        names.setdefault(number, []).append(job.name)
+        start = incident.findings[number - 1].start
+        if start is not None and start.raft_index != job.explanation.cause.raft_index:
+            by_other_change.add(number)
+    return {
+        number: ("One of the changes in this finding" if number in by_other_change else "This change", listed(jobs, 3))
+        for number, jobs in names.items()
+    }
 
 
 def _cluster(incident: Incident) -> str:

@@ -125,10 +125,10 @@ def handout(
 ) -> Handout:
     """Return a page about one snapshot, or about several and the changes between them.
 
-    The first screen says what happened: the jobs that were down with their causes, and the suspicious changes. The
-    next steps and the SHA-256 of each file follow. Folded sections have the findings of verify and triage, the sizes of
-    tables and jobs, the timeline, and the privileged tokens. For several snapshots, they also have the user actions,
-    the changed objects, the growth and the changed permissions.
+    The first screen says what happened: the jobs that were down with their causes, those that would not start again,
+    and the suspicious changes. The next steps and the SHA-256 of each file follow. Folded sections have the findings of
+    verify and triage, the sizes of tables and jobs, the timeline, and the privileged tokens. For several snapshots,
+    they also have the user actions, the changed objects, the growth and the changed permissions.
 
     The first screen leaves out a damaged snapshot. The sections use its records that are known to be intact, with a
     notice. The same sources, `now` and `key` produce identical output.
@@ -205,7 +205,8 @@ def write_handout(writer: SectionWriter, skipped: Sequence[CheckedSource] = ()) 
     with gc_relaxed():
         timeline = writer.write_timeline()
         incident = gather_facts(snapshots, writer.log, writer.found if uses_all else None, writer.max_rows)
-        writer = replace(writer, found=incident.triage if uses_all else writer.found, workload=incident.workload)
+        found = incident.triage if uses_all else writer.found
+        writer = replace(writer, found=found, workload=incident.workload, risks=incident.risks)
         written = list(writer.write(timeline))
         html = page_html(incident, evidence_files(checked, snapshots, skipped), written, writer.max_rows)
     return Handout(

@@ -32,7 +32,7 @@ def headline(incident: Incident, files: Sequence[EvidenceFile]) -> str:
     if not incident.snapshots:
         subject = "No file is intact" if len(files) > 1 else "The file is damaged"
         return f"{subject}, so the state of the cluster is unknown."
-    facts = _facts(incident)[:2]
+    facts = _facts(incident)
     verdicts = Counter(file.verdict for file in files)
     if damaged := verdicts["damaged"]:
         facts.append(f"{counted(damaged, 'snapshot file')} {'is' if damaged == 1 else 'are'} damaged")
@@ -44,25 +44,33 @@ def headline(incident: Incident, files: Sequence[EvidenceFile]) -> str:
 
 
 def _facts(incident: Incident) -> list[str]:
-    """Return the facts that could be in the headline, the most important first."""
+    """Return the facts of the headline: the jobs that are down, those that would not start again, and the findings."""
     by_rule: dict[str, str] = {}
     # What is new, and still there in the last snapshot, comes first.
     for finding in sorted(incident.errors, key=lambda finding: (finding.is_standing, finding.outcome == "undone")):
         by_rule.setdefault(finding.check, _title(finding))
     titles = list(by_rule.values())
-    trouble = _trouble(incident)
+    jobs = _about_jobs(incident)
     if titles:
-        return [titles[0], trouble] if incident.down else titles
+        return [*jobs, titles[0]] if incident.leads_with_jobs else titles[:2]
+    lead = jobs or [_calm(incident)]
     if incident.triage_problem:
-        return [trouble or _calm(incident), "The changes could not be examined"]
+        return [*lead, "The changes could not be examined"]
     if count := len(incident.to_review):
-        review = f"{counted(count, 'change')} {'needs' if count == 1 else 'need'} review"
-        if incident.down and not incident.leads_with_jobs:
-            return [review, trouble]
-        return [trouble or _calm(incident), review]
-    if trouble:
-        return [trouble]
-    return [_calm(incident), "No change was flagged for review"]
+        return [*lead, f"{counted(count, 'change')} {'needs' if count == 1 else 'need'} review"]
+    return jobs or [*lead, "No change was flagged for review"]
+
+
+def _about_jobs(incident: Incident) -> list[str]:
+    if not incident.at_risk:
+        return list(filter(None, [_trouble(incident)]))
+    risk = f"{named_jobs(incident.at_risk)} would not start again"
+    if incident.down:
+        return [_trouble(incident), capitalized(risk)]
+    facts = [f"{_calm(incident)}, but {risk}"]
+    if incident.down_earlier and not incident.errors:
+        facts.append(_was_down(incident))
+    return facts
 
 
 def _title(finding: TriageFinding) -> str:
@@ -101,11 +109,16 @@ def _trouble(incident: Incident) -> str:
     return ""
 
 
-def _earlier_outage(incident: Incident) -> str:
+def _was_down(incident: Incident) -> str:
     jobs = incident.down_earlier
     ends = {job.last_down or 0 for job in jobs}
     when = moment(incident, min(ends)) if len(ends) == 1 else "in earlier snapshots"
-    fact = f"{capitalized(named_jobs(jobs))} {_was(jobs)} down {when}"
+    return f"{capitalized(named_jobs(jobs))} {_was(jobs)} down {when}"
+
+
+def _earlier_outage(incident: Incident) -> str:
+    jobs = incident.down_earlier
+    fact = _was_down(incident)
     if all(job.now.tone == "healthy" for job in jobs):
         return f"{fact}, and {_was(jobs)} back by the last snapshot"
     return f"{fact}. No job was down in the last snapshot"
@@ -189,11 +202,14 @@ def _jobs(incident: Incident) -> Answer:
         return Answer("Jobs", "Unknown", "A record can't be read.", "impaired")
     question = f"{counted(len(incident.present), 'job')}, in the last snapshot"
     counts = {"failed": len(incident.failed), **Counter(job.now.word for job in incident.impaired)}
+    counts["would not start again"] = len(incident.at_risk)
     answer = f"{len(incident.down):,} down" if incident.down else "None down"
     answer = ", ".join([answer, *_counted_words(counts)])
     if incident.in_trouble:
         colour = "down" if incident.down or incident.failed else "impaired"
-        return Answer(question, answer, _certainty(incident.in_trouble), colour)
+        return Answer(question, answer, _certainty([*incident.in_trouble, *incident.at_risk]), colour)
+    if incident.at_risk:
+        return Answer(question, answer, _certainty(incident.at_risk), "impaired")
     # Alone, "None down" would hide that a service is gone.
     endings = Counter(map(_ending_word, incident.ended))
     answer = ", ".join([answer, *_counted_words(endings)])

@@ -22,7 +22,7 @@ class JobRow(NamedTuple):
 
     job: JobFacts
     lane: list[Cell]
-    is_outage: bool  # whether the job is in trouble, or was down earlier
+    is_outage: bool  # whether the job is in trouble, would not start again, or was down earlier
     text: str  # its symptom, or how it ended
     changes: Sequence[Change]  # the cause and the triggers
     cause_finding: int | None  # the number of the finding that is its cause
@@ -43,12 +43,15 @@ def job_rows(incident: Incident, lines_used: int, limit: int | None) -> JobRows:
         was_taken_out = job.has_ended and (job.is_service or job.ending is not None)
         return not was_taken_out, job.place not in incident.flagged, not was_in_trouble, job.now.tone == "absent"
 
-    outages = [*incident.in_trouble, *incident.down_earlier]
+    earlier = [job for job in incident.down_earlier if not job.obstacle]
+    outages = [*incident.in_trouble, *earlier]
     others = sorted((job for job in incident.jobs if not _is_outage(job)), key=interest)
-    room_for_outages = MAX_EXPLAINED - lines_used
-    lines_used += len(outages) * (1 if incident.is_dense else 3)
-    count = min(len(outages), room_for_outages) + max(SCREEN_LINES - lines_used, 0)
-    jobs = [job for job in (*outages, *others) if job.is_followed]
+    at_risk = incident.at_risk[:limit]  # These are never folded.
+    lines_used += (len(outages) + len(at_risk)) * (1 if incident.is_dense else 3)
+    count = min(len(outages), MAX_EXPLAINED) + len(at_risk) + max(SCREEN_LINES - lines_used, 0)
+    position = min(len(incident.in_trouble), MAX_EXPLAINED)
+    outages[position:position] = at_risk
+    jobs = [job for job in (*outages, *incident.at_risk[len(at_risk) :], *others) if job.is_followed]
     unlisted = [job for job in incident.jobs if not job.is_followed]
     if len(jobs) == count + 1 and not unlisted:  # A fold would take the room of this job.
         count += 1
@@ -58,7 +61,7 @@ def job_rows(incident: Incident, lines_used: int, limit: int | None) -> JobRows:
 
 
 def _is_outage(job: JobFacts) -> bool:
-    return job.is_in_trouble or job.last_down is not None
+    return job.is_in_trouble or bool(job.obstacle) or job.last_down is not None
 
 
 def _fold_title(jobs: Sequence[JobFacts], listed: int, *, is_first: bool) -> str:
@@ -95,6 +98,8 @@ def _row(incident: Incident, job: JobFacts) -> JobRow:
 
 
 def _text(incident: Incident, job: JobFacts) -> str:
+    if job.obstacle and not job.is_in_trouble:
+        return f"would not start again: {job.obstacle}"
     if job.last_down is not None and not job.is_in_trouble:
         return f"was down {moment(incident, job.last_down)}: {job.reason_when_down}"
     if job.ending is None:

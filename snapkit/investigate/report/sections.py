@@ -32,12 +32,13 @@ from snapkit.analysis.actions import (
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.log import Log
 from snapkit.analysis.sizes import By, growth, sizes
+from snapkit.analysis.starting.working_jobs import JobAtRisk
 from snapkit.analysis.timeline import dated_events, format_time_range
 from snapkit.diff.compare import compare
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.findings import Report
 from snapkit.investigate.overview.charts import overview_charts
-from snapkit.investigate.overview.overview import MAX_CELL_LENGTH, cluster_overview, privileged_holders
+from snapkit.investigate.overview.overview import MAX_CELL_LENGTH, build_overview, privileged_holders
 from snapkit.investigate.report.timeline_svg import timeline_svg, utc
 from snapkit.investigate.triage import triage
 from snapkit.investigate.triage.result import Triage
@@ -122,6 +123,7 @@ class SectionWriter:
     found: Triage | None = None  # the result of triage with masked secrets, if it is known
     events: pd.DataFrame | None = None  # the timeline, if it is known
     workload: ClusterHealth | None = None  # the health of one of the snapshots, if it is known
+    risks: Sequence[JobAtRisk] | None = None  # the jobs of `workload` that would not start again, if they are known
 
     def write_timeline(self) -> dict[str, tuple[Section, str]]:
         """Return the section that needs the most memory. Written first, it leaves that memory to all others."""
@@ -219,10 +221,10 @@ class SectionWriter:
     # -- the sections
 
     def _overview(self) -> _Parts:
-        workload = self.workload
+        workload, risks = self.workload, self.risks
         if workload is None or workload.snapshot is not self._opened[-1]:
-            workload = ClusterHealth(self._opened[-1])
-        status = cluster_overview(self._opened[-1], now=self.now, workload=workload)
+            workload, risks = ClusterHealth(self._opened[-1]), None
+        status = build_overview(self._opened[-1], self.now, workload, risks)
         yield status.alerts_html()
         yield from (chart.to_html() for chart in overview_charts(workload))
         workload.forget_records()  # The later sections need the memory.

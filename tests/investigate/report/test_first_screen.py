@@ -15,7 +15,7 @@ from snapkit._internal.display.theme import tone_of
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
 from snapkit.investigate.report import advice_line, facts, sections
-from snapkit.investigate.report.checklists import LockOut, checklists
+from snapkit.investigate.report.checklists import LOCK_OUT_COST, LockOut, checklists
 from snapkit.investigate.report.evidence_files import EvidenceFile, usable_snapshots
 from snapkit.investigate.report.facts import Incident, JobFacts
 from snapkit.investigate.report.headline import answers, headline
@@ -27,11 +27,13 @@ from snapkit.investigate.triage.result import Triage
 from snapkit.investigate.why.explanation import Change, Explanation
 from tests.cli import run
 from tests.conftest import DATA
+from tests.investigate.triage import builders
 
 DAYS = ("monday", "tuesday", "wednesday", "thursday", "friday")
 OUTAGE = [DATA / f"outage/{day}.snap" for day in DAYS]
 INTRUSION = [DATA / f"v2.0.5/{day}.snap" for day in DAYS]
 INTACT = [EvidenceFile(name, name, "intact", None, 1, "", name) for name in ("a.snap", "b.snap")]
+LOCK_OUT = f"consider a lock-out with the runbook lost-token. {LOCK_OUT_COST}"
 DAMAGED = INTACT[0]._replace(verdict="damaged")
 
 # -- decisions
@@ -68,6 +70,7 @@ FINE = job("blog", "healthy", "healthy")
 WEB = job("web", "healthy", "down", role="cause")
 UNTRACED = job("db", "healthy", "down")
 CHRONIC = job("db", "down", "down")
+AT_RISK = replace(job("api", "healthy", "healthy"), obstacle="its variable v does not exist")
 CALM = "No job was down at 08:00"
 
 
@@ -79,22 +82,22 @@ CALM = "No job was down at 08:00"
         (
             incident_with(WEB),
             "Job web was down at 08:00, because node a was drained.",
-            "Start with the changes to node a, which can explain the trouble.",
+            "Repair job web. Changes to node a can explain the trouble.",
         ),
         (
             incident_with(WEB, job("db", "down", "down", role="likely cause")),
             "Jobs web and db were down at 08:00, probably because node a was drained.",
-            "Start with the changes to node a, which can explain the trouble.",
+            "Repair jobs web and db. Changes to node a",
         ),
         (
             incident_with(WEB, job("db", "down", "down", role="cause", cause="x")),
             "Jobs web and db were down at 08:00.",
-            "Start with the changes",
+            "Repair jobs",
         ),
         (
             incident_with(WEB, UNTRACED),
             "Jobs web and db were down at 08:00.",
-            "Start with the changes to node a, which can explain the trouble. Find out what is wrong with job db.",
+            "Repair job web. Changes to node a can explain the trouble. Find out what is wrong with job db.",
         ),
         (
             incident_with(*[UNTRACED] * 4, FINE),
@@ -114,8 +117,8 @@ CALM = "No job was down at 08:00"
         (incident_with(CHRONIC), "Job db was down in every snapshot.", "Find out what is wrong with job db."),
         (
             incident_with(CHRONIC, findings=[finding("warning")]),
-            "1 change needs review. Job db was down in every snapshot.",
-            "Find out who made the change in finding 1",
+            "Job db was down in every snapshot. 1 change needs review.",
+            "Find out what is wrong with job db. Find out who made the change in finding 1",
         ),
         (
             incident_with(UNTRACED, findings=[finding("warning")]),
@@ -151,8 +154,18 @@ CALM = "No job was down at 08:00"
         ),
         (
             incident_with(WEB, findings=[finding("error")]),
-            "Policy p grants exec. 1 job was down at 08:00.",
-            "Find out who made",
+            "1 job was down at 08:00. Policy p grants exec.",
+            "Repair job web.",
+        ),
+        (
+            incident_with(AT_RISK),
+            f"{CALM}, but job api would not start again.",
+            "Repair job api before it has to start again: its variable v does not exist.",
+        ),
+        (
+            incident_with(AT_RISK, UNTRACED, findings=[finding("error")]),
+            "1 job was down at 08:00. Job api would not start again. Policy p grants exec.",
+            "Find out what is wrong with job db. Repair job api before it has to start again",
         ),
         (
             incident_with(findings=[finding("error", title) for title in "AABC"]),
@@ -277,7 +290,7 @@ def test_a_new_job_is_to_be_stopped_and_an_old_one_reverted():
     case = incident_with(
         job("miner", "absent", "healthy"), FINE, findings=[about_job("miner"), about_job("blog", version=4)]
     )
-    assert what_to_do(case, INTACT).endswith("with the runbook lost-token, stop job miner and revert job blog.")
+    assert what_to_do(case, INTACT).endswith(f"stop job miner, revert job blog and {LOCK_OUT}")
 
 
 def test_a_job_that_was_changed_again_is_not_to_be_reverted():
@@ -299,8 +312,7 @@ def test_a_breach_through_an_exposure_names_the_way_in():
     case = incident_with(job("heir", "absent", "healthy"), findings=[exposure, finding("warning"), way_in])
     assert headline(case, INTACT) == "An exposed management token was used for 1 flagged change."
     assert what_to_do(case, INTACT).endswith(
-        "made the change in finding 3. If nobody can account for these changes, "
-        "revoke all tokens with the runbook lost-token and stop job heir."
+        f"made the change in finding 3. If nobody can account for these changes, stop job heir and {LOCK_OUT}"
     )
 
 
@@ -346,7 +358,7 @@ def test_many_outages_begin_with_what_most_of_them_share():
         "Start with the problem that 4 jobs share: node a was drained. Then go through 3 other"
     )
     separate = incident_with(*(job(name, "healthy", "down", role="cause", cause=name) for name in "abcdefg"))
-    assert what_to_do(separate, INTACT).startswith("Start with the changes")
+    assert what_to_do(separate, INTACT).startswith("Repair jobs")
 
 
 @pytest.mark.parametrize("doubt", [{}, {"is_unclear": True}, {"doubt": "it may have failed"}])
@@ -385,6 +397,20 @@ def test_the_fold_counts_what_the_first_screen_leaves_out():
     assert rows.fold_title == "14 more jobs, 12 of them down, failed or impaired (5 are listed)"
 
 
+def test_a_job_that_would_not_start_again_follows_the_outages_and_is_never_folded():
+    case = incident_with(*[UNTRACED] * 30, FINE, *[AT_RISK] * 7, findings=[finding("error")])
+    assert [row.job.name for row in job_rows(case, 20, 200).shown] == ["db"] * 18 + ["api"] * 7
+    lists = checklists(case, INTACT, LockOut(), 200)
+    assert [checklist.steps[0].title.split(",")[0] for checklist in lists[:2]] == ["Jobs db", "Jobs api"]
+    assert lists[2].steps[0].title.startswith("1. ")
+
+
+def test_a_job_that_would_not_start_again_gets_the_step_of_why():
+    at_risk = replace(job("api", "healthy", "healthy", role="cause", command="snapkit recover"), obstacle="x")
+    [checklist] = checklists(incident_with(at_risk), INTACT, LockOut(), 200)
+    assert [step.commands for step in checklist.steps] == [["snapkit recover"]]
+
+
 def test_many_findings_of_one_rule_do_not_hide_another():
     case = incident_with(findings=[*[finding("error", "A")] * 6, finding("error", "B"), finding("note", "C")])
     shown, folded = split_rows(finding_rows(case.findings, case.axis), 5)
@@ -420,6 +446,13 @@ def above_the_evidence(page):
 
 def text_of(*sources, **options):
     return above_the_evidence(snapkit.handout(*sources, **options).to_html())
+
+
+def test_no_warning_is_folded():
+    policies = [builders.policy("write", f"team{number}", f"p{number}") for number in range(9)]
+    page = snapkit.handout(*builders.snapshots([], policies)).to_html().partition('<h2 id="evidence">')[0]
+    unfolded = re.sub("(?s)<details.*?</details>", "", page)
+    assert [unfolded.count(f"Policy p{number} grants new permission") for number in range(9)] == [2] * 9
 
 
 @pytest.mark.essential
@@ -479,7 +512,7 @@ def test_a_busy_week_with_a_revoked_token_is_not_urgent_and_deletes_nothing():
 @pytest.mark.slow
 def test_a_quiet_period_has_the_runbook_only_below_the_first_screen():
     text = text_of(*OUTAGE[:3])
-    assert "No job was down at 07:19. No change was flagged for review." in text
+    assert re.search("No job was down at 07:19, but .*checkout.* would not start again.", text)
     assert text.index("A column is a snapshot") < text.index("lost-token")
 
 
@@ -518,7 +551,7 @@ def test_a_damaged_file_is_named_and_causes_no_outage(tmp_path):
     with snapkit.Backups(tmp_path) as backups:
         pages = [backups.handout().to_html(), run("report", tmp_path / "*.snap").out]
     for text in map(above_the_evidence, pages):
-        assert "No job was down at 07:19. No change was flagged for review. 1 snapshot file is damaged." in text
+        assert "No job was down at 07:19, but job checkout would not start again. 1 snapshot file is damaged." in text
         assert "Left out of the answers: cut.snap." in text
 
 
