@@ -382,7 +382,7 @@ class LostToken(Runbook):
 
     @step(LOCK_OUT, after=REVOKE)
     def lock_out(self) -> Verdict:
-        """Replace all tokens with one, close what gives access without a token, and rotate the root key.
+        """Replace all ACL tokens with one, close logins and anonymous access, and rotate the root key.
 
         It starts only after a person has typed a phrase. The parameter `confirm` does not cover it, because the
         workspace of an unattended run may vanish with the only token.
@@ -479,7 +479,7 @@ class LostToken(Runbook):
         finally:
             self.client = procedure.client
         key = "and rotated the root key" if procedure.has_rotated_key else "but this server can't rotate a root key"
-        outcome = f"Replaced all tokens with one, {key}."
+        outcome = f"Replaced all ACL tokens with one, {key}."
         text = f"{outcome} The only copy of its secret is `{self._token_file}`."
         files = ", ".join(f"`{file.name}`" for file in evidence_files(self.work))
         evidence = f"The way back needs the evidence in that directory: {files}."
@@ -492,7 +492,7 @@ class LostToken(Runbook):
 
     @step(CHECK_LOCK_OUT, after=LOCK_OUT)
     def check_lock_out(self, baseline: str | os.PathLike[str] = "", accepted: str | Sequence[str] = ()) -> Verdict:
-        """List what could still receive or read a new secret, and the jobs that have gone down. This only reads.
+        """Try the old tokens, and list old keys and allocations, differences, and jobs that are down. This only reads.
 
         Args:
             baseline: A backup from before the leak. Default: the run's parameter.
@@ -515,7 +515,7 @@ class LostToken(Runbook):
             access = check_step.try_old_access(self.client, situation, record, self.timeout)
             parts = check_step.check_parts(self.client, situation, record, compared)
         incident.may_store_secrets = parts.may_store_secrets
-        incident.checked = [("Old tokens", access), *parts.states]
+        incident.checked = [("Old tokens", access), ("Not revoked", check_step.NOT_REVOKED), *parts.states]
 
         details: list[Detail] = []
         if any(part.has_commands for part in parts):
@@ -528,9 +528,9 @@ class LostToken(Runbook):
         text = f"{secrets} {access}"
         if todo := [task for part in parts for task in part.tasks]:
             return self.ok(text, *details, warn=True, outcome=secrets, todo=todo)
-        follow_ups = [*incident.rotation_tasks, SAVE_BACKUP, check_step.REOPEN_API]
+        follow_ups = [*incident.rotation_tasks, SAVE_BACKUP, *check_step.LAST_TASKS]
         passed = Table("What has passed", ("Subject", "State"), parts.states)
-        return self.ok(text, passed, *details, outcome=secrets, todo=follow_ups)
+        return self.ok(f"The check has passed. {text}", passed, *details, outcome=secrets, todo=follow_ups)
 
     @contextmanager
     def _situation(self, backup: ListedBackup | None, accepted: str | Sequence[str]) -> Iterator[Situation]:

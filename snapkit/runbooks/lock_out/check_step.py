@@ -30,15 +30,30 @@ SAVE_BACKUP = "Save a new backup, because a restore of an older one brings delet
 FOLLOWER_LAG = 3.0  # seconds for which a follower may still accept a deleted token
 REENCRYPTION_WAIT = 3.0  # seconds, which are enough for 300 variables
 _INHERITED_VARIABLES = (*TLS_VARIABLES.values(), "NOMAD_CAPATH")  # The command is shown, so none may hold a secret.
-REOPEN_API = "Open the API to others again."
 NO_NEW_SECRETS = "Do NOT store new secrets yet."
-NEW_SECRETS = "You may store new secrets now."
+NEW_SECRETS = (
+    "You may store new secrets only while strangers can't reach the servers' RPC port (4647). snapkit has not tested "
+    "that."
+)
+# Sources: AuthenticateClientOnly and VerifyClaim in nomad/auth/auth.go, and GetAllocs in nomad/alloc_endpoint.go.
+NOT_REVOKED = (
+    "The nodes' secrets, signatures of old root keys, and introduction tokens (since Nomad 1.11). With one of these "
+    "and the RPC port, somebody can act as a node, and read what its jobs can read. An old root key can also sign the "
+    "identity of a running allocation, which the API accepts."
+)
+LAST_TASKS = (
+    "Open the API (4646) again only to those who need it. Keep the RPC port (4647) closed to all but your own "
+    "machines, unless it requires certificates (`tls.rpc` and `verify_server_hostname`) that have not leaked.",
+    "Run all cells again 30 minutes after the lock-out, or after your `max_identity_ttl` if that is longer. If the "
+    "check lists a node that nobody knows, cut it off, and lock out again.",
+)
 UNSEEN = Table(
     "What this check can't see",
     ("It does not know",),
     [
         ("whether somebody read your new token as it was created",),
-        ("whether somebody has a shell on a host, a node's secret, or an old root key",),
+        ("who can reach the API and the servers' RPC port",),
+        ("whether somebody has a shell on a host, a node's secret, an old root key, or an introduction token",),
         ("who has access to your identity provider, backups, Consul or Vault",),
         ("changes of variables, payloads of dispatched jobs, and the contents of images and artifacts",),
     ],
@@ -94,7 +109,7 @@ def try_old_access(client: Client, situation: Situation, record: LockOutRecord, 
         message = f"The cluster accepts {counted(len(working), 'old token')}: {names}. {NO_NEW_SECRETS}"
         raise SnapshotError(message, "", "Run all cells, and start the lock-out again.")
     lists = ", ".join(leftovers.anonymous_lists(client)) or "no job, variable, node or namespace"
-    return f"The cluster rejects all old tokens ({len(tokens):,} tried). Without a token, one can list {lists}."
+    return f"The cluster rejects all old ACL tokens ({len(tokens):,} tried). Without a token, one can list {lists}."
 
 
 def check_parts(client: Client, situation: Situation, record: LockOutRecord, compared: Part) -> Parts:

@@ -75,7 +75,7 @@ class LockOutProcedure:
         self._index = 0
 
     def run(self, evidence: Path) -> None:
-        """Save the state, leave one token and no other way in, and rotate the root key."""
+        """Save the state, leave one token, close the ways in of `ways_in()`, and rotate the root key."""
         try:
             with token_file_lock(self._work):
                 saved = self.client.save(evidence)

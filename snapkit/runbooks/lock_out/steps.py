@@ -31,6 +31,12 @@ SAME_INCIDENT = timedelta(hours=12)
 MAX_NAMES = 5
 PROMPT_WIDTH = 100  # JupyterLab wraps a verdict, but not a prompt.
 SET_BASELINE = "Set `baseline` to one backup from before the leak."
+_CLOSE_PORTS = "First close the API (4646), and the servers' RPC port (4647), to all but your own machines."
+_WHY_CLOSE_PORTS = (
+    "Somebody who polls the API can read your new token. Somebody who reaches the RPC port can act as a node, also "
+    "after the lock-out. So keep that port closed, unless it requires certificates (`tls.rpc` and "
+    "`verify_server_hostname`) that have not leaked."
+)
 
 Answer: TypeAlias = Literal["lock out", "only check", "same leak", "skip", "unattended"]
 
@@ -117,8 +123,7 @@ def ask_question(question: Question, tables: Sequence[Table], prompt: str) -> An
 def _ask_below(tables: Sequence[Table], prompt: str) -> str | None:
     if not tables:
         return ask(prompt)
-    text = "Close the API to everybody else first: somebody who polls it can read your new token."
-    screen = Verdict("warning", text, tuple(tables))
+    screen = Verdict("warning", _CLOSE_PORTS, (_WHY_CLOSE_PORTS, *tables))
     if not in_notebook():
         return ask(f"{screen!r}\n{prompt}")
     show(screen)
