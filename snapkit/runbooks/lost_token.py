@@ -499,7 +499,7 @@ class LostToken(Runbook):
             accepted: The differences from it that somebody has accounted for, such as `jobs/shop/web@502`.
         """
         incident = self._incident
-        incident.checked = ()
+        incident.checked = incident.returned = ()
         if not incident.needs_lock_out:
             return self.ok("There is no lock-out to check.")
         backup = self._baseline(baseline)
@@ -514,6 +514,8 @@ class LostToken(Runbook):
                 return self.ok(text, *compared.details, UNSEEN, warn=True, outcome=NO_NEW_SECRETS, todo=compared.tasks)
             access = check_step.try_old_access(self.client, situation, record, self.timeout)
             parts = check_step.check_parts(self.client, situation, record, compared)
+            if situation.evidence:  # The summary names what is not back, also if the next step does not run.
+                incident.returned = way_back_details.summary_rows(WayBack(situation, record, (), self.now).items)
         incident.may_store_secrets = parts.may_store_secrets
         incident.checked = [("Old tokens", access), ("Not revoked", check_step.NOT_REVOKED), *parts.states]
 
@@ -563,7 +565,6 @@ class LostToken(Runbook):
             baseline: A backup from before the leak. Default: the run's parameter.
             accepted: As in `check_lock_out()`, and the changed or new objects to bring back.
         """
-        self._incident.returned = ()
         if not self._incident.needs_lock_out:
             return self.ok("There is nothing to bring back, because no lock-out is needed.")
         self._add_to_goal()
@@ -678,13 +679,9 @@ class LostToken(Runbook):
         summary = super().finish()
         if not self._incident.checked or CHECK_LOCK_OUT not in self.verdicts:
             return summary
-        rows = list(self._incident.checked)
-        todo = summary.todo
-        if WAY_BACK in self.verdicts:
-            rows += self._incident.returned
-        else:
-            todo = (*todo, way_back_step.RUN_THE_STEP)
-        state = Table("State", ("Subject", "State"), rows)
+        todo = summary.todo if WAY_BACK in self.verdicts else (*summary.todo, way_back_step.RUN_THE_STEP)
+        rows = [*self._incident.checked, *self._incident.returned]
+        state = Table("State", ("Subject", "State"), rows, always_open=True)
         return replace(summary, details=(state, *summary.details), todo=todo)
 
     # -- what several steps use

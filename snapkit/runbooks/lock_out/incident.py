@@ -26,7 +26,7 @@ class Incident:
     # check_lock_out()
     checked: Sequence[tuple[str, str]] = ()  # the subjects of the check with their states, for the summary
     may_store_secrets: bool = False
-    # bring_back()
+    # check_lock_out(), and again bring_back()
     returned: Sequence[tuple[str, str]] = ()  # the kinds of access with their states, for the summary
 
 

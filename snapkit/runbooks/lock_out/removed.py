@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import glob
+import re
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from functools import cached_property
 from typing import Any, NamedTuple
 
@@ -21,6 +24,8 @@ TOKENS = "acl_tokens"
 RULES = "acl_binding_rules"
 POLICIES = "acl_policies"
 ROLES = "acl_roles"
+_DEFAULT_LOGIN_NAME = "${auth_method_type}-${auth_method_name}"
+_CLAIM = re.compile(r"\$\{[^{}]*\}")
 
 
 @dataclass(frozen=True)
@@ -111,6 +116,17 @@ class AclObject:
         parts = [f"policy {name}" for name in self.policies] + [f"role {name}" for name in self.roles]
         return mask_credentials(", ".join(parts), self.state.mask) or "nothing"
 
+    @property
+    def is_login(self) -> bool:
+        """Whether this is a token with the name and the lifetime that an auth method gives. Nomad marks no login."""
+        if self.table != TOKENS or not self.token.expires_at:
+            return False
+        for method in objects_of(self.state, "acl_auth_methods"):
+            has_lifetime = method.fields.get("MaxTokenTTL") == self.fields.get("ExpirationTTL")
+            if has_lifetime and _is_login_name(self.token.Name, method.fields):
+                return True
+        return False
+
     def is_reduction_of(self, original: AclObject) -> bool:
         """Whether this is what the lock-out makes of a policy."""
         if self.table != POLICIES or original.table != POLICIES or not is_way_in(original.policy):
@@ -135,6 +151,16 @@ class Removed(NamedTuple):
         if self.in_baseline is not None and self.is_changed:
             return [self.last, self.in_baseline]
         return [self.last]
+
+
+def _is_login_name(name: str, method: Mapping[str, Any]) -> bool:
+    """Whether an auth method names its tokens like this. A format with nothing but claims fits every name."""
+    name_format = str(method.get("TokenNameFormat") or _DEFAULT_LOGIN_NAME)
+    name_format = name_format.replace("${auth_method_type}", str(method.get("Type")))
+    name_format = name_format.replace("${auth_method_name}", str(method.get("Name")))
+    fixed_parts = _CLAIM.split(name_format)
+    has_own_text = any(map(str.isalnum, "".join(fixed_parts)))
+    return has_own_text and fnmatchcase(name, "*".join(map(glob.escape, fixed_parts)))
 
 
 def policy_content(policy: Policy) -> tuple[object, ...]:

@@ -38,7 +38,7 @@ from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import job_of_run
 
 MAX_NAMES = 5
-MIN_LIFETIME = timedelta(days=1)  # By default, Nomad allows no longer one. So a token with less is a login's.
+MIN_LIFETIME = timedelta(days=1)  # Nomad allows no longer one by default. Tokens of logins have less.
 _FOR_BACKUPS = re.compile("backup|snap", re.IGNORECASE)
 
 
@@ -61,6 +61,7 @@ class Item(NamedTuple):
     body: Mapping[str, Any] | None = None  # what to write now. While a policy waits, that can be its reduced form
     live: AclObject | None = None  # the object that has taken its place
     saves_backups: bool = False
+    doubt: str = ""  # why it needs acceptance although its record may be as in the baseline
 
 
 class WayBack:
@@ -106,7 +107,8 @@ class WayBack:
         comparison = "as in the baseline"
         if differs:
             comparison = "new" if is_new else "changed"
-        item = Item(removed, comparison, Stage.BACK, "", removed.last, saves_backups=self._saves_backups(removed.last))
+        saves_backups = self._saves_backups(removed.last)
+        item = Item(removed, comparison, Stage.BACK, "", removed.last, saves_backups=saves_backups, doubt=doubt)
 
         if live := self._replacement(removed, replacements):
             return item._replace(version=live, live=live)
@@ -208,7 +210,7 @@ class WayBack:
         if each.table != TOKENS:
             return ""
         if each.token.is_expired(unix_nanoseconds(self._now + MIN_LIFETIME)):
-            return "It had less than a day left, like the token of a login."
+            return "It had less than a day left."
         if run_of(each.name):
             return "It is named like the token of another lock-out."
         if not each.token.is_management and not any(self._live_grants(each)):

@@ -8,12 +8,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from snapkit._internal.display.text import counted, listed
 from snapkit.investigate.triage.acl_grants import describe_grant
 from snapkit.runbooks.lock_out.removed import POLICIES, RULES, TOKENS
-from snapkit.runbooks.lock_out.steps import MAX_NAMES
+from snapkit.runbooks.lock_out.steps import MAX_NAMES, WAY_BACK
 from snapkit.runbooks.lock_out.way_back import Item, Stage
 from snapkit.runbooks.verdict import Detail, Table
 
 COLUMNS = ("Object", "Comparison", "Grants")
 _NOUNS = {TOKENS: "token", RULES: "binding rule", POLICIES: "policy"}
+_DIFFERENCES = {"new": "It is not in the baseline.", "changed": "It has changed since the baseline."}
 
 
 def in_stage(items: Sequence[Item], stage: Stage) -> list[Item]:
@@ -78,7 +79,7 @@ def _unaccepted_rows(item: Item) -> Iterator[tuple[str, str, str]]:
 
 
 def observations(items: Sequence[Item]) -> Mapping[str, str]:
-    """Return the objects that differ from the baseline, for the timeline. Logins are left out."""
+    """Return the objects that differ from the baseline, for the timeline, except those that never come back."""
     texts = {}
     for item in items:
         last, clean = item.removed
@@ -93,21 +94,52 @@ def observations(items: Sequence[Item]) -> Mapping[str, str]:
 
 
 def summary_rows(items: Sequence[Item]) -> list[tuple[str, str]]:
-    """Return how much of each kind of access is back."""
+    """Return how much of each kind of access is back, and a row for each token that is not."""
+    logins = [item for item in in_stage(items, Stage.OMITTED) if item.removed.last.is_login]
+    login_keys = {item.removed.last.key for item in logins}
+    others = [item for item in items if item.removed.last.table != RULES and item.removed.last.key not in login_keys]
     groups = {
         "Logins": [item for item in items if item.removed.last.table == RULES],
-        "Backups": [item for item in items if item.saves_backups],
-        "Other access": [item for item in items if item.removed.last.table != RULES and not item.saves_backups],
+        "Backups": [item for item in others if item.saves_backups],
+        "Other access": [item for item in others if not item.saves_backups],
     }
-    return [(subject, _state(group)) for subject, group in groups.items()]
+    rows = []
+    for subject, group in groups.items():
+        states = list(_states(group))
+        if subject == "Logins" and logins:
+            states.append(f"NOT back: {counted(len(logins), 'token')} from logins. People have to log in again.")
+        rows += [(subject, state) for state in states or ["snapkit has found nothing of this kind to bring back."]]
+    return rows
 
 
-def _state(items: Sequence[Item]) -> str:
+def _states(items: Sequence[Item]) -> Iterator[str]:
+    """Yield the state of a group, and then that of each token that is not back. Equal tokens share one."""
     sentences = []
     if back := in_stage(items, Stage.BACK):
         sentences.append(f"Back: {counts(back)}.")
-    if pending := [*in_stage(items, Stage.READY), *in_stage(items, Stage.WAITING)]:
+    others = [item for item in items if item.removed.last.table != TOKENS]
+    if pending := [*in_stage(others, Stage.READY), *in_stage(others, Stage.WAITING)]:
         sentences.append(f"NOT back yet: {labels(pending)}.")
-    if unaccepted := in_stage(items, Stage.UNACCEPTED):
+    if unaccepted := in_stage(others, Stage.UNACCEPTED):
         sentences.append(f"Not accepted, and so not back: {labels(unaccepted)}.")
-    return " ".join(sentences) or "snapkit has found nothing of this kind to bring back."
+    if omitted := in_stage(others, Stage.OMITTED):
+        sentences.append(f"NOT back: {labels(omitted)}.")
+    if sentences:
+        yield " ".join(sentences)
+    tokens = [item for item in items if item.removed.last.table == TOKENS and item.stage is not Stage.BACK]
+    for state, count in Counter(map(_missing_token, tokens)).items():
+        yield state if count == 1 else f"{state} There are {count:,} such tokens."
+
+
+def _missing_token(item: Item) -> str:
+    """Return why a token is not back, and what to do. One that the baseline does not vouch for may be an intruder's."""
+    token = f"{item.removed.last.label} ({item.version.grant})"
+    if item.stage in (Stage.READY, Stage.WAITING):
+        advice = f'Bring it back with the step "{WAY_BACK}", or issue it again.'
+        return " ".join(filter(None, [f"NOT back yet: {token}.", item.note, advice]))
+    doubt = item.doubt or _DIFFERENCES.get(item.comparison, "")
+    if item.stage is Stage.UNACCEPTED:
+        return f"NOT back: {token}. {doubt} Accept it or issue it again only if you know who needs it."
+    if doubt:
+        return f"NOT back: {token}. {item.note} {doubt} Issue it again only if you know who needs it."
+    return f"NOT back: {token}. {item.note} Issue it again if its owner still needs it."
