@@ -48,6 +48,7 @@ from snapkit.runbooks.lock_out.check_step import NO_NEW_SECRETS, SAVE_BACKUP, UN
 from snapkit.runbooks.lock_out.incident import Incident, finished_lock_out
 from snapkit.runbooks.lock_out.procedure import LockOutProcedure
 from snapkit.runbooks.lock_out.removed import POLICIES
+from snapkit.runbooks.lock_out.short_ids import with_short_ids
 from snapkit.runbooks.lock_out.situation import Situation
 from snapkit.runbooks.lock_out.steps import (
     CHECK,
@@ -92,6 +93,7 @@ _LOCK_OUT_FIRST = (
     f'Rotate nothing until the steps "{LOCK_OUT}" and "{CHECK_LOCK_OUT}" have passed. If this notebook lacks them, '
     "`snapkit lab --folder NEW_FOLDER` has a current copy."
 )
+_WHEN_TO_ROTATE = f'The step "{CHECK_LOCK_OUT}" says whether you may store new secrets.'
 _SAY_IF_LEAKED = (
     "Decide whether somebody else may have the token. If so, set `leaked` to its name or accessor ID: until then, it "
     "keeps working. If not, set `leaked = False`. Then run all cells again."
@@ -234,10 +236,16 @@ class LostToken(Runbook):
                 incident.leaked = token
                 incident.leaked_index = index_of(state.records("acl_tokens")[token.accessor,], "CreateIndex")
                 incident.leak_is_number = is_number_of(leaked, token.accessor[:SHORT_ID])
-            rotation, compared_with = self._rotation(stack, state, live)
-        # The runbook itself deletes the leaked token.
-        own_command = delete_command(incident.leaked.accessor) if incident.leaked else None
-        rows = [row for row in rotation.rows if row.command != own_command]
+            rotation, baseline, compared_with = self._rotation(stack, state, live)
+            # The runbook itself deletes the leaked token.
+            own_command = delete_command(incident.leaked.accessor) if incident.leaked else None
+            rows = [row for row in rotation.rows if row.command != own_command]
+            record = self._readable_record()
+            rows = leak_step.without_own_writes(rows, live, baseline, record, saved_secrets(self._token_file))
+            if incident.leaked and not rotation.lock_out:
+                may_have_created = leak_step.may_have_created_tokens(incident.leaked, state, baseline)
+                rows = leak_step.review_tokens(rows, may_have_created=may_have_created)
+            is_locked_out = leak_step.is_locked_out(incident, live, record)
         to_review = [row for row in rows if row.step == "review"]
 
         if not incident.leak:
@@ -248,8 +256,13 @@ class LostToken(Runbook):
             self._goal = _LOCK_OUT_GOAL
             incident.needs_lock_out = True
             incident.rotation_tasks = rotation_tables.rotation_tasks(rotation.others)
-            tables = rotation_tables.before_lock_out(to_review, rotation.others, compared_with)
+            tables = rotation_tables.before_lock_out(
+                to_review, rotation.others, compared_with, has_finished=is_locked_out
+            )
             text = "The leak exposes all tokens, so deleting one is not enough."
+            if record and is_locked_out:
+                text += f" A lock-out from this work directory finished at {record.finished} UTC."
+                return self.ok(text, _WHEN_TO_ROTATE, *tables, warn=any(row.when for row in to_review))
             return self.ok(text, *tables, warn=True, todo=_LOCK_OUT_FIRST)
         details: list[Detail] = []
         if incident.leaked and state is live:
@@ -277,8 +290,13 @@ class LostToken(Runbook):
         record = read_record(self.work, self.cluster_id)
         return record.new_tokens if record else ()
 
-    def _rotation(self, stack: ExitStack, state: Snapshot, live: Snapshot) -> tuple[Rotation, str]:
-        """Return the steps that end the leak, and words about the baseline or "".
+    def _readable_record(self) -> LockOutRecord | None:
+        with suppress(SnapshotError):  # The lock-out reports a damaged record. It must not delay the revocation.
+            return read_record(self.work, self.cluster_id)
+        return None
+
+    def _rotation(self, stack: ExitStack, state: Snapshot, live: Snapshot) -> tuple[Rotation, Snapshot | None, str]:
+        """Return what to do about the leak, the baseline if there is one, and words about it or "".
 
         Without the parameter `baseline`, it is the oldest of the recent backups, because the newest may already have
         an intruder's token. `state` has the leaked token.
@@ -296,8 +314,8 @@ class LostToken(Runbook):
                 baseline = stack.enter_context(self.open_backup(backup))
                 rotation = plan_rotation([baseline, *states], token=accessor, now=self.now)
                 name = "baseline" if backup is given else "backup"
-                return rotation, f", compared with the {name} of {format_time(backup.time)} UTC"
-        return plan_rotation(states, token=accessor, now=self.now), ""
+                return rotation, baseline, f", compared with the {name} of {format_time(backup.time)} UTC"
+        return plan_rotation(states, token=accessor, now=self.now), None, ""
 
     # -- 3. Create your own token
 
@@ -496,7 +514,8 @@ class LostToken(Runbook):
 
         Args:
             baseline: A backup from before the leak. Default: the run's parameter.
-            accepted: The differences from it that somebody has accounted for, such as `jobs/shop/web@502`.
+            accepted: The differences from it that somebody has accounted for, such as `jobs/shop/web@502`. A binding
+                rule can also have its short ID, such as `3f9a61c2`, or `3f9a61c2@57` if it has been changed.
         """
         incident = self._incident
         incident.checked = incident.returned = ()
@@ -508,6 +527,7 @@ class LostToken(Runbook):
             rows = check_step.listed_differences(situation, backup)
             self._saw(check_details.observations(rows))
             compared = check_details.differences_part(rows, situation.accepted, backup.name if backup else None)
+            compared = compared._replace(details=[*situation.notes, *compared.details])
             record = situation.record
             if record is None:
                 text = f"No lock-out is known to have finished since the leak. {NO_NEW_SECRETS}"
@@ -550,7 +570,7 @@ class LostToken(Runbook):
             opened = [stack.enter_context(open_snapshot(file, key=mask_key)) for file in files]
             saved = [state for state in opened if state.meta.cluster_id == live.meta.cluster_id]
             leaked = self._incident.leaked.accessor if self._incident.leaked else ""
-            yield Situation(clean, saved, live, record, set(as_list(accepted)), leaked)
+            yield with_short_ids(Situation(clean, saved, live, record, set(as_list(accepted)), leaked), accepted)
 
     # -- 7. Bring back access
 
@@ -628,7 +648,7 @@ class LostToken(Runbook):
         open_tasks = way_back_step.open_tasks(plan.items, rejected)
         follow_ups = way_back_step.follow_ups(self._incident, plan, self.work)
         details = way_back_details.remaining_details(plan.items)
-        return self.ok(text, *details, warn=open_tasks, todo=[*follow_ups, *open_tasks])
+        return self.ok(text, *plan.notes, *details, warn=open_tasks, todo=[*follow_ups, *open_tasks])
 
     # -- 8. Check the result
 

@@ -71,8 +71,10 @@ def _review_cells(newest_first: Sequence[RotationRow], baseline: str) -> Iterato
         yield name, newest.what, change, newest.when
 
 
-def before_lock_out(review: Sequence[RotationRow], others: Sequence[RotationRow], baseline: str) -> Iterator[Detail]:
-    """Yield the changed objects. All else is folded, because nothing is rotated before the lock-out."""
+def before_lock_out(
+    review: Sequence[RotationRow], others: Sequence[RotationRow], baseline: str, *, has_finished: bool = False
+) -> Iterator[Detail]:
+    """Yield the changed objects, and the secrets. These are folded until a lock-out has finished."""
     yield from tables([row for row in review if row.when], baseline)
     unchanged = [(row.kind, row.name, row.what) for row in review if not row.when]
     yield Table("Other ways in, with no change seen", ("Kind", "Name", "Description"), unchanged, collapsed=True)
@@ -81,4 +83,4 @@ def before_lock_out(review: Sequence[RotationRow], others: Sequence[RotationRow]
         for table in tables(alike, baseline):
             rows = [(*cells, "" if position else alike[0].how) for position, cells in enumerate(table.rows)]
             title = f"{table.title} to {alike[0].step} after the lock-out"
-            yield Table(title, (*table.columns, "How"), rows, collapsed=True)
+            yield Table(title, (*table.columns, "How"), rows, collapsed=not has_finished)

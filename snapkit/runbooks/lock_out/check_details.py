@@ -99,7 +99,8 @@ def differences_part(rows: Sequence[ListedDifference], accepted: Collection[str]
     details: list[Detail] = [
         Table("Not accounted for", columns, list(map(_difference_cells, unsettled)), always_open=True),
         "If you know who made a change and why, add its first column to `accepted`. Undo each of the others. Then run "
-        "all cells again. Nomad records the author only for jobs.",
+        "all cells again. For a binding rule, the first 8 characters of its ID are enough. Nomad records the author "
+        "only for jobs.",
         Table(undo_title, ("Difference", "To undo it"), undo_rows, collapsed=True),
         accepted_table,
     ]
@@ -154,7 +155,7 @@ def allocations_part(old: Sequence[OldAllocations], release: tuple[int, ...], *,
 def health_part(ran: int, down: Sequence[DownJob], accepted: Collection[str]) -> Part:
     """Check that the jobs that ran at the lock-out still do."""
     if not down:
-        return Part(f"No job that ran at the lock-out is down ({ran:,} checked).")
+        return Part(f"No job that ran at the lock-out, and should still run, is down ({ran:,} checked).")
     state = f"Down since the lock-out: {listed([job.name for job in down], MAX_NAMES)}."
     unaccepted = [job for job in down if job.id not in accepted]
     if not unaccepted:

@@ -21,6 +21,7 @@ class Situation:
     record: LockOutRecord | None  # None unless a lock-out has finished since the leak
     accepted: Collection[str]  # the IDs that the responder has accounted for
     leaked: str  # the accessor ID of the leaked token, or ""
+    notes: Sequence[str] = ()  # on the entries of `accepted` that accept nothing
 
     @cached_property
     def evidence(self) -> list[Snapshot]:

@@ -70,6 +70,7 @@ class WayBack:
     def __init__(
         self, situation: Situation, record: LockOutRecord, old: Sequence[OldAllocations], now: datetime
     ) -> None:
+        self.notes = situation.notes
         self._situation = situation
         self._record = record
         self._old = old

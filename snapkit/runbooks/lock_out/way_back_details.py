@@ -55,7 +55,10 @@ def remaining_details(items: Sequence[Item]) -> Iterator[Detail]:
     rows = [row for item in unaccepted for row in _unaccepted_rows(item)]
     yield Table("These stay away unless you accept them", ("Object", *COLUMNS[1:]), rows, always_open=True)
     if rows:
-        yield "To bring one back, add its first column to `accepted`, and run all cells again."
+        yield (
+            "To bring one back, add its first column to `accepted`, and run all cells again. For a binding rule with "
+            "one version, the first 8 characters of its ID are enough."
+        )
     for title, stage in (("Not confirmed", Stage.READY), ("Waiting", Stage.WAITING)):
         waiting = [(*_cells(item), item.note) for item in in_stage(items, stage)]
         yield Table(title, (*COLUMNS, "Next step"), waiting)

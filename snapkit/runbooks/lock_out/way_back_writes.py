@@ -63,12 +63,12 @@ class WayBackWriter:
             self._on_write(f"Wrote the variables and denials of `{version.id}`.")
             return
         self._update(replace(self._record, returning=item.removed.last.id))
-        if version.table == POLICIES:
-            self._client.put(policy_path(version.policy.Name), item.body)
-        elif version.table == TOKENS:
+        if version.table == TOKENS:
             self._save_secret(put_token(self._client, item.body), item)
         else:
-            self._client.put("/v1/acl/binding-rule", item.body)
+            path = policy_path(version.policy.Name) if version.table == POLICIES else "/v1/acl/binding-rule"
+            if index := self._client.put(path, item.body).index:
+                self._record = replace(self._record, writes=(*self._record.writes, index))
         self._mark_as_returned(item)
 
     def _mark_as_returned(self, item: Item) -> None:

@@ -33,6 +33,8 @@ class LockOutRecord:
     returning: str = ""  # the ID of the object that the way back is about to write
     returned: tuple[str, ...] = ()  # the IDs of those that it has brought back, also after earlier lock-outs
     new_tokens: tuple[str, ...] = ()  # the accessor IDs of the tokens that it has created
+    # The records up to snapkit 0.11.0 lack this one.
+    writes: tuple[int, ...] = ()  # the Raft indexes at which it has brought back binding rules and policies
 
 
 def read_record(work: Path, cluster_id: str) -> LockOutRecord | None:
@@ -56,6 +58,7 @@ def read_record(work: Path, cluster_id: str) -> LockOutRecord | None:
             returning=str(stored.get("returning", "")),
             returned=tuple(map(str, stored.get("returned", ()))),
             new_tokens=tuple(map(str, stored.get("new_tokens", ()))),
+            writes=tuple(map(int, stored.get("writes", ()))),
         )
     except (ValueError, KeyError, TypeError, OverflowError, RecursionError) as error:
         raise SourceError("The record of the lock-out is damaged.", str(path), "Move it aside.") from error
