@@ -123,6 +123,9 @@ def _differences(outage: Outage, failure: Attempt) -> list[SuspectChange]:
     suspects += inputs.suspects()
     if reads_templates(outage.record, failure.fault):
         suspects += ProviderComparison(outage, suspects_of).services(failure)
+    # A release that only ended a workaround has no fault of its own, unless Nomad's error points to it.
+    triggers = {each.action for each in suspects if each.rank == Rank.TRIGGER}
+    versions = [each for each in versions if each.action not in triggers or each.rank == Rank.PROVEN]
     return [*suspects, *versions]  # among equals, a release comes last: it is the most frequent change
 
 
@@ -213,11 +216,15 @@ def _releases(outage: Outage, failure: Attempt) -> Iterator[SuspectChange]:
 
 
 def _moves(outage: Outage) -> Iterator[SuspectChange]:
-    """Yield the actions that took away a node on which the job last worked."""
+    """Yield the actions that took away a node on which the job last worked, even if the node is back."""
     history = outage.node_history
-    for node_id in dict.fromkeys(attempt.node for attempt in outage.last_successes):
+    worked = max(outage.last_good.index if outage.last_good else 0, outage.passed_version)
+    placements = {attempt.node: attempt.placed for attempt in outage.last_successes}
+    for node_id, placed in placements.items():
         action = history.departure(node_id)
         if action is None or action.action not in EVACUATIONS:
+            for finished in history.evacuations(node_id, since=max(placed, worked)):
+                yield history.evacuation(finished, Rank.TRIGGER, outage.spec)
             continue
         replacement = history.replacements.get(node_id)
         if replacement is None:

@@ -37,6 +37,8 @@ from snapkit.investigate.why.job_fields import paths_in, reads_templates
 from snapkit.investigate.why.names import version_name
 from snapkit.investigate.why.observations import Attempt, TaskKey
 from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.recoveries import recovery_step
+from snapkit.investigate.why.removals import Removal
 from snapkit.investigate.why.suspects import Rank, SuspectChange
 
 _UUID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -119,20 +121,32 @@ class InputComparison:
         actions = [*self._outage.actions("root_keys", key), *self._outage.actions("root_key_meta", key)]
         return [action for action in actions if action.action == Verb.DELETED]
 
-    def _blocked_by(self, read: Read, rank: Rank) -> Iterator[SuspectChange]:
+    def _blocked_by(self, read: Read, rank: Rank) -> list[SuspectChange]:
         def fails(job: Job) -> bool:
             reads = (each for each in variables_read(job, self._messages) if each.key == read.key)
             return any(each.kind == "required" and not self._can_get(job, each) for each in reads)
 
-        exists = self._record(read.key) is not None
-        edit = self._outage.introduced(fails)
-        is_new_version = edit is not None and edit.version > self._outage.passed_version
-        if edit is not None and is_new_version:
-            problem = "which the job has no access to" if exists else "which does not exist"
-            reason = f"{version_name(edit.action)} of job {self._name} needs variable {read.path}, {problem}"
-            fields = paths_in(edit.action.changes, "Templates", "Secrets")
-            yield SuspectChange(edit.action, rank, [], fields).because(reason)
-        if exists:
+        outage = self._outage
+        losses = list(self._losses(read, rank))
+        edit = outage.introduced(fails)
+        if edit is None or edit.version <= outage.passed_version:
+            return losses
+        removals = [Removal(outage, loss.action, read, self._messages) for loss in losses]
+        for removal in removals:
+            if removal.is_cause and (trigger := removal.end_of_workaround()):
+                return [*losses, trigger]
+        problem = "which does not exist" if self._record(read.key) is None else "which the job has no access to"
+        reason = f"{version_name(edit.action)} of job {self._name} needs variable {read.path}, {problem}"
+        fields = paths_in(edit.action.changes, "Templates", "Secrets")
+        release = SuspectChange(edit.action, rank, [], fields).because(reason)
+        if any(removal.may_be_cause for removal in removals):  # a revert could go back to a workaround
+            release.links.append("The snapshots do not show whether the job still read the variable when it lost it.")
+            release = release._replace(step=recovery_step(outage, losses))
+        return [release, *losses]
+
+    def _losses(self, read: Read, rank: Rank) -> Iterator[SuspectChange]:
+        """Yield the actions that took away a variable, its root key, or the permission to read it."""
+        if self._record(read.key) is not None:
             for action in self._key_deletions(read):
                 link = f"Job {self._name} needs variable {read.path}, which is encrypted with the deleted key."
                 yield SuspectChange(action, rank, [link])
@@ -188,15 +202,39 @@ class InputComparison:
     def _changed_variables(self) -> Iterator[SuspectChange]:
         for read in self._reads:
             for action in self._outage.all_actions("variables"):
-                suspect = self._changed_variable(action, read) if read.covers(action.key) else None
+                if not read.covers(action.key):
+                    continue
+                yield from self._removed_items(action, read)
+                suspect = self._changed_variable(action, read)
                 if suspect is None:
                     continue
-                # A snapshot has only the time of the last write. An earlier one may have removed the item.
-                dated = replace(action, time=None) if suspect.rank == Rank.FITS else action
-                if self._may_explain(dated, (read.group, read.task), is_routine=suspect.rank == Rank.ROUTINE):
+                if self._may_explain(action, (read.group, read.task), is_routine=suspect.rank == Rank.ROUTINE):
                     yield suspect
 
+    def _removed_items(self, action: Action, read: Read) -> list[SuspectChange]:
+        """Return a write that removed items which the job needs and still lacks, and the end of a workaround."""
+        outage, failure = self._outage, self._failure
+        was, new = self._variables.items(action.before), self._variables.items(action.after)
+        if was is None or new is None or not outage.has_worked:
+            return []
+        # A snapshot has only the time of the last write. An earlier one may have removed the item.
+        if not outage.precedes(replace(action, time=None), failure) or outage.has_survived(action, failure):
+            return []
+        now = self._variables.items(self._record(action.key)) or {}
+        lacking = sorted(filter(read.uses, was.keys() - new.keys() - now.keys()))
+        removals = {item: Removal(outage, action, read, self._messages, item) for item in lacking}
+        needed = [item for item in lacking if removals[item].may_be_cause]
+        if not needed:
+            return []
+        variable = f"variable {key_text(action.key)}"
+        names = joined([f'"{item}"' for item in needed], "and")
+        items = f"the item {names}" if len(needed) == 1 else f"the items {names}"
+        cause = SuspectChange(action, Rank.FITS, [f"Job {self._name} reads {items} of {variable}."])
+        triggers = filter(None, (removals[item].end_of_workaround() for item in needed))
+        return [cause.because(f"{variable} no longer has {items}"), *triggers]
+
     def _changed_variable(self, action: Action, read: Read) -> SuspectChange | None:
+        """Return a write that changed values which the job reads. None if it changed none."""
         variable = f"variable {key_text(action.key)}"
         link = f"Job {self._name} {'possibly reads' if read.kind == 'possible' else 'reads'} {variable}."
         was, new = self._variables.items(action.before), self._variables.items(action.after)
@@ -205,12 +243,7 @@ class InputComparison:
         now = self._variables.items(self._record(action.key)) or {}
         # An item that has its old value again can't be why the job still fails.
         items = [name for name in {*was, *new} if was.get(name) not in (new.get(name), now.get(name))]
-        items = sorted(filter(read.uses, items))
-        if removed := [name for name in items if name not in now and name not in new]:
-            names = joined([f'"{name}"' for name in removed], "and")
-            noun = "item" if len(removed) == 1 else "items"
-            link = f"Job {self._name} reads the {noun} {names} of {variable}."
-            return SuspectChange(action, Rank.FITS, [link]).because(f"{variable} no longer has the {noun} {names}")
+        items = [name for name in items if read.uses(name) and (name in new or name in now)]
         if not items:
             return None
         earlier = [

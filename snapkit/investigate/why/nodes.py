@@ -106,6 +106,10 @@ class NodeHistory:
         evacuations = [action for action in actions if action.action in EVACUATIONS]
         return next(iter(evacuations or actions), None)
 
+    def evacuations(self, node_id: str, *, since: int) -> list[Action]:
+        """Return the drains and the failures of a node after a Raft index, oldest first. The node may be back."""
+        return [each for each in self.actions(node_id) if each.action in EVACUATIONS and each.latest_index > since]
+
     def changes(self, node: Node) -> Iterator[NodeChange]:
         """Yield the changes of a node and of those that it replaced, newest first."""
         seen = set()

@@ -108,9 +108,10 @@ class Outage:
 
     @cached_property
     def baseline(self) -> int:
-        """The Raft index of the first snapshot. 0 if the outage had begun by then, so that earlier changes count."""
+        """The Raft index of the first snapshot. 0 if the job has only been seen failing: earlier changes count then."""
         first = self.observations[0]
-        return 0 if self.first_bad is first and self.last_good is None else first.index
+        has_failed = self.first_bad is first or self.first_bad.works is False
+        return 0 if has_failed and self.last_good is None else first.index
 
     @cached_property
     def nodes(self) -> set[str]:
@@ -224,6 +225,14 @@ class Outage:
             if edit.before is not None and not has_fault(edit.before):
                 return edit
         return None
+
+    def version_at(self, index: int) -> Job:
+        """Return the specification that was current at a Raft index, or else the oldest that is known."""
+        known = [edit for edit in self.edits if edit.after is not None]
+        current = [edit for edit in known if edit.version <= index]
+        if current:
+            return current[-1].after or self.spec
+        return (known[0].before or known[0].after or self.spec) if known else self.spec
 
     # -- attempts
 

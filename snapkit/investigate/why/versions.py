@@ -137,7 +137,9 @@ class VersionComparison:
         if reported:
             yield self._reported(edit, reported).at_best(Rank.FITS)
         elif unusual := [change for change in changes if not self._routine.has(change)]:
-            link = f"Job {outage.name} still ran after the change, so only a delayed effect could explain the outage."
+            link = f"Job {outage.name} ran for a while after the change, but no snapshot shows it working since."
+            if edit.version in outage.stable_versions:
+                link = sentence(f"{version_name(edit.action)} passed its deployment, but a task can fail after that")
             rank = Rank.WEAK if outage.fails_at_once else Rank.UNUSUAL
             yield SuspectChange(edit.action, rank, [link], _paths(unusual))
 
