@@ -324,6 +324,8 @@ def why_ineligible(nodes: Sequence[Node]) -> str:
         return f"{names} {'is' if len(nodes) == 1 else 'are'} unreachable"
     if all(node.is_draining for node in nodes):
         return f"{names} {'is' if len(nodes) == 1 else 'are'} draining"
+    if all(node.is_cordoned and not node.is_unresponsive for node in nodes):
+        return f"{names} {'is' if len(nodes) == 1 else 'are'} ineligible"
     return f"{names} {'is' if len(nodes) == 1 else 'are'} unavailable for scheduling"
 
 

@@ -96,9 +96,20 @@ def located(fault: Fault, alloc: Alloc) -> Fault:
         fault = fault._replace(predicate="", has_full_detail=True)  # Only `detail` is masked later.
     if fault.kind == Kind.OUT_OF_MEMORY and (task := alloc.allocated.tasks.get(fault.task)):
         detail += f" The task's limit is {max(task.Memory.MemoryMB, task.Memory.MemoryMaxMB):,} MB."
+        if not task.Memory.MemoryMaxMB:
+            detail += _ignored_maximum(alloc, fault.task)
     if fault.task and _needs_name(fault, alloc):
         summary = f"{fault.task}: {summary}"
     return fault._replace(summary=summary, detail=detail, group=alloc.TaskGroup, alloc=alloc.ID)
+
+
+def _ignored_maximum(alloc: Alloc, name: str) -> str:
+    """Return a sentence if a task sets memory_max. The scheduler drops it unless oversubscription is enabled."""
+    for task in alloc.group.tasks:
+        if task.Name == name and task.resources.MemoryMaxMB > task.resources.MemoryMB:
+            setting = f"memory_max = {task.resources.MemoryMaxMB}"
+            return f" Nomad ignored {setting}, because memory oversubscription was off when it placed the task."
+    return ""
 
 
 def _needs_name(fault: Fault, alloc: Alloc) -> bool:

@@ -129,7 +129,7 @@ def test_a_node_without_new_work_is_named_once() -> None:
     closed = NODE | {"SchedulingEligibility": "ineligible"}
     assert judged(nodes=[closed], evals=[refused("missing network")]) == (
         "waiting",
-        "node client1 is unavailable for scheduling",
+        "node client1 is ineligible",
     )
 
 
