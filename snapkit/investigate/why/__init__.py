@@ -2,8 +2,9 @@
 
 `outage.py` establishes both sides from the `observations.py` of each snapshot. `causes.py` ranks their differences: in
 `versions.py`, `hosts.py`, `inputs.py` and `providers.py` for a task that fails, and in `placement.py` for one that has
-no node. `diagnoses.py` has the causes that are no writes. `symptoms.py` says what is wrong, `caveats.py` what was
-compared, and `advice.py` adds the next step.
+no node. `diagnoses.py` has the causes that are no writes. `symptoms.py` says what is wrong, `time_bounds.py` since
+when, `caveats.py` what was compared, and `advice.py` adds the next step. An earlier outage is explained in the same
+way, from the snapshots up to its end.
 """
 
 from __future__ import annotations
@@ -25,23 +26,25 @@ from snapkit.analysis.records.packed import Key
 from snapkit.analysis.starting.working_jobs import jobs_at_risk
 from snapkit.archive.copy_marks import kind_of_copy
 from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError
-from snapkit.investigate.why.advice import next_step
+from snapkit.investigate.why.advice import next_step, prevention
 from snapkit.investigate.why.causes import suspects_of
-from snapkit.investigate.why.caveats import caveats
-from snapkit.investigate.why.changes import action_text, described_changes
+from snapkit.investigate.why.caveats import caveats, series_notes
+from snapkit.investigate.why.changes import action_text, change_sentence, described_changes
 from snapkit.investigate.why.diagnoses import diagnoses_of
-from snapkit.investigate.why.explanation import Explanation, utc_time
-from snapkit.investigate.why.moments import Moment
+from snapkit.investigate.why.explanation import Explanation
+from snapkit.investigate.why.moments import Moment, utc_time
 from snapkit.investigate.why.observations import Observation
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import SnapshotSeries, is_off
 from snapkit.investigate.why.survey import survey_of, worst_job
-from snapkit.investigate.why.suspects import Rank
+from snapkit.investigate.why.suspects import NextStep, Rank
 from snapkit.investigate.why.symptoms import evidence, first_symptom, symptom_lines
+from snapkit.investigate.why.time_bounds import end_of, start_of
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
 from snapkit.snapshot.ids import job_of_run, key_named, split_key
 
 MAX_CHANGES = 5
+MAX_EARLIER = 3  # outages. Each repeats the analysis
 
 
 @phase("Looking for the cause")
@@ -130,8 +133,22 @@ def _similar_jobs(name: str, jobs: Sequence[Key]) -> list[str]:
 
 
 def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
-    """Return the explanation of one job. Several jobs can share a series."""
+    """Return the explanation of one job, with its earlier outages. Several jobs can share a series."""
     outage = Outage(series, key)
+    earlier: list[Explanation] = []
+    later = outage
+    while (last := later.end_of_previous) is not None and len(earlier) < MAX_EARLIER:
+        past = Outage(series.until(last), key)
+        ended = end_of(later.observations[last:])
+        earlier.insert(0, replace(_explained(past, is_over=True), ended=ended))
+        later = past
+    unexplained = None if last is None else outage.observations[last]
+    return replace(_explained(outage, series_notes(outage, unexplained)), earlier_outages=earlier)
+
+
+def _explained(outage: Outage, last_notes: Iterable[str] = (), *, is_over: bool = False) -> Explanation:
+    """Return the explanation as of the last snapshot. An outage that is over gets no next step."""
+    series = outage.series
     suspects = suspects_of(outage)
     shown = suspects[:MAX_CHANGES]
     if suspects and suspects[-1].rank == Rank.TRIGGER and shown[-1].rank != Rank.TRIGGER:
@@ -148,9 +165,13 @@ def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
     at_risk = list(jobs_at_risk(series.latest, outage.now.family))
     obstacles = dict.fromkeys(obstacle.reason for job in at_risk for _, obstacle in job.obstacles)
     remarks = [f"The job would not start again because {reason}." for reason in obstacles]
+    step = NextStep("") if is_over else next_step(outage, suspects, diagnosis)
+    if obstacles and not step.text and not is_over:
+        loss, step = prevention(outage)
+        remarks += [] if loss is None else [change_sentence(outage, loss)]
     remarks += [f"Another possible cause is that {each.clause}." for each in diagnoses if each is not diagnosis]
     remarks += caveats(outage, suspects, is_diagnosed=diagnosis is not None)
-    step = next_step(outage, suspects, diagnosis)
+    remarks += last_notes
     step_lines = [f"Next step: {step.text}", step.command_line] if step.text else []
     return Explanation(
         job=key_text(outage.key),
@@ -174,6 +195,7 @@ def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
         first_symptom=first_symptom(outage),
         was_reverted=bool(outage.reverted),
         _texts=texts,
+        began=start_of(outage),
     )
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from snapkit._internal.display.text import key_text
+from snapkit._internal.model.nodes import Node
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.access.task_reads import Read
 from snapkit.analysis.actions import Action
@@ -20,8 +21,10 @@ from snapkit.investigate.why.names import job_name
 from snapkit.investigate.why.nodes import node_step
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.pins import broken_pin, pin_step
 from snapkit.investigate.why.providers import claims_step
 from snapkit.investigate.why.recoveries import recovery_step
+from snapkit.investigate.why.scheduler_checks import Obstacles
 from snapkit.investigate.why.series import is_off
 from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 
@@ -32,6 +35,8 @@ def next_step(outage: Outage, suspects: Sequence[SuspectChange], diagnosis: Diag
     """Return what to do next. It has no text if no fact suggests a step."""
     if outage.now.works and not suspects:
         return NextStep("")
+    if outage.now.unplaced and (pin := broken_pin(outage)):
+        return pin_step(outage, pin)
     fault = outage.worst_fault
     if diagnosis is not None:
         return diagnosis.step or _investigate(outage, fault)
@@ -54,6 +59,16 @@ def next_step(outage: Outage, suspects: Sequence[SuspectChange], diagnosis: Diag
     return _investigate(outage, fault)
 
 
+def prevention(outage: Outage) -> tuple[SuspectChange | None, NextStep]:
+    """Return the change after which a job that works would not start again, and its repair, as far as known."""
+    if pin := broken_pin(outage):
+        return None, pin_step(outage, pin)
+    suspects = [each for each in InputComparison(outage, Attempt()).blockers() if each.action.table != "jobs"]
+    if not suspects:
+        return None, NextStep("")
+    return suspects[0], recovery_step(outage, suspects) or NextStep("")
+
+
 def _namespace(outage: Outage) -> str:
     return f"-namespace={outage.spec.Namespace}"
 
@@ -65,6 +80,8 @@ def _investigate(outage: Outage, fault: Fault) -> NextStep:
     """Return where to look if no repair is known."""
     # An allocation can crash, and lose its node later. Another node would not help then.
     if outage.now.unplaced and any(facts_of(kind).lacks_node for kind in outage.now.kinds):
+        if node := _closed_node(outage):
+            return _opening_step(node)
         return NextStep("Check the placement failures:", outage.command("status"))
     if fault.kind == Kind.VOLUME_CLAIMED:
         return claims_step(outage.spec.Namespace, fault.volume)
@@ -88,6 +105,20 @@ def _investigate(outage: Outage, fault: Fault) -> NextStep:
             outage.command("eval", flags=["-force-reschedule"]),
         )
     return _status_step(outage)
+
+
+def _closed_node(outage: Outage) -> Node | None:
+    """Return an ineligible node that has everything which an unplaced task group needs."""
+    job = outage.now.subject or outage.spec
+    closed = [node for node in outage.cluster.nodes.values() if node.is_cordoned and not node.is_unresponsive]
+    for group in job.TaskGroups or ():
+        if not closed or group.Name not in outage.now.unplaced or not outage.now.found_no_node:
+            continue
+        obstacles = Obstacles(outage, job, group)
+        fitting = [node for node in closed if next(obstacles.of(job, node), None) is None]
+        if fitting:
+            return min(fitting, key=lambda node: (bool(node.drain_message), node.is_draining))
+    return None
 
 
 def _status_step(outage: Outage) -> NextStep:
@@ -141,7 +172,7 @@ def _undo(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep:
         text = f"Check the rules of policy {key_text(action.key)}:"
         return NextStep(text, ("nomad", "acl", "policy", "info", "--", *action.key))
     step = job_step(outage, suspects) if action.table == "jobs" else recovery_step(outage, suspects)
-    return step or _status_step(outage)
+    return step or _investigate(outage, outage.worst_fault)
 
 
 def _undo_departure(outage: Outage, action: Action) -> NextStep:
@@ -150,10 +181,15 @@ def _undo_departure(outage: Outage, action: Action) -> NextStep:
         return _status_step(outage)
     if node.is_unresponsive or node.is_ready:
         return node_step(node, f"Check the status and the events of node {node.Name}:")
+    return _opening_step(node, was_drained=action.action == Verb.DRAINED)
+
+
+def _opening_step(node: Node, *, was_drained: bool = True) -> NextStep:
+    """Return the step that makes a node eligible. `was_drained`: whether its last drain may be why it is not."""
     was_restarted = node.drain_message == _OWN_DRAIN and not node.is_draining
-    if action.action == Verb.DRAINED and node.drain_message and not was_restarted:
+    if was_drained and node.drain_message and not was_restarted:
         text = f"Node {node.Name} was drained with a message, and so may be unfit for work. Check the node's status:"
         return node_step(node, text)
     undo = ("drain", "-disable") if node.is_draining else ("eligibility", "-enable")
-    goal = "end its drain" if node.is_draining else "make it eligible again"
+    goal = "end its drain" if node.is_draining else "make it eligible"
     return NextStep(f"If node {node.Name} is fit for work, {goal}:", ("nomad", "node", *undo, node.ID))

@@ -16,6 +16,7 @@ from snapkit.investigate.why.names import version_name
 from snapkit.investigate.why.nodes import EVACUATIONS
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.pins import pin_suspects
 from snapkit.investigate.why.placement import PlacementComparison
 from snapkit.investigate.why.providers import ProviderComparison
 from snapkit.investigate.why.series import is_off
@@ -30,14 +31,16 @@ _RESUME = NextStep(
 
 def suspects_of(outage: Outage) -> list[SuspectChange]:
     """Return the changes that can explain why a job does not work, the most likely first."""
-    if Kind.LOST_ADDRESS in outage.now.kinds:
-        return []  # all its allocations run
+    if Kind.LOST_ADDRESS in outage.now.kinds or outage.paused_deployment:
+        return []  # no allocation has failed
     has_worked = outage.last_good is not None
     if is_off(outage.now.spec):
         suspects = _with_earlier_failure(outage, stopped_jobs.stops(outage))
         has_worked |= any(seen.has_healthy_allocation for seen in outage.observations)
     else:
-        suspects = [*stopped_jobs.stopped_groups(outage), *stopped_jobs.new_schedules(outage), *_placement(outage)]
+        suspects = [*stopped_jobs.stopped_groups(outage), *stopped_jobs.new_schedules(outage)]
+        drains = list(stopped_jobs.drains_of_batch_job(outage))
+        suspects += drains or pin_suspects(outage) or _placement(outage)
         if outage.now.works is not True or outage.reverted:
             suspects = _with_failures(outage, suspects)
     suspects = _with_first_obstacle(outage, ranked(suspects))

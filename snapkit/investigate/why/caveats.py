@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from itertools import groupby
+from itertools import groupby, pairwise
 
-from snapkit._internal.display.text import joined
+from snapkit._internal.display.text import counted, joined
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.credentials import MASKED
@@ -16,6 +16,7 @@ from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.reasons import clock_time
 from snapkit.analysis.health.tasks import failure_of
 from snapkit.investigate.why.fault_facts import facts_of
+from snapkit.investigate.why.observations import Observation
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import JobEdit, is_off
 from snapkit.investigate.why.suspects import Rank, SuspectChange, sentence
@@ -35,11 +36,7 @@ def caveats(outage: Outage, suspects: Sequence[SuspectChange], *, is_diagnosed: 
     if is_diagnosed:
         return
     if now.works and not suspects:
-        down = [seen for seen in outage.observations if seen.works is False and seen.spec is not None]
-        if down:
-            yield f"To explain the job's last outage, use the snapshots up to {down[-1].source}."
-        else:
-            yield "A snapshot has no results of health checks."
+        yield "A snapshot has no results of health checks."
         return
     if now.health.awaits_promotion:
         return
@@ -52,6 +49,32 @@ def caveats(outage: Outage, suspects: Sequence[SuspectChange], *, is_diagnosed: 
         yield "A salvaged snapshot lacks records, so changes may be missing."
     if causes and _has_masked_values(outage, causes[0]):
         yield "Secret values are masked. To see them, add --reveal (in Python, reveal=True)."
+
+
+def series_notes(outage: Outage, unexplained: Observation | None) -> Iterator[str]:
+    """Yield which outages an answer lacks. `unexplained` is the last snapshot of those that it had no room for."""
+    if unexplained is not None:
+        yield f"The job had further outages. To explain them, use the snapshots up to {unexplained.source}."
+    yield from _failures_between_snapshots(outage)
+    if len(outage.observations) > 1:
+        yield "An outage between two snapshots may leave no record."
+
+
+def _failures_between_snapshots(outage: Outage) -> Iterator[str]:
+    """Yield the last failures between two snapshots in which the job worked."""
+    for before, seen in reversed(list(pairwise(outage.observations))):
+        has_own_note = seen is outage.now and bool(seen.health.notes)
+        times = [each.ended for each in seen.attempts if each.fault and each.ended > before.time]
+        if not (times and before.works and seen.works) or outage.spec.is_batch or has_own_note:
+            continue
+        first = time_text(min(times), min(times))
+        yield (
+            f"The job works in {before.source} and {seen.source}, but {seen.source} records "
+            f"{counted(len(times), 'failure')} in between, from {first} UTC on."
+        )
+        if starts := [each.started for each in seen.attempts if each.is_confirmed and each.started > max(times)]:
+            yield f"After the last failure, a task has run since {time_text(min(starts), min(starts))} UTC."
+        return
 
 
 def _has_masked_values(outage: Outage, suspect: SuspectChange) -> bool:
@@ -115,12 +138,14 @@ def _comparison(outage: Outage, suspects: Sequence[SuspectChange], *, is_explain
     yield from _versions_ruled_out(outage, suspects, is_explained=is_explained)
     if not is_explained:
         yield from _nodes_ruled_out(outage)
-    stops = []
+    requests = []
     for seen in outage.since_good:
-        stops += [time for time in seen.stops if time > good.time]
-    if stops and not outage.reverted and all(each.rank != Rank.TRIGGER for each in suspects):
-        when = time_text(min(stops), min(stops))
-        yield f"A user stopped an allocation of the job at {when} UTC, which may have triggered the outage."
+        requests += [(time, "stopped") for time in seen.stops if time > good.time]
+        requests += [(time, "restarted") for time in seen.restarts if time > good.time]
+    if requests and not outage.reverted and all(each.rank != Rank.TRIGGER for each in suspects):
+        time, verb = min(requests)
+        when = time_text(time, time)
+        yield f"A user {verb} an allocation of the job at {when} UTC, which may have triggered the outage."
 
 
 def _triggers_ruled_out(outage: Outage, suspects: Sequence[SuspectChange]) -> Iterator[str]:

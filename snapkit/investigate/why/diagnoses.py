@@ -1,4 +1,4 @@
-"""Finds the causes that are no writes: a lost address, servers that were away, an expired token, a restarted node."""
+"""Finds the causes that are no writes: a pause, a lost address, absent servers, an expired token, a restarted node."""
 
 from __future__ import annotations
 
@@ -15,14 +15,12 @@ from snapkit.analysis.health.desired_allocations import current_deployment
 from snapkit.analysis.health.exit_reasons import MAX_EVENTS
 from snapkit.analysis.health.faults import Kind
 from snapkit.investigate.why.inputs import InputComparison
-from snapkit.investigate.why.observations import Attempt
+from snapkit.investigate.why.observations import NOT_RESTORED, Attempt
 from snapkit.investigate.why.outage import SKEW, Outage
 from snapkit.investigate.why.readiness import start_obstacle
 from snapkit.investigate.why.series import is_off
 from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 
-#: The event of a task whose process was gone when its client started. The restart of only the agent leaves none.
-_NOT_RESTORED = "Failed Restoring Task"
 RESTORE_TIME = 10 * SECOND  # in which a client restores all its tasks
 SOON = 5 * MINUTE  # after the restart of a node
 #: The faults of a process that ran, and those whose evidence is gone.
@@ -44,7 +42,7 @@ def diagnoses_of(outage: Outage) -> list[Diagnosis]:
     """Return the diagnoses of a job that does not work, the most likely first."""
     if outage.now.works is not False or is_off(outage.now.spec):
         return []
-    found = [*_lost_address(outage), *_absent_servers(outage)]
+    found = [*_pause(outage), *_lost_address(outage), *_absent_servers(outage)]
     if not outage.now.kinds.isdisjoint(_OF_PROCESS):
         found += [*_expired_tokens(outage), *_restarted_node(outage)]
     return [each._replace(clause=mask_credentials(each.clause, outage.series.mask, free_text=True)) for each in found]
@@ -52,6 +50,15 @@ def diagnoses_of(outage: Outage) -> list[Diagnosis]:
 
 def _at(time: int) -> str:
     return f"at {time_text(time, time)} UTC"
+
+
+def _pause(outage: Outage) -> Iterator[Diagnosis]:
+    """Yield the pause of a deployment. It is a write, but no snapshot has its time or its author."""
+    deployment = outage.paused_deployment
+    if deployment is not None:
+        command = "nomad", "deployment", "resume", "-detach", f"-namespace={outage.spec.Namespace}", deployment.ID
+        step = NextStep("Unless the pause is intended, resume the deployment:", command)
+        yield Diagnosis(f"the deployment of version {deployment.JobVersion} is paused", Rank.PROVEN, step)
 
 
 def _lost_address(outage: Outage) -> Iterator[Diagnosis]:
@@ -137,11 +144,11 @@ def _restarted_node(outage: Outage) -> Iterator[Diagnosis]:
 
 def _restarts(outage: Outage, node_id: str) -> Iterator[int]:
     """Yield when a node started without the processes of its tasks. Any allocation on it can have the event."""
-    marker = pack(_NOT_RESTORED)
+    marker = pack(NOT_RESTORED)
     for alloc in outage.cluster.allocs:
         if alloc.NodeID == node_id and marker in bytes(alloc.TaskStates):
             for task in alloc.tasks.values():
-                yield from (event.Time for event in task.Events or () if event.Type == _NOT_RESTORED)
+                yield from (event.Time for event in task.Events or () if event.Type == NOT_RESTORED)
 
 
 def _prestart_before(alloc: Alloc, time: int) -> str:

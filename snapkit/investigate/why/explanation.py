@@ -5,27 +5,27 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import datetime
+from itertools import takewhile
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit._internal.display import html
-from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.incident_picture import Axis, Column, Mark, State, short_job_name
 from snapkit._internal.display.text import capitalized, counted
 from snapkit._internal.display.theme import tone_of
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import ActionText
 from snapkit.analysis.actions.listing import with_descriptions
 from snapkit.errors import as_sentence
-from snapkit.investigate.why.moments import Moment, Row, history_rows, predicate
+from snapkit.investigate.why.moments import Moment, Row, TimeRange, history_rows, period_text, predicate, when
 from snapkit.investigate.why.survey import Survey
 from snapkit.investigate.why.suspects import sentence
 
 if TYPE_CHECKING:
     import pandas as pd
 
+MAX_SIMULTANEOUS = 10  # changes that are listed below a cause
 _OWN_STOPS = (Verb.STOPPED.value, Verb.PURGED.value, Verb.COLLECTED.value)
 
 
@@ -57,6 +57,7 @@ class Change(_ChangeFields):
     dependency: Sequence[str] = ()  # the sentences of `link`; none if the job itself was turned off
     author: str = ""  # such as `with token "ci"`
     label: str = ""  # its role for display, relative to the first cause: such as `less likely`
+    simultaneous: Sequence[str] = ()  # of the cause: the other changes within a second of it, each as a clause
     _participle: str = ""  # follows `was`, such as `purged or garbage-collected`
 
 
@@ -86,6 +87,10 @@ class Explanation:
     first_symptom: str = ""  # the reason in `first_failed`, if the fault was another one then
     was_reverted: bool = False  # whether Nomad has reverted its last release, and the old version does not fail
     _texts: Sequence[ActionText] = field(default=(), compare=False)  # of the changes
+    began: TimeRange | None = None  # when its outage began. None if it has no outage in the last snapshot
+    ended: TimeRange | None = None  # only for one of `earlier_outages`. None if no snapshot shows it working again
+    #: The last three outages before, oldest first. Each is explained as of its last snapshot, and has no next step.
+    earlier_outages: Sequence[Explanation] = ()
 
     @property
     def cause(self) -> Change | None:
@@ -119,6 +124,8 @@ class Explanation:
         state = predicate(now.label)
         if self.works and now.state == "deploying":
             return "works, and its canary awaits a promotion."
+        if self.diagnosis and now.state == "deploying":
+            return f"{state}, but {self.diagnosis}."
         if self.diagnosis == now.why != "":
             return f"{state} because {self.diagnosis}."
         if self.diagnosis:
@@ -128,6 +135,8 @@ class Explanation:
         if self._is_own_stop(cause):  # there is no doubt that these explain the state
             is_gone_since = cause.verb == Verb.STOPPED.value and now.state == "absent"
             return "was stopped, and no longer exists." if is_gone_since else f"was {cause._participle}."
+        if self.is_new and self.works is False:
+            state = f"is new, and {state}"
         if self.was_reverted:
             state += " after an automatic revert. The release failed"
         elif self.works is not False:
@@ -181,6 +190,10 @@ class Explanation:
             "command": self.command,
             "diagnosis": self.diagnosis,
             "start_obstacle": self.start_obstacle,
+            "began": None if self.began is None else self.began.to_json(),
+            "ended": None if self.ended is None else self.ended.to_json(),
+            "simultaneous": [] if self.cause is None else list(self.cause.simultaneous),
+            "earlier_outages": [outage.to_json() for outage in self.earlier_outages],
         }
         if self.survey is not None:
             values["survey"] = {"summary": self.survey.summary, "jobs": [job._asdict() for job in self.survey.jobs]}
@@ -188,18 +201,20 @@ class Explanation:
 
     def _symptom_rows(self) -> list[Row]:
         lines = [line for line in self.symptoms if line != as_sentence(self.diagnosis)]
-        return [("Symptom" if self.works is False else "Status", lines)] if lines else []
+        rows = [("Symptom" if self.works is False else "Status", lines)] if lines else []
+        if self.began is not None and self.began != (None, self.moments[-1].time):
+            rows.append(("Began", [self.began.text]))
+        return rows
 
     def _history_rows(self) -> list[Row]:
         return list(history_rows(self.moments, self.last_worked, self.first_failed, self.first_symptom))
 
     def _change_row(self, change: Change) -> Row:
-        details = [f"- {detail}" for detail in change.details]
-        origin = f"{_when(change)}, {change.author}"
+        links = further_links(self, change)
         if change is self.cause and self._is_own_stop(change):
             label = capitalized(change.verb) if change._participle == change.verb else "Removed"
-            return label, [origin, *details, *further_links(self, change)]
-        return capitalized(change.label), [sentence(change.headline), *details, *further_links(self, change), origin]
+            return label, [_origin(change), *_details(change), *links, *simultaneous_lines(change)]
+        return capitalized(change.label), _change_lines(change, links)
 
     def _left_out_lines(self) -> list[str]:
         return [f"Not shown: {counted(self.left_out, 'less likely change')}."] if self.left_out else []
@@ -217,6 +232,7 @@ class Explanation:
     def _job_lines(self) -> list[str]:
         blocks = [self._symptom_rows(), self._history_rows()]
         blocks += [[self._change_row(change)] for change in self.changes]
+        blocks += earlier_rows(self)
         if notes := [*self._left_out_lines(), *self.caveats]:
             blocks.append([("Note" if len(notes) == 1 else "Notes", notes)])
         lines = [self.headline, *_labelled(blocks)]
@@ -243,7 +259,8 @@ class Explanation:
             verdict=self._verdict(),
             axis=axis,
             lane=axis.job_lane(states, marks_of(self)),
-            changes=[(change, further_links(self, change)) for change in changes],
+            changes=[(change, further_links(self, change), simultaneous_lines(change)) for change in changes],
+            earlier=earlier_rows(self),
             symptoms=self._symptom_rows(),
             others=len(self.changes) - len(changes) + self.left_out,
             folded=self._folded_html(changes),
@@ -265,20 +282,6 @@ class Explanation:
         return "\n".join([html.table(cells), *paragraphs])
 
 
-def utc_time(nanoseconds: int) -> datetime:
-    """Return a time in Unix nanoseconds, to the second."""
-    return datetime.fromtimestamp(min(nanoseconds, 2**63) // SECOND, UTC)
-
-
-def _when(change: Change) -> str:
-    earliest, latest = (time and format_time(time) for time in (change.earliest, change.latest))
-    if earliest and latest:
-        return f"{earliest} UTC" if earliest == latest else f"Between {earliest} and {latest} UTC"
-    if earliest:
-        return f"After {earliest} UTC"
-    return f"Before {latest} UTC" if latest else "At an unknown time"
-
-
 def _labelled(blocks: Sequence[Sequence[Row]]) -> Iterator[str]:
     """Yield the lines of some blocks of rows, with an empty line before each block, and the labels in one column."""
     width = max(len(label) for block in blocks for label, _ in block) + len(":  ")
@@ -293,6 +296,66 @@ def further_links(explanation: Explanation, change: Change) -> list[str]:
     """Return how the job depends on a change, without what the headline says."""
     in_headline = sentence(change.reason) if change is explanation.cause else ""
     return [link for link in change.dependency if link != in_headline]
+
+
+def _change_lines(change: Change, links: Sequence[str]) -> list[str]:
+    return [sentence(change.headline), *_details(change), *links, _origin(change), *simultaneous_lines(change)]
+
+
+def _details(change: Change) -> list[str]:
+    return [f"- {detail}" for detail in change.details]
+
+
+def _origin(change: Change) -> str:
+    return f"{when(change.earliest, change.latest)}, {change.author}"
+
+
+def simultaneous_lines(change: Change) -> list[str]:
+    """Return what else changed within a second of a cause."""
+    if not change.simultaneous:
+        return []
+    lines = ["Other changes within one second:"]
+    lines += [f"- {clause}" for clause in change.simultaneous[:MAX_SIMULTANEOUS]]
+    if rest := change.simultaneous[MAX_SIMULTANEOUS:]:
+        lines.append(f"- {counted(len(rest), 'more change')}, which `snapkit timeline` lists")
+    return lines
+
+
+def earlier_rows(explanation: Explanation) -> list[list[Row]]:
+    """Return the rows of each earlier outage, the last one first. A cause is described only once."""
+    blocks = []
+    described = [explanation.cause]
+    for outage in reversed(explanation.earlier_outages):
+        rows: list[Row] = [("Earlier outage", [_summary(outage), *outage.symptoms])]
+        if outage.began is not None:
+            rows.append(("  Began", [outage.began.text]))
+        rows.append(("  Ended", ["Unknown" if outage.ended is None else outage.ended.text]))
+        rows += [(f"  {label}", lines) for label, lines in _cause_rows(outage, described)]
+        blocks.append(rows)
+        described.append(outage.cause)
+    return blocks
+
+
+def _summary(outage: Explanation) -> str:
+    last = outage.moments[-1]
+    onset = outage.first_failed or last
+    same = takewhile(lambda moment: moment.label == last.label and moment.time >= onset.time, reversed(outage.moments))
+    return sentence(period_text([*same][::-1]))
+
+
+def _cause_rows(outage: Explanation, described: Sequence[Change | None]) -> Iterator[Row]:
+    """Yield the cause and the triggers of an earlier outage."""
+    if outage.diagnosis:
+        yield "Likely cause", [sentence(outage.diagnosis)]
+    elif outage.cause is None and outage.last_worked is None:
+        yield "Cause", ["Unknown. No earlier snapshot shows the job working."]
+    elif outage.cause is None:
+        yield "Cause", ["No change in these snapshots explains it."]
+    for change in leading_changes(outage):
+        if any(each and (each.place, each.raft_index) == (change.place, change.raft_index) for each in described):
+            yield capitalized(change.label), [f"The same change as above: {change.reason}."]
+        else:
+            yield capitalized(change.label), _change_lines(change, change.dependency)
 
 
 def leading_changes(explanation: Explanation) -> list[Change]:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from datetime import datetime
+from datetime import UTC, datetime
 from itertools import groupby, takewhile
 from typing import NamedTuple
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.theme import tone_of
+from snapkit._internal.time_units import SECOND
 
 Row = tuple[str, list[str]]  # a label, and the lines beside it
 #: A label -> what a sentence says of the job, unless that is `is LABEL`.
@@ -39,6 +40,42 @@ class Moment(_MomentFields):
         return tone_of(self.state, self.is_down)[1]
 
 
+class TimeRange(NamedTuple):
+    """The times of two records, between which something happened. They are equal if the time is exact."""
+
+    earliest: datetime | None  # None: no record is old enough
+    latest: datetime
+
+    @property
+    def text(self) -> str:
+        """The time or its bounds, for the beginning of a line."""
+        return f"{format_time(self.latest)} UTC or earlier" if self.earliest is None else when(*self)
+
+    def to_json(self) -> dict[str, str | None]:
+        earliest = None if self.earliest is None else self.earliest.isoformat()
+        return {"earliest": earliest, "latest": self.latest.isoformat()}
+
+
+def time_range(earliest: int | None, latest: int) -> TimeRange:
+    """Return a range of two times in Unix nanoseconds, each to the second."""
+    return TimeRange(None if earliest is None else utc_time(earliest), utc_time(latest))
+
+
+def utc_time(nanoseconds: int) -> datetime:
+    """Return a time in Unix nanoseconds, to the second."""
+    return datetime.fromtimestamp(min(nanoseconds, 2**63) // SECOND, UTC)
+
+
+def when(earliest: datetime | None, latest: datetime | None) -> str:
+    """Return a time or its bounds, for the beginning of a line."""
+    first, last = (time and format_time(time) for time in (earliest, latest))
+    if first and last:
+        return f"{first} UTC" if first == last else f"Between {first} and {last} UTC"
+    if first:
+        return f"After {first} UTC"
+    return f"Before {last} UTC" if last else "At an unknown time"
+
+
 def predicate(label: str) -> str:
     """Return what a sentence says of a job with a label, such as `is down`."""
     return _PREDICATES.get(label, f"is {label}")
@@ -64,7 +101,7 @@ def history_rows(
         last_label = _onset_label(moments, now)
     yield last_label, [_named(now)]
     if len(periods) > told_periods:
-        yield "History", [_period(period) for period in periods]
+        yield "History", [period_text(period) for period in periods]
 
 
 def _onset_label(moments: Sequence[Moment], onset: Moment) -> str:
@@ -77,10 +114,11 @@ def _onset_label(moments: Sequence[Moment], onset: Moment) -> str:
 
 
 def _named(moment: Moment) -> str:
-    return f"{moment.source}, {format_time(moment.time)} UTC"
+    return f"{moment.source}, taken {format_time(moment.time)} UTC"
 
 
-def _period(moments: Sequence[Moment]) -> str:
+def period_text(moments: Sequence[Moment]) -> str:
+    """Return the health in some consecutive snapshots, such as `down in a.snap and b.snap`."""
     first, last = moments[0], moments[-1]
     label = "not registered" if first.state == "absent" else first.label
     if first is last:

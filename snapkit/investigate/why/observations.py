@@ -15,13 +15,15 @@ from snapkit.analysis.health.desired_allocations import slots
 from snapkit.analysis.health.drains import was_moved_by_drain
 from snapkit.analysis.health.exit_reasons import unplanned_events
 from snapkit.analysis.health.faults import Kind
-from snapkit.analysis.health.job_states import JobHealth
+from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
 from snapkit.analysis.health.tasks import task_fault
 from snapkit.snapshot import Snapshot
 
 ABSENT = JobHealth("absent", "it does not exist", works=False)
 #: The events of a task whose client has not begun to set it up.
 _BEFORE_SETUP = {"Received", "Alloc Unhealthy", "Killing", "Killed"}
+#: The event of a task whose process was gone when its client started. The restart of only the agent leaves none.
+NOT_RESTORED = "Failed Restoring Task"
 TaskKey = tuple[str, str]  # the names of a task group and a task
 
 
@@ -39,10 +41,18 @@ class Attempt(NamedTuple):
     fault: Kind | None = None  # None: it did not fail
     is_confirmed: bool = False  # whether it finished its work, or ran in a snapshot in which the job worked
     is_accepted: bool = False  # whether its allocation passed its deployment, or had none
+    has_exited: bool = False  # whether it ran until `ended`, when its client saw it exit, or stopped it
 
     @property
     def length(self) -> int:
         return self.ended - self.started if self.started else 0
+
+
+class Origin(NamedTuple):
+    """The IDs of the evaluation that placed an allocation, and of the allocation that it replaced."""
+
+    evaluation: str
+    predecessor: str
 
 
 @dataclass
@@ -68,10 +78,20 @@ class Observation:
     found_no_node: bool = False  # whether the scheduler recorded a failure to place it
     has_healthy_allocation: bool = False  # whether one runs well, even if the job as a whole does not work
     stops: list[int] = field(default_factory=list)  # when somebody ran `nomad alloc stop`
+    restarts: list[int] = field(default_factory=list)  # when somebody ran `nomad alloc restart`
+    blocked_evals: dict[str, int] = field(default_factory=dict)  # since when each has waited for a node, by its ID
+    ended_allocs: set[str] = field(default_factory=set)  # the IDs of those that have ended, and have no replacement
+    never_restarted: dict[str, Origin] = field(default_factory=dict)  # the live allocations without a restart, by ID
 
     @property
     def works(self) -> bool | None:
         return self.health.works
+
+    @property
+    def is_in_trouble(self) -> bool:
+        """Whether it has an outage. A job that is turned off, or whose release waits for an operator, has none."""
+        is_release = any(fault.kind == Kind.AWAITS_PROMOTION for fault in self.health.faults)
+        return self.works is False and self.health.state in NOT_FINE and not is_release
 
     @property
     def kinds(self) -> set[Kind]:
@@ -111,6 +131,7 @@ def _observation(workload: ClusterHealth, key: JobKey, family: Sequence[Job], ve
         evals = cluster.evals_of.get(seen.subject.key, ())
         seen.found_no_node = not seen.works and any(each.failed for each in evals)
         seen.stops = [each.CreateTime for each in evals if each.TriggeredBy == "alloc-stop"]
+        seen.blocked_evals = {each.ID: each.CreateTime for each in evals if each.Status == "blocked"}
     return seen
 
 
@@ -186,10 +207,15 @@ def _add_alloc(cluster: ClusterState, seen: Observation, job: Job, alloc: Alloc,
     if alloc.is_live or _has_finished(alloc) or awaits_replacement:
         seen.allocs[alloc.ID] = alloc.NodeID
     seen.messages.update(_template_messages(alloc))
+    if alloc.has_exited and not alloc.NextAllocation:
+        seen.ended_allocs.add(alloc.ID)
+    elif alloc.is_live and not alloc.has_restarts:
+        seen.never_restarted[alloc.ID] = Origin(alloc.EvalID, alloc.PreviousAllocation)
     blank = _blank_attempt(job, alloc, health, seen.time)
     attempts: list[Attempt] = []
     for name, task in alloc.tasks.items():
-        attempts += _attempts(task, blank._replace(task=(alloc.TaskGroup, name)))
+        attempts += _attempts(task, blank._replace(task=(alloc.TaskGroup, name)), is_lost=alloc.is_lost)
+        seen.restarts += [event.Time for event in task.Events or () if event.RestartReason.startswith("User requested")]
     if not any(attempt.fault for attempt in attempts):
         attempts += _failure_without_exit(alloc, health, blank)
     seen.attempts += attempts or [blank]
@@ -252,13 +278,15 @@ def _delay(alloc: Alloc) -> Kind | None:
     return Kind.NOT_STARTED if steps <= _BEFORE_SETUP else Kind.SLOW_START
 
 
-def _attempts(task: TaskRun, blank: Attempt) -> Iterator[Attempt]:
+def _attempts(task: TaskRun, blank: Attempt, *, is_lost: bool) -> Iterator[Attempt]:
     """Yield the attempts in the events of a task. An exit after Nomad stopped the task is no failure."""
     events = task.Events or []
     first_unplanned = len(events) - len(unplanned_events(task))
     fault = task_fault(task)
     if fault is not None and fault.kind == Kind.EXITED_ZERO and task.State == "dead" and not task.Failed:
         fault = None  # it is meant to end
+    if is_lost and task.last_event_time(NOT_RESTORED):
+        fault = None  # its node has come back, and reports the end of an allocation that Nomad had given up
     past = blank._replace(is_confirmed=False)
     started, is_stopping, has_failed = 0, False, False
     for position, event in enumerate(events):
@@ -270,12 +298,15 @@ def _attempts(task: TaskRun, blank: Attempt) -> Iterator[Attempt]:
             is_stopping = False
         elif is_end and not is_stopping:
             is_stopping = event.Type == "Sibling Task Failed" or (event.Type == "Killing" and not fails_task)
+            # After a restart of its node, a client only finds that the process is gone.
+            has_exited = event.Type in ("Terminated", "Killing") and not is_lost
             if fault is not None and position >= first_unplanned and not is_stopping:
                 has_failed = True
-                yield past._replace(started=started, ended=event.Time, fault=fault.kind)
+                has_exited &= fault.kind != Kind.CHECK_FAILED  # it stopped working before Nomad killed it
+                yield past._replace(started=started, ended=event.Time, fault=fault.kind, has_exited=has_exited)
             elif started:
                 last = blank if task.State == "dead" else past
-                yield last._replace(started=started, ended=event.Time)
+                yield last._replace(started=started, ended=event.Time, has_exited=has_exited)
             started = 0
     if started:
         yield blank._replace(started=started)
@@ -293,7 +324,7 @@ def _was_only_stopped(alloc: Alloc) -> bool:
 
 def _failure_without_exit(alloc: Alloc, health: JobHealth, blank: Attempt) -> Iterator[Attempt]:
     """Yield the failure of an allocation that its deployment marked unhealthy, or that its node could not set up."""
-    if not alloc.was_unhealthy and alloc.ClientStatus != "failed":
+    if not alloc.was_unhealthy and (alloc.ClientStatus != "failed" or alloc.is_lost):
         return
     if _was_only_stopped(alloc):
         return

@@ -6,9 +6,11 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 
 from snapkit._internal.model.jobs import Job, JobKey, UpdateStrategy
+from snapkit._internal.model.scheduling import Deployment
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import Action
+from snapkit.analysis.health.desired_allocations import current_deployment
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.records.packed import Key
 from snapkit.investigate.why.fault_facts import facts_of
@@ -64,6 +66,15 @@ class Outage:
         superseded = self.edits[:-1]
         return not any(self.deployed_version < edit.version <= previous for edit in superseded)
 
+    @cached_property
+    def paused_deployment(self) -> Deployment | None:
+        """Its deployment, if that is paused and nothing else is wrong."""
+        deployment = current_deployment(self.cluster, self.spec)
+        if deployment is None or deployment.Status != "paused" or self.now.works is not False or is_off(self.now.spec):
+            return None
+        has_fault = self.failures or self.now.found_no_node or self.now.kinds - {Kind.OTHER, Kind.UNPLACED}
+        return None if has_fault else deployment
+
     @property
     def stalled(self) -> Attempt | None:
         """An allocation that waits for its start, unless it replaces one whose failure Nomad has deleted."""
@@ -105,6 +116,13 @@ class Outage:
             if seen.works is False and has_existed and not was_turned_on_again and seen.index >= self.deployed_version:
                 return seen
         return self.now
+
+    @cached_property
+    def end_of_previous(self) -> int | None:
+        """The position of the last snapshot that shows an earlier outage. None if there is none."""
+        start = self.first_bad if self.now.is_in_trouble else self.now
+        positions = [at for at, seen in enumerate(self.observations) if seen.is_in_trouble and seen.index < start.index]
+        return max(positions, default=None)
 
     @cached_property
     def baseline(self) -> int:

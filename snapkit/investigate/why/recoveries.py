@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import Job
@@ -15,6 +16,8 @@ from snapkit._internal.procedures import BRING_KEYS
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.access.task_reads import variables_read
 from snapkit.analysis.actions import Action, object_name
+from snapkit.analysis.health.desired_allocations import current_deployment
+from snapkit.analysis.health.faults import Kind
 from snapkit.archive.copy_marks import kind_of_copy
 from snapkit.investigate.why.names import job_name
 from snapkit.investigate.why.outage import Outage
@@ -23,7 +26,7 @@ from snapkit.investigate.why.series import JobEdit, is_off
 from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 from snapkit.snapshot import Snapshot
 
-MAX_LISTED = 4  # jobs in a sentence
+MAX_LISTED = 4  # jobs or items in a sentence
 #: The tables whose objects `snapkit recover` can bring back, apart from jobs -> who else depends on one.
 _AFFECTED = {
     "variables": "every job that reads the variable",
@@ -105,7 +108,8 @@ def _variable_step(outage: Outage, suspects: Sequence[SuspectChange], source: Sn
         affected = "No other running job refers to the variable."
         if readers:
             affected = f"The recovery affects {_AFFECTED['variables']}, including {listed(readers, MAX_LISTED)}."
-        return NextStep(f"{text} {affected} {_PREVIEW}", _preview(source, action))
+        sentences = text, affected, _other_items(outage, source, action), _restart(outage), _PREVIEW
+        return NextStep(" ".join(filter(None, sentences)), _preview(source, action))
     keys = [
         suspect.action.key for suspect in suspects if suspect.rank < Rank.WEAK and suspect.action.table == "variables"
     ]
@@ -113,7 +117,30 @@ def _variable_step(outage: Outage, suspects: Sequence[SuspectChange], source: Sn
     text = f"Unless {name} was deleted on purpose, recover it from {file}."
     if len(paths) > 1:
         text = f"Unless the {len(paths):,} variables were deleted on purpose, recover them from {file}."
-    return NextStep(f"{text} {_ASKS}", _recover(source, *paths))
+    return NextStep(" ".join(filter(None, (text, _restart(outage), _ASKS))), _recover(source, *paths))
+
+
+def _other_items(outage: Outage, source: Snapshot, action: Action) -> str:
+    """Return a sentence if a recovery would undo more than the removal of items, else ""."""
+    snapshots = source, outage.cluster.snapshot
+    was, now = (outage.series.variables.items(each.records("variables").get(action.key)) or {} for each in snapshots)
+    changed = [f'"{name}"' for name in sorted(now) if was.get(name) != now[name]]
+    if not changed or was.keys() <= now.keys():
+        return ""
+    items = f"item {changed[0]}" if len(changed) == 1 else f"items {listed(changed, MAX_LISTED)}"
+    return f"The recovery also undoes the change to the {items}. To keep it, put back only what is missing."
+
+
+def _restart(outage: Outage) -> str:
+    """Return how to start a service that Nomad has given up on, or "". The return of a variable does not do that."""
+    if outage.now.health.state != "failed" or outage.spec.is_batch:
+        return ""
+    deployment = current_deployment(outage.cluster, outage.spec)
+    has_failed_deployment = deployment is not None and deployment.Status == "failed"
+    if outage.now.kinds == {Kind.COLLECTED} and not has_failed_deployment:
+        command = shell_line(outage.command("eval", flags=["-force-reschedule", "-detach"]))
+        return f"Afterwards, start the job with `{command}`."
+    return "Nomad has stopped retrying, so afterwards register the job with any change, for example to its meta block."
 
 
 def _can_decrypt(outage: Outage, source: Snapshot, key: tuple[str, ...]) -> bool:

@@ -36,8 +36,9 @@ class Removal:
 
     @property
     def is_cause(self) -> bool:
-        """Whether the job certainly read the thing when it was removed, and has not shown that it can do without."""
-        return self.may_be_cause and all(self._was_read(index) for index in self.action.limits)
+        """Whether the job read the thing when it was removed, and has not shown that it can do without."""
+        was_read = all(self._was_read(index) for index in self.action.limits)
+        return self.may_be_cause and (was_read or self._has_failed_meanwhile)
 
     @property
     def may_be_cause(self) -> bool:
@@ -63,6 +64,18 @@ class Removal:
 
     def _was_read(self, index: int) -> bool:
         return self._is_read_by(self._outage.version_at(index))
+
+    @property
+    def _has_failed_meanwhile(self) -> bool:
+        """Whether a version that reads the thing failed around the removal. The next one was then a workaround."""
+        outage = self._outage
+        since, until = self.action.limits
+        versions = [each.version for each in outage.attempts if each.fault and since < each.placed <= until]
+        for edit in outage.edits if outage.stable_versions else ():
+            is_rollout = since < edit.version <= until and replaces_allocations(edit)
+            if is_rollout and edit.version not in outage.stable_versions:
+                versions.append(edit.version)
+        return any(self._was_read(version) for version in versions if version < outage.passed_version)
 
     @property
     def _has_started_since(self) -> bool:

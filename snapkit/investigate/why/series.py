@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from snapkit._internal.display.text import told_apart
 from snapkit._internal.model.decoding import decoded, read
 from snapkit._internal.model.jobs import Job, JobKey
-from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.raftlog.verbs import BY_NOMAD, Verb
+from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import Action, ActionFormatter, ActionTimes, Describer, mask_of, names_of_tokens
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.actions.selection import Selection
@@ -71,6 +72,7 @@ class SnapshotSeries:
         self._tables: dict[str, Mapping[Key, Sequence[Action]]] = {}
         self._edits: dict[JobKey, list[JobEdit]] = {}
         self._observations: dict[JobKey, list[Observation]] = {}
+        self._beginnings: dict[int, SnapshotSeries] = {}
 
     @cached_property
     def describer(self) -> Describer:
@@ -84,6 +86,12 @@ class SnapshotSeries:
     def tokens(self) -> Mapping[str, str]:
         """The name of each token, by AccessorID."""
         return names_of_tokens(self.snapshots, self._log)
+
+    def until(self, position: int) -> SnapshotSeries:
+        """Return the series up to an earlier snapshot."""
+        if position not in self._beginnings:
+            self._beginnings[position] = _Beginning(self, position + 1)
+        return self._beginnings[position]
 
     def position(self, action: Action) -> int:
         """Return the position of the first snapshot that has an action."""
@@ -109,6 +117,34 @@ class SnapshotSeries:
             if is_relevant and action.limits[0] <= until and selection.has(action.table, action.key):
                 by_key[action.key].append(action)
         return dict(by_key)
+
+    def simultaneous(self, action: Action) -> list[Action]:
+        """Return the user actions on other objects within a second of an action, unless they had another token.
+
+        Only recorded times count. Writes with adjacent Raft indexes can be hours apart.
+        """
+        if action.time is None or action.action in BY_NOMAD:
+            return []
+        found = []
+        for other in self._around(action):
+            is_near = other.time is not None and abs(other.time - action.time) <= SECOND
+            is_by_user = other.action not in BY_NOMAD and not other.is_routine and not other.doubt
+            has_other_token = bool(other.accessor and action.accessor) and other.accessor != action.accessor
+            if (
+                is_near
+                and is_by_user
+                and not has_other_token
+                and (other.table, other.key) != (action.table, action.key)
+            ):
+                found.append(other)
+        return found
+
+    def _around(self, action: Action) -> Sequence[Action]:
+        """Return at least the actions between the same two snapshots as an action."""
+        if self._all_actions is not None:
+            return self._all_actions
+        position = self.position(action)
+        return ledger(self.snapshots[max(position - 1, 0) : position + 1], between=True)
 
     def edits(self, job: JobKey) -> list[JobEdit]:
         """Return the actions that wrote or deleted a job, oldest first."""
@@ -149,6 +185,37 @@ class SnapshotSeries:
             if position == last:
                 self._observations |= observations
             yield health
+
+
+class _Beginning(SnapshotSeries):
+    """The first snapshots of a series. It takes their actions from that series, which may have read them already."""
+
+    def __init__(self, whole: SnapshotSeries, count: int) -> None:
+        super().__init__(whole.snapshots[:count], None, reveal=whole.reveal)
+        self._whole = whole
+        self.mask, self.times, self.variables = whole.mask, whole.times, whole.variables
+        self.describer, self.formatter, self.tokens = whole.describer, whole.formatter, whole.tokens
+
+    def until(self, position: int) -> SnapshotSeries:
+        return self._whole.until(position)
+
+    def table(self, name: str) -> Mapping[Key, Sequence[Action]]:
+        if name not in self._tables:
+            table = {key: list(filter(self._has, actions)) for key, actions in self._whole.table(name).items()}
+            self._tables[name] = {key: actions for key, actions in table.items() if actions}
+        return self._tables[name]
+
+    def simultaneous(self, action: Action) -> list[Action]:
+        return self._whole.simultaneous(action)
+
+    def edits(self, job: JobKey) -> list[JobEdit]:
+        return [edit for edit in self._whole.edits(job) if self._has(edit.action)]
+
+    def observations(self, job: JobKey) -> list[Observation]:
+        return self._whole.observations(job)[: len(self.snapshots)]
+
+    def _has(self, action: Action) -> bool:
+        return action.latest_index <= self._indexes[-1]
 
 
 def _job(record: bytes | None) -> Job | None:

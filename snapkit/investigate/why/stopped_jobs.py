@@ -1,4 +1,4 @@
-"""Finds the changes by which somebody stopped a job, scaled it to zero, or changed its schedule."""
+"""Finds the changes by which somebody stopped a job, drained its node, scaled it to zero, or changed its schedule."""
 
 from __future__ import annotations
 
@@ -13,11 +13,13 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.access.task_reads import tasks_of
 from snapkit.analysis.actions import Action, author_phrase
+from snapkit.analysis.health.drains import was_moved_by_drain
+from snapkit.analysis.health.faults import Kind
 from snapkit.investigate.why.job_fields import is_in
 from snapkit.investigate.why.names import job_name, version_name
-from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.outage import SKEW, Outage
 from snapkit.investigate.why.series import is_off
-from snapkit.investigate.why.suspects import Rank, SuspectChange
+from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 
 
 def stops(outage: Outage) -> list[SuspectChange]:
@@ -76,6 +78,40 @@ def _banned(record: bytes | None, job: Job) -> str:
 
 def _is_allowed(name: str, enabled: list[str] | None, disabled: list[str] | None) -> bool:
     return (not enabled or name in enabled) and name not in (disabled or ())
+
+
+def drains_of_batch_job(outage: Outage) -> Iterator[SuspectChange]:
+    """Yield the drains that ended a batch job before it had finished. The return of the node changes nothing."""
+    history = outage.node_history
+    for fault in outage.now.health.faults:
+        alloc = outage.cluster.allocs_by_id.get(fault.alloc)
+        if fault.kind != Kind.STOPPED or alloc is None or not was_moved_by_drain(outage.cluster, alloc):
+            continue
+        evacuations = history.evacuations(alloc.NodeID, since=alloc.CreateIndex)
+        drains = [each for each in evacuations if each.action == Verb.DRAINED]
+        in_time = [each for each in drains if (each.time or 0) <= alloc.ModifyTime + SKEW]
+        for drain in in_time[-1:]:
+            link = f"Job {outage.name} was still running on node {history.name(alloc.NodeID)} when the drain ended it."
+            yield SuspectChange(drain, Rank.PROVEN, [link], step=_rerun_step(outage))
+
+
+def _rerun_step(outage: Outage) -> NextStep:
+    """Return how to repeat a batch job that a drain has ended."""
+    run = outage.now.subject or outage.spec
+    fact = f"Nomad will not run job {job_name(run.key)} again by itself, even when the node is back."
+    if run.Dispatched:
+        text = f"{fact} If the work is safe to repeat, dispatch the job again. This shows the metadata and the payload:"
+        return NextStep(text, outage.command("inspect"))
+    if run.ParentID:
+        command = "nomad", "job", "periodic", "force", "-detach", f"-namespace={run.Namespace}", "--", run.ParentID
+        return NextStep(
+            f"{fact} If the work is safe to repeat, and can't wait for the schedule, launch a run:", command
+        )
+    # Nomad 1.11.3 runs it again after any evaluation. Nomad 1.4.9, 1.9.7 and 2.0.5 need a new version.
+    return NextStep(
+        f"{fact} If the work is safe to repeat, register the job with any change, for example to its meta block. "
+        "The unchanged job file may start nothing."
+    )
 
 
 def stopped_groups(outage: Outage) -> Iterator[SuspectChange]:

@@ -32,7 +32,9 @@ class Survey:
     def summary(self) -> str:
         """How many jobs need attention, and which one is explained."""
         if not self.jobs:
-            return f"No job is down in {self.source}. To examine a job that was stopped or purged, name it."
+            return (
+                f"No job is down in {self.source}. To examine a job that was down earlier, stopped or purged, name it."
+            )
         first = self.jobs[0].job
         if len(self.jobs) == 1:
             return f"One job needs attention in {self.source}: {first}."

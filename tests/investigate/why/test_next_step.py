@@ -15,6 +15,7 @@ import pytest
 import snapkit
 from tests.cli import environment
 from tests.investigate.why.pasts import NAMESPACE, OUTAGES, PATIENCE, Job, World
+from tests.investigate.why.stage_workarounds import Week, staged_week
 from tests.support import agents
 from tests.support.shells import STRICTEST
 
@@ -85,3 +86,34 @@ def test_each_step_repairs_its_job_or_only_looks(world):
     assert [job.get()["Version"] for job in looked_at] == versions
     assert world.request("GET", "var/nomad/jobs/variable_changed").json()["Items"] == {"password": "wrong"}
     assert others.items() <= world.processes().items()
+
+
+@pytest.fixture
+def week(tmp_path):
+    with ExitStack() as stack:
+        yield Week(stack, tmp_path, tmp_path)
+
+
+@pytest.mark.nomad
+def test_each_step_of_a_post_mortem_does_what_it_says(week):
+    if agents.release() < (1, 9):
+        pytest.skip("snapshots have the keys of variables since Nomad 1.9")
+    world = World(week.server.address, week.token, week.work)
+    pasted = ("hotfix-var", "same-day", "paused", "pinned", "pinned-nightly", "crunch-nightly", "train", "at-risk")
+    previewed = ("hotfix-item", "hotfix-policy", "collected")
+    with snapkit.Backups(staged_week(week)) as backups:
+        answers = {name: snapkit.why(name, backups) for name in (*pasted, *previewed, "crunch")}
+    print(*answers.values(), sep="\n\n")
+    starts = {name: week.starts(name) for name in answers}
+    for name in (*pasted, *previewed):
+        paste(world, answers[name].command.removesuffix(" --dry-run"))
+    assert [week.starts(name) for name in ("crunch", "hotfix-item")] == [starts["crunch"], starts["hotfix-item"]]
+    for name in ("crunch", "hotfix-item"):
+        assert "with any change, for example to its meta block" in answers[name].advice
+        week.job(name, top=week.jobs[name].get("top", {}) | {"Meta": {"again": "1"}})
+    paste(world, answers["collected"].advice.split("`")[1])
+    week.stop_allocations("at-risk")
+    week.wait(lambda: week.get("job/pinned-nightly/summary")["Children"]["Pending"] == 0)
+    week.launch("pinned-nightly")
+    for name, count in starts.items():
+        week.wait(lambda name=name, count=count: week.starts(name) > count)
