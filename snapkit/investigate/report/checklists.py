@@ -76,7 +76,7 @@ def _repairs(to_repair: Sequence[JobFacts], files: Sequence[EvidenceFile]) -> li
             without_advice.append(job)
             continue
         problem = explanation.diagnosis or (job.reason if job.is_in_trouble else job.obstacle)
-        if cause := explanation.cause:
+        if cause := job.cause:
             problem = f"{cause.role}: {cause.headline}"
         groups.setdefault((problem, explanation.advice, explanation.command), []).append(job)
     steps = []

@@ -5,7 +5,7 @@ Only snapshots that were opened completely count. In a salvaged one, a lost reco
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache, cached_property
@@ -33,7 +33,7 @@ from snapkit.investigate.triage.findings import TriageFinding
 from snapkit.investigate.triage.lines import Line
 from snapkit.investigate.triage.result import Triage
 from snapkit.investigate.why import explain
-from snapkit.investigate.why.explanation import Explanation
+from snapkit.investigate.why.explanation import Change, Explanation
 from snapkit.investigate.why.series import SnapshotSeries
 from snapkit.snapshot import Snapshot
 
@@ -65,10 +65,29 @@ class JobFacts:
     reason: str = ""  # for its state in the last snapshot
     last_down: int | None = None  # the position of the last snapshot in which it was down
     reason_when_down: str = ""
-    explanation: Explanation | None = None  # of its trouble or obstacle, or else of its last outage. None: not examined
+    answer: Explanation | None = None  # of `why()`. None: not examined
     ending: Ending | None = None
     is_followed: bool = True  # False: only its last state is known, so it is counted, but gets no row
     obstacle: str = ""  # why it would not start again, although it works
+
+    @property
+    def explanation(self) -> Explanation | None:
+        """The part of the answer on its trouble or obstacle, or else on the last time that it was down."""
+        if self.answer is None or self.is_in_trouble or self.obstacle or self.last_down is None:
+            return self.answer
+        return next((each for each in self.answer.earlier_outages if len(each.moments) > self.last_down), None)
+
+    @property
+    def other_outages(self) -> list[Explanation]:
+        """The earlier outages that `explanation` is not about, the last one first."""
+        outages = () if self.answer is None else self.answer.earlier_outages
+        return [each for each in reversed(outages) if each is not self.explanation]
+
+    @property
+    def cause(self) -> Change | None:
+        """The change that `explanation` blames."""
+        explanation = self.explanation
+        return None if explanation is None else explanation.cause or explanation.start_obstacle_cause
 
     @property
     def name(self) -> str:
@@ -156,7 +175,7 @@ class Incident:
                 numbers.setdefault((place, action.latest_index), number)
         flagged = {}
         for job in self.jobs:
-            cause = job.explanation.cause if job.explanation else None
+            cause = job.cause
             if cause is not None and (cause.place, cause.raft_index) in numbers:
                 flagged[job.key] = numbers[cause.place, cause.raft_index]
         return flagged
@@ -275,11 +294,10 @@ def _add_jobs(incident: Incident, series: SnapshotSeries, max_rows: int | None) 
     incident.node_count = len(nodes)
     incident.lost_nodes = [node.name or id for id, node in nodes.items() if node.state in ("down", "disconnected")]
     examined = {job.key for job in incident.in_trouble[:MAX_EXPLAINED]}
-    _explain([*incident.in_trouble, *incident.at_risk][:MAX_EXPLAINED], series)
+    recovered = [job for job in incident.down_earlier if not job.obstacle]
+    _explain([*incident.in_trouble, *incident.at_risk, *recovered][:MAX_EXPLAINED], series)
     # The longest outage comes first, so that the picture is a staircase.
     incident.jobs.sort(key=lambda job: _order(job) if job.key in examined else (3, 0))
-    if not incident.is_dense:
-        _explain_earlier_outages(incident)
     with suppress(SnapshotError):  # Triage reads the same actions, and reports the error.
         # A batch job that had finished does not count as ended, but a finding can be about its purge.
         ended = [job for job in incident.jobs if job.has_ended or (job.now == ABSENT and job.place in incident.flagged)]
@@ -352,19 +370,12 @@ def _order(job: JobFacts) -> tuple[int, int]:
     return 1 if job.now.tone == "down" else 2, -job.duration
 
 
-def _explain(jobs: Iterable[JobFacts], series: SnapshotSeries) -> None:
+def _explain(jobs: Sequence[JobFacts], series: SnapshotSeries) -> None:
+    with suppress(SnapshotError):  # Each job is then observed on its own.
+        series.observe([job.key for job in jobs])
     for job in jobs:
         with suppress(SnapshotError):  # The page counts the job as not examined.
-            job.explanation = explain(series, job.key)
-
-
-def _explain_earlier_outages(incident: Incident) -> None:
-    """Explain each outage that is over, from the snapshots up to its end."""
-    by_end: dict[int, list[JobFacts]] = {}
-    for job in incident.down_earlier:
-        by_end.setdefault(job.last_down or 0, []).append(job)
-    for end, jobs in by_end.items():
-        _explain(jobs, SnapshotSeries(incident.snapshots[: end + 1], incident.log, reveal=False))
+            job.answer = explain(series, job.key)
 
 
 def _add_endings(jobs: Sequence[JobFacts], series: SnapshotSeries, log: Log | None) -> None:

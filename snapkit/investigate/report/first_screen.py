@@ -44,7 +44,7 @@ def page_html(
         no_limit=NO_LIMIT,
         files=files,
         incident=incident,
-        explained=[job for job in incident.jobs if job.explanation is not None],
+        explained=[job for job in incident.jobs if job.answer is not None],
         sections=sections,
         version=__version__,
     )
@@ -77,11 +77,11 @@ def _harmed_jobs(incident: Incident) -> dict[int, tuple[str, str]]:
     by_other_change = set()  # A row has the time and the author of only one change.
     for job in incident.jobs:
         number = incident.flagged_causes.get(job.key)
-        if not number or job.explanation is None or job.explanation.cause is None:
+        if not number or job.cause is None:
             continue
         names.setdefault(number, []).append(job.name)
         start = incident.findings[number - 1].start
-        if start is not None and start.raft_index != job.explanation.cause.raft_index:
+        if start is not None and start.raft_index != job.cause.raft_index:
             by_other_change.add(number)
     return {
         number: ("One of the changes in this finding" if number in by_other_change else "This change", listed(jobs, 3))

@@ -225,6 +225,8 @@ def _certainty(jobs: Sequence[JobFacts]) -> str:
     for job in jobs:
         if job.explanation is None:
             counts["not examined"] += 1
+        elif not job.is_in_trouble:  # Only certain obstacles are listed.
+            counts["with a known cause"] += 1
         elif job.explanation.diagnosis:
             counts["with a likely cause"] += 1
         elif job.explanation.cause is None:

@@ -12,7 +12,7 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.time_units import SECOND
 from snapkit.investigate.report.facts import MAX_EXPLAINED, Incident, JobFacts
 from snapkit.investigate.report.headline import how_ended, moment
-from snapkit.investigate.why.explanation import Change, leading_changes, marks_of
+from snapkit.investigate.why.explanation import Change, Explanation, leading_changes, marks_of
 
 SCREEN_LINES = 16  # that the picture fills, if there are enough jobs
 
@@ -27,6 +27,7 @@ class JobRow(NamedTuple):
     changes: Sequence[Change]  # the cause and the triggers
     cause_finding: int | None  # the number of the finding that is its cause
     findings: Sequence[int]  # the numbers of the other findings about this job
+    earlier: Sequence[tuple[Explanation, Sequence[Change]]]  # its other outages, each with its cause and its triggers
 
 
 class JobRows(NamedTuple):
@@ -84,6 +85,9 @@ def _row(incident: Incident, job: JobFacts) -> JobRow:
     marks = []
     if job.explanation is not None:
         changes, marks = leading_changes(job.explanation), marks_of(job.explanation)
+    earlier = [(outage, leading_changes(outage)) for outage in job.other_outages]
+    for outage in job.other_outages:
+        marks += [mark for mark in marks_of(outage) if mark not in marks]
     if job.ending is not None:
         action = job.ending.action
         marks.append(Mark(incident.axis.position(action.latest_index), action.action.value, is_open=bool(marks)))
@@ -94,7 +98,7 @@ def _row(incident: Incident, job: JobFacts) -> JobRow:
             cell.word = "purged"
     cause_finding = incident.flagged_causes.get(job.key)
     others = [number for number in incident.flagged.get(job.place, ()) if number != cause_finding]
-    return JobRow(job, lane, _is_outage(job), _text(incident, job), changes, cause_finding, others)
+    return JobRow(job, lane, _is_outage(job), _text(incident, job), changes, cause_finding, others, earlier)
 
 
 def _text(incident: Incident, job: JobFacts) -> str:

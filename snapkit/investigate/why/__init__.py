@@ -29,15 +29,15 @@ from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError
 from snapkit.investigate.why.advice import next_step, prevention
 from snapkit.investigate.why.causes import suspects_of
 from snapkit.investigate.why.caveats import caveats, series_notes
-from snapkit.investigate.why.changes import action_text, change_sentence, described_changes
+from snapkit.investigate.why.changes import action_text, described_changes
 from snapkit.investigate.why.diagnoses import diagnoses_of
-from snapkit.investigate.why.explanation import Explanation
+from snapkit.investigate.why.explanation import Change, Explanation
 from snapkit.investigate.why.moments import Moment, utc_time
 from snapkit.investigate.why.observations import Observation
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import SnapshotSeries, is_off
 from snapkit.investigate.why.survey import survey_of, worst_job
-from snapkit.investigate.why.suspects import NextStep, Rank
+from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 from snapkit.investigate.why.symptoms import evidence, first_symptom, symptom_lines
 from snapkit.investigate.why.time_bounds import end_of, start_of
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
@@ -166,9 +166,9 @@ def _explained(outage: Outage, last_notes: Iterable[str] = (), *, is_over: bool 
     obstacles = dict.fromkeys(obstacle.reason for job in at_risk for _, obstacle in job.obstacles)
     remarks = [f"The job would not start again because {reason}." for reason in obstacles]
     step = NextStep("") if is_over else next_step(outage, suspects, diagnosis)
+    loss = None
     if obstacles and not step.text and not is_over:
         loss, step = prevention(outage)
-        remarks += [] if loss is None else [change_sentence(outage, loss)]
     remarks += [f"Another possible cause is that {each.clause}." for each in diagnoses if each is not diagnosis]
     remarks += caveats(outage, suspects, is_diagnosed=diagnosis is not None)
     remarks += last_notes
@@ -196,7 +196,13 @@ def _explained(outage: Outage, last_notes: Iterable[str] = (), *, is_over: bool 
         was_reverted=bool(outage.reverted),
         _texts=texts,
         began=start_of(outage),
+        start_obstacle_cause=None if loss is None else _described(outage, loss),
     )
+
+
+def _described(outage: Outage, suspect: SuspectChange) -> Change:
+    action = outage.series.describer.describe(suspect.action, suspect.fields)
+    return next(described_changes(outage, [suspect], [action], [action_text(outage, suspect)]))
 
 
 def _moment(seen: Observation) -> Moment:

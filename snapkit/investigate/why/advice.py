@@ -66,7 +66,7 @@ def prevention(outage: Outage) -> tuple[SuspectChange | None, NextStep]:
     suspects = [each for each in InputComparison(outage, Attempt()).blockers() if each.action.table != "jobs"]
     if not suspects:
         return None, NextStep("")
-    return suspects[0], recovery_step(outage, suspects) or NextStep("")
+    return suspects[0]._replace(rank=Rank.PROVEN), recovery_step(outage, suspects) or NextStep("")
 
 
 def _namespace(outage: Outage) -> str:

@@ -15,7 +15,7 @@ from snapkit.analysis.access.permission_changes import compare_policies
 from snapkit.analysis.actions import Action, ActionText, action_clause, author_phrase, describe_actions, name_of
 from snapkit.analysis.actions.sentences import participle
 from snapkit.investigate.why.explanation import Change
-from snapkit.investigate.why.moments import utc_time, when
+from snapkit.investigate.why.moments import utc_time
 from snapkit.investigate.why.names import field_names, job_name, version_name
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import is_off
@@ -41,14 +41,14 @@ def described_changes(
     def masked(text: str) -> str:
         return mask_credentials(text, series.mask, free_text=True)
 
-    for suspect, action, text, (time, token, summary), (earliest, latest) in zip(
+    for suspect, action, text, (when, token, summary), (earliest, latest) in zip(
         suspects, actions, texts, columns, windows, strict=True
     ):
         headline = _headline(action, token_names)
         dependency = [masked(link) for link in suspect.links]
         link = " ".join(dependency) or sentence(headline)
         place = f"{action.table}/{key_text(action.key)}" if action.key else ""
-        change = Change(suspect.rank.role, link, time, token, summary, series.position(action), place)
+        change = Change(suspect.rank.role, link, when, token, summary, series.position(action), place)
         change.verb = action.action.value
         change._participle = participle(action)
         change.object = name_of(action, series.tokens)
@@ -70,12 +70,6 @@ def described_changes(
             others = series.simultaneous(suspect.action)
             change.simultaneous = list(dict.fromkeys(masked(_headline(each, token_names)) for each in others))
         yield change
-
-
-def change_sentence(outage: Outage, suspect: SuspectChange) -> str:
-    """Return a change with its time and its author, for a note."""
-    [change] = described_changes(outage, [suspect.at_best(Rank.LATE)], [suspect.action], [action_text(outage, suspect)])
-    return f"{sentence(change.headline)} {when(change.earliest, change.latest)}, {change.author}."
 
 
 def _time(nanoseconds: int | None) -> datetime | None:

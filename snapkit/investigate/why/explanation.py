@@ -91,6 +91,7 @@ class Explanation:
     ended: TimeRange | None = None  # only for one of `earlier_outages`. None if no snapshot shows it working again
     #: The last three outages before, oldest first. Each is explained as of its last snapshot, and has no next step.
     earlier_outages: Sequence[Explanation] = ()
+    start_obstacle_cause: Change | None = None  # the change after which it would not start again. Not in `changes`
 
     @property
     def cause(self) -> Change | None:
@@ -231,7 +232,7 @@ class Explanation:
 
     def _job_lines(self) -> list[str]:
         blocks = [self._symptom_rows(), self._history_rows()]
-        blocks += [[self._change_row(change)] for change in self.changes]
+        blocks += [[self._change_row(change)] for change in filter(None, (self.start_obstacle_cause, *self.changes))]
         blocks += earlier_rows(self)
         if notes := [*self._left_out_lines(), *self.caveats]:
             blocks.append([("Note" if len(notes) == 1 else "Notes", notes)])
@@ -262,7 +263,7 @@ class Explanation:
             changes=[(change, further_links(self, change), simultaneous_lines(change)) for change in changes],
             earlier=earlier_rows(self),
             symptoms=self._symptom_rows(),
-            others=len(self.changes) - len(changes) + self.left_out,
+            others=sum(change not in changes for change in self.changes) + self.left_out,
             folded=self._folded_html(changes),
         )
         return html.display(body + self._other_jobs_html())
@@ -324,7 +325,7 @@ def simultaneous_lines(change: Change) -> list[str]:
 def earlier_rows(explanation: Explanation) -> list[list[Row]]:
     """Return the rows of each earlier outage, the last one first. A cause is described only once."""
     blocks = []
-    described = [explanation.cause]
+    described = [explanation.cause, explanation.start_obstacle_cause]
     for outage in reversed(explanation.earlier_outages):
         rows: list[Row] = [("Earlier outage", [_summary(outage), *outage.symptoms])]
         if outage.began is not None:
@@ -361,7 +362,8 @@ def _cause_rows(outage: Explanation, described: Sequence[Change | None]) -> Iter
 def leading_changes(explanation: Explanation) -> list[Change]:
     """Return the changes that belong to the answer: the first cause, and the triggers."""
     cause = explanation.cause
-    return [change for change in explanation.changes if change is cause or change.role == "trigger"]
+    leading = [change for change in explanation.changes if change is cause or change.role == "trigger"]
+    return list(filter(None, (explanation.start_obstacle_cause, *leading)))
 
 
 def marks_of(explanation: Explanation) -> list[Mark]:

@@ -169,10 +169,14 @@ class SnapshotSeries:
 
     def observations(self, job: JobKey) -> list[Observation]:
         """Return what each snapshot shows of a job."""
-        if job not in self._observations:
-            for _ in self.observe_all([job]):
-                pass
+        self.observe([job])
         return self._observations[job]
+
+    def observe(self, jobs: Sequence[JobKey]) -> None:
+        """Observe those of some jobs that have not been observed yet, in one pass."""
+        if missing := [job for job in jobs if job not in self._observations]:
+            for _ in self.observe_all(missing):
+                pass
 
     def observe_all(self, jobs: Sequence[JobKey]) -> Iterator[ClusterHealth]:
         """Observe several jobs in one pass. Yield the health of each snapshot, one at a time to save memory."""

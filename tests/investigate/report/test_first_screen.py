@@ -50,7 +50,7 @@ def job(name, *words, role=None, cause="node a was drained", command="nomad node
     if role is not None:
         change = Change(role, "", "", "", "", 1, "nodes/a")
         change.headline, change.object, change.verb = cause, "node a", "drained"
-        found.explanation = Explanation(name, False, [], None, [change], 0, [], None, advice="Do it.", command=command)
+        found.answer = Explanation(name, False, [], None, [change], 0, [], None, advice="Do it.", command=command)
     return found
 
 

@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 import snapkit
+from snapkit.investigate.report.facts import gather_facts
 from snapkit.investigate.why import MAX_EARLIER
 from tests.cli import run
 from tests.investigate.why.cluster import EXIT, Cluster
@@ -112,6 +113,7 @@ def test_the_step_says_what_else_a_recovery_undoes_and_how_the_job_starts_again(
 def test_a_job_that_would_not_start_again_gets_a_repair_but_needs_no_attention(dairy):
     answer = snapkit.why("frost-alerts", dairy)
     assert (answer.needs_attention, answer.changes) == (False, [])
+    assert answer.start_obstacle_cause.place == "variables/farms/nomad/jobs/frost-alerts"
     assert answer.command.endswith("day1.snap variables/farms/nomad/jobs/frost-alerts")
 
 
@@ -239,3 +241,17 @@ def test_adjacent_indexes_are_not_the_same_second(dairy):
 
 def test_snapshots_have_the_times_of_releases(workarounds):
     assert "version 2 of job stale was registered" in snapkit.why("optional", workarounds).cause.simultaneous
+
+
+# -- the report
+
+
+def test_the_report_explains_the_earlier_outages_of_jobs_that_are_down_or_have_recovered(dairy):
+    jobs = {job.key[1]: job for job in gather_facts(dairy, None, None).jobs}
+    [earlier] = jobs["label-printer"].other_outages
+    assert trigger(earlier).object == ELM
+    assert trigger(jobs["tanker-routing"].explanation).object == ASH
+    assert jobs["frost-alerts"].cause.place == "variables/farms/nomad/jobs/frost-alerts"
+    first_screen = snapkit.handout(*dairy).html.partition("Each outage in full")[0]
+    assert "the servers lost contact with node bm-elm" in first_screen
+    assert "ended 19 Sep 06:15" in first_screen
