@@ -21,7 +21,7 @@ def series():
         ("cores", "12 cores"),
         ("migrator", 'Task "init" exited with code 1.'),
         ("report", "max_run_duration"),
-        ("crowded", "bakery-2 allows 2 allocations (node_max_allocs)"),
+        ("crowded", "job agent reserved allocation slots, which job crowded needs on node bakery-2"),
     ],
 )
 def test_a_new_job_is_called_new_with_its_reason(job, reason, series):
