@@ -252,6 +252,8 @@ def test_the_report_explains_the_earlier_outages_of_jobs_that_are_down_or_have_r
     assert trigger(earlier).object == ELM
     assert trigger(jobs["tanker-routing"].explanation).object == ASH
     assert jobs["frost-alerts"].cause.place == "variables/farms/nomad/jobs/frost-alerts"
-    first_screen = snapkit.handout(*sorted((HERE / "dairy").glob("*.snap"))).html.partition("Each outage in full")[0]
+    first_screen = (
+        snapkit.handout(*sorted((HERE / "dairy").glob("*.snap"))).to_html().partition("Each outage in full")[0]
+    )
     assert "the servers lost contact with node bm-elm" in first_screen
     assert "ended 19 Sep 06:15" in first_screen
