@@ -1,4 +1,4 @@
-"""Lists what ends an intruder's access: the steps of the lock-out with their objects, and then the exposed secrets."""
+"""Lists the steps of a lock-out with their objects, and then the exposed secrets."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _SWITCHES = ("", "true", "false", "yes", "no", "on", "off", "none")
 
 
 class Rotation(NamedTuple):
-    """What ends an intruder's access, in order."""
+    """The steps of a lock-out, and the secrets to rotate, in order."""
 
     lock_out: Sequence[RotationStep] = ()  # empty if the leaked token could read no other token
     others: Sequence[RotationRow] = ()  # the objects that the lock-out does not deal with
@@ -54,7 +54,7 @@ class Rotation(NamedTuple):
 def rotation_list(
     *snapshots: Snapshots, log: LogSource | None = None, token: str | None = None, now: datetime | None = None
 ) -> pd.DataFrame:
-    """List what locks an intruder out, in order. No secret is shown.
+    """List the steps of a lock-out, and the secrets to rotate, in order. No secret is shown.
 
     To lock out, use the runbook lost-token. If a script runs the column Command in one shell, it replaces all tokens,
     and appends its new one to `incident-token.txt`. With a process for each command, it deletes only the listed

@@ -33,7 +33,7 @@ class LockOutRecord:
     returning: str = ""  # the ID of the object that the way back is about to write
     returned: tuple[str, ...] = ()  # the IDs of those that it has brought back, also after earlier lock-outs
     new_tokens: tuple[str, ...] = ()  # the accessor IDs of the tokens that it has created
-    # The records up to snapkit 0.11.0 lack this one.
+    # The records up to snapkit 0.10.0 lack this one.
     writes: tuple[int, ...] = ()  # the Raft indexes at which it has brought back binding rules and policies
 
 
