@@ -82,7 +82,7 @@ def pin_step(outage: Outage, pin: Constraint) -> NextStep:
         sentences.append(f"The run {job_name(run.key)} keeps the constraint, so dispatch the job again.")
     elif run is not None and run.ParentID and outage.now.unplaced:
         sentences.append(f"Stop the run {job_name(run.key)}, which keeps the constraint and would wait forever.")
-        commands.append(outage.command("stop", flags=["-detach"]))
+        commands.insert(0, outage.command("stop", flags=["-detach"]))
     first, *others = commands or [()]
     return NextStep(" ".join(sentences), first, tuple(others))
 

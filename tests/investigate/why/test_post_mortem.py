@@ -130,8 +130,8 @@ def test_a_pin_is_the_cause_and_the_departure_of_its_node_the_trigger(dairy, log
 @pytest.mark.parametrize("first", [0, 3, 5])
 def test_a_pin_is_removed_and_its_run_is_stopped(dairy, first):
     assert snapkit.why("hygiene-return", dairy[first:]).command == (
-        "nomad job revert -namespace=creamery hygiene-return 0 && "
-        "nomad job stop -namespace=creamery -detach hygiene-return/periodic-1789779000"
+        "nomad job stop -namespace=creamery -detach hygiene-return/periodic-1789779000 && "
+        "nomad job revert -namespace=creamery hygiene-return 0"
     )
 
 
