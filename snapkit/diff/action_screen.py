@@ -135,8 +135,8 @@ class ActionScreen:
                 yield f"The changes to {self._names(others)} had no net effect: both snapshots have the same settings."
             if acl_objects := [action for action in reverted if action.changes_permissions]:
                 yield (
-                    f"Both snapshots have the same settings for {self._names(acl_objects)}, "
-                    "so any access that was removed in between is granted again."
+                    f"Both snapshots have the same settings for {self._names(acl_objects)}: "
+                    "what was added in between is gone, and what was taken away is back."
                 )
             if transient := [action for action in undone if not any(self._presence(action))]:
                 first, last = (snapshot.meta.source for snapshot in self._ends)
