@@ -90,7 +90,7 @@ INDICATORS: Mapping[str, str] = {
     "exec-gained": "The policy or role now grants alloc-exec or alloc-node-exec.",
     "all-variables-gained": "The role now allows reading all variables in {value}.",
     "granted-again": "This grants access that an earlier change had removed. No later change removes it again.",
-    "access-remains": "The object was reverted or deleted, but the access in question is granted in the end.",
+    "access-remains": "The revert or deletion ended no temporary access, and access is granted in the end.",
     "write-lost": "The policy or role lost a write capability, and gained none.",
     "workload-writes-everywhere": "The policy gives {value} write access in all namespaces.",
     "workload-crosses-namespaces": "The policy gives {value} access outside the job's own namespace.",

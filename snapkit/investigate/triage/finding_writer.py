@@ -7,6 +7,7 @@ from dataclasses import replace
 from itertools import groupby
 
 from snapkit._compat.rule_ids import with_old_ids
+from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.incident_picture import short_job_name
 from snapkit._internal.display.text import counted, key_text
 from snapkit._internal.raftlog.verbs import Verb
@@ -27,6 +28,7 @@ from snapkit.investigate.triage.scoring import Match, ObjectScore
 
 MAX_WITH_READERS = 10  # exposures; each takes a pass over all tokens
 _REVERTS = ("setting-reverted", "variable-reverted")
+_TEMPORARY = ("rights-put-back", "rights-came-and-went")
 
 
 class FindingWriter:
@@ -41,7 +43,8 @@ class FindingWriter:
         self._cluster = finder.cluster
         self._texts = texts
         self._holders = holders
-        self._outcomes = Outcomes(finder.cluster, finder.objects.access)
+        self._access = finder.objects.access
+        self._outcomes = Outcomes(finder.cluster, self._access)
 
     def finding(self, severity: Severity, group: Sequence[ObjectScore]) -> TriageFinding:
         """Return the finding for objects with the same change. It describes the first, and names the others."""
@@ -51,9 +54,14 @@ class FindingWriter:
         actions = self._described_actions(group[0])
         others = [score.matches[0].action for score in group[1:]]
 
-        start = self._start(action)
+        is_live_gain = rule.id != "rights-put-back" and self._access.gain_lasts(action)
+        start = action if is_live_gain else self._start(action)
         undoing = self._undoing(start)
         entries = self._entries(actions, start, undoing)
+        remaining = self._access.remaining_lines(start) if undoing or rule.id in _TEMPORARY else []
+        entries[-1] = entries[-1]._replace(details=(*entries[-1].details, *remaining))
+        if undoing and self._access.loss_is_back(start):
+            remaining.append("Access that this change removed is granted again.")
         entries += [self._same_change(other, action) for other in others[:MAX_NAMES]]
 
         subject = cluster.name(action)
@@ -99,7 +107,7 @@ class FindingWriter:
             start=texts.event(start),
             outcome=outcome,
             end=None if end is None else texts.event(end),
-            difference=texts.difference(start, rule),
+            difference="\n".join(filter(None, (texts.difference(start, rule), *map(plain_line, remaining)))),
             by_others=self._by_others(start, actions),
             exposure=exposure,
             entries=tuple(entries),
@@ -198,6 +206,7 @@ class FindingWriter:
                 actions.append(match.action)
         reverts = [action for action in actions if action.is_revert or self._is_revert(action)]
         actions += filter(None, map(self._cluster.undone_by, reverts))
+        actions += filter(None, [self._access.earlier_removal(each) for each in actions if each.before])
         actions = sorted(dict.fromkeys(actions), key=lambda action: action.latest_index)
         last = actions[-1]
         deletion = self._cluster.deletion_after(last, last.table, last.key)
@@ -208,8 +217,7 @@ class FindingWriter:
     def _is_revert(self, action: Action) -> bool:
         if action.action == Verb.SCALED:  # An autoscaler returns to each count.
             return False
-        access = self._finder.objects.access
-        if action.is_revert and (access.gain_lasts(action) or access.loss_is_back(action)):
+        if action.is_revert and self._access.is_only_a_return(action):
             return False
         return action.is_revert or any(indicator.id in _REVERTS for indicator in self._finder.indicators(action))
 

@@ -1,10 +1,13 @@
 """Tells whether the access that a write granted or removed is granted in the end.
 
-The end is the last snapshot, or a later write in the Raft log. Triage must not call such access temporary.
+The end is the last snapshot, or a later write in the Raft log. Triage must not call such access temporary, and must
+not hide access that was.
 """
 
 from __future__ import annotations
 
+import re
+from bisect import bisect_right
 from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import Any, NamedTuple
@@ -16,6 +19,7 @@ from snapkit.analysis.access.acl_lines import attached_workload
 from snapkit.analysis.access.grant import Target
 from snapkit.analysis.access.permission_changes import compare_acls
 from snapkit.analysis.actions import Action
+from snapkit.analysis.records.changed_fields import noun
 from snapkit.analysis.records.packed import Key, json_of
 from snapkit.investigate.triage.acl_records import as_role, as_token
 from snapkit.investigate.triage.action_index import ClusterActions
@@ -24,6 +28,8 @@ from snapkit.investigate.triage.permissions import Permission, acl_of
 MAX_EARLIER = 50  # writes of an object that are searched for the removal of an access
 #: The fields by which an object is recognized if it is created again with a new ID.
 _IDENTITY = {"acl_roles": ("Name",), "acl_binding_rules": ("AuthMethod", "BindType", "BindName")}
+#: Parentheses or a regular expression. The terms of such a selector don't tell which logins it accepts.
+_OPAQUE = re.compile(r"\(|\bmatches\b")
 #: The settings of an auth method that accept any value if they are empty.
 _BOUNDS = ("BoundAudiences", "BoundIssuer")
 #: Those of its settings that decide whom it trusts, and that accept nothing if they are empty.
@@ -37,6 +43,7 @@ class _Access(NamedTuple):
     #: The other ways in, such as a workload or a trusted key. Each is a kind and its conditions, which all must hold.
     ways: frozenset[tuple[str, frozenset[str]]] = frozenset()
     is_management: bool = False
+    is_opaque: bool = False  # whether its conditions can't be compared with other conditions
 
 
 class _Gain(NamedTuple):
@@ -65,14 +72,6 @@ class LastingAccess:
         self._access = cache(self._find_access)
         self._gains = cache(self._find_gains)
 
-    def grants(self, write: Action) -> bool:
-        """Whether a write granted any access."""
-        return _is_comparable(write) and bool(self._gains(write.table, write.before, write.after))
-
-    def removes(self, write: Action) -> bool:
-        """Whether a write removed any access."""
-        return _is_comparable(write) and bool(self._gains(write.table, write.after, write.before))
-
     def gain_lasts(self, write: Action) -> bool:
         """Whether some of the access that a write granted is granted in the end."""
         return _is_comparable(write) and bool(self._lasting(write, write.before, write.after))
@@ -85,22 +84,78 @@ class LastingAccess:
         """Whether some of the write access that a write removed is granted in the end."""
         return _is_comparable(write) and any(gain.is_write for gain in self._lasting(write, write.after, write.before))
 
-    def grants_again(self, write: Action) -> bool:
-        """Whether a write granted access that an earlier write had removed, and that is granted in the end."""
+    def is_only_a_return(self, write: Action) -> bool:
+        """Whether a revert, or the deletion of a new object, ended no temporary access, and left some granted."""
         if not _is_comparable(write):
             return False
-        losses: list[tuple[bytes | None, bytes | None]]  # the versions after and before each earlier write
+        if write.is_revert:
+            # Access that the object had at first was not temporary, even if this write removed it.
+            ended = self._ended(write, write.after, write.before)
+            was_temporary = _overlapping(ended, self._gains(write.table, self._first(write), write.before))
+            return not was_temporary and (self.gain_lasts(write) or self.loss_is_back(write))
+        deletion = self._cluster.deletion_after(write, write.table, write.key)
+        if write.action != Verb.CREATED or deletion is None or not self.gain_lasts(write):
+            return False
+        return not any(self._ended(write, None, version) for version in (write.after, deletion.before))
+
+    def leaves_access(self, write: Action) -> bool:
+        """Whether all that a write granted is granted in the end or, if it granted nothing, some of what it removed."""
+        if not _is_comparable(write):
+            return False
+        if self._gains(write.table, write.before, write.after):
+            return self.gain_lasts(write) and not self._ended(write, write.before, write.after)
+        return self.loss_is_back(write)
+
+    def earlier_removal(self, write: Action) -> Action | None:
+        """Return the last write that had removed access which this one granted, and which is granted in the end."""
+        if not _is_comparable(write):
+            return None
         if write.before is None:
             # A tool can replace an object by deleting it, so the deletion only counts if a snapshot shows its effect.
             deletion = self._deletions.get(write)
-            is_seen = deletion is not None and deletion.between[1] <= write.between[0]
-            losses = [(None, deletion.before)] if deletion is not None and is_seen else []
+            earlier = [deletion] if deletion is not None and deletion.between[1] <= write.between[0] else []
         else:
             history = self._cluster.history.get((write.table, write.key), ())
             earlier = [each for each in history if each.latest_index < write.latest_index][-MAX_EARLIER:]
-            losses = [(each.after, each.before) for each in earlier if _is_comparable(each) and each.before]
-        lasting = self._lasting(write, write.before, write.after) if losses else []
-        return any(_overlapping(lasting, self._gains(write.table, *loss)) for loss in losses if lasting)
+        lasting = self._lasting(write, write.before, write.after) if earlier else []
+        if not lasting:
+            return None
+        for each in filter(_is_comparable, reversed(earlier)):
+            if each.before and _overlapping(lasting, self._gains(write.table, each.after, each.before)):
+                return each
+        return None
+
+    def remaining_lines(self, write: Action) -> list[str]:
+        """Return what the object of a write grants in the end, and did not grant at first."""
+        if not _is_comparable(write):
+            return []
+        first = self._first(write) if write.before else None
+        lines = []
+        for final in self._finals(write):
+            if not self._gains(write.table, first, final):
+                continue
+            grants = compare_acls(self._access(write.table, first).acl, self._access(write.table, final).acl).gained
+            lines += [grant.line("Still allowed", self._cluster.mask) for grant in grants]
+            if not grants:
+                lines.append(f"In the end, the {noun(write.table)} still grants access that it did not grant at first.")
+        if lines and write.before is None:
+            lines.insert(0, f"Another {noun(write.table)} has taken its place.")
+        return list(dict.fromkeys(lines))
+
+    def _first(self, write: Action) -> bytes | None:
+        """Return the version of an object at the baseline, or else its first one."""
+        history = self._cluster.history.get((write.table, write.key), ())
+        baseline = self._cluster.baseline if self._cluster.is_recent(write) else 0
+        start = bisect_right(history, baseline, key=lambda each: each.latest_index)
+        first = next(filter(_is_comparable, history[start:]), write)
+        return first.before or first.after
+
+    def _ended(self, write: Action, without: bytes | None, with_it: bytes | None) -> list[_Gain]:
+        """Return the access that only the second of two versions grants, as far as the final version does not."""
+        gains = self._gains(write.table, without, with_it)
+        for final in self._finals(write):
+            gains = _overlapping(gains, self._gains(write.table, final, with_it))
+        return gains
 
     def _lasting(self, write: Action, without: bytes | None, with_it: bytes | None) -> list[_Gain]:
         """Return the access that only the second of two versions grants, as far as the final version does too."""
@@ -114,11 +169,20 @@ class LastingAccess:
 
     def _finals(self, write: Action) -> list[bytes]:
         """Return the final version of the object of a write, or else the objects that have replaced it."""
-        if record := self._final_records(write.table).get(write.key):
-            return [bytes(record)]
+        if final := self._final_records(write.table).get(write.key):
+            return [bytes(final)]
         if write.table not in _IDENTITY:
             return []
-        return self._by_identity(write.table).get(_identity(write.table, write.after or write.before), [])
+        record = write.after or write.before
+        successors = self._by_identity(write.table).get(_identity(write.table, record), {})
+        if write.table == "acl_roles":
+            return list(successors.values())
+        # Many rules bind the same name. Only a new one for some of the same logins replaces another.
+        new = [each for key, each in successors.items() if (write.table, key) in self._cluster.created]
+        return [each for each in new if _overlapping(self._logins(record), self._logins(each))]
+
+    def _logins(self, rule: bytes | None) -> list[_Gain]:
+        return [gain for gain in self._gains("acl_binding_rules", None, rule) if gain.kind.startswith("login ")]
 
     def _find_final_records(self, table: str) -> Mapping[Key, Buffer]:
         records = dict(self._cluster.remaining(table))
@@ -132,10 +196,10 @@ class LastingAccess:
                 records[action.key] = action.after
         return records
 
-    def _index_by_identity(self, table: str) -> Mapping[tuple[str, ...], list[bytes]]:
-        records: dict[tuple[str, ...], list[bytes]] = {}
-        for record in map(bytes, self._final_records(table).values()):
-            records.setdefault(_identity(table, record), []).append(record)
+    def _index_by_identity(self, table: str) -> Mapping[tuple[str, ...], Mapping[Key, bytes]]:
+        records: dict[tuple[str, ...], dict[Key, bytes]] = {}
+        for key, record in self._final_records(table).items():
+            records.setdefault(_identity(table, bytes(record)), {})[key] = bytes(record)
         return records
 
     # -- the access of one version
@@ -143,7 +207,10 @@ class LastingAccess:
     def _find_gains(self, table: str, before: bytes | None, after: bytes | None) -> list[_Gain]:
         was, now = self._access(table, before), self._access(table, after)
         gains = []
+        is_unknown = bool(was.ways) and (was.is_opaque or now.is_opaque)
         for kind, conditions in now.ways:
+            if conditions and is_unknown:
+                continue
             if not any(kind == old_kind and old <= conditions for old_kind, old in was.ways):
                 gains.append(_Gain(kind, conditions=conditions))
         if was.is_management:
@@ -176,14 +243,16 @@ class LastingAccess:
 
     def _of_binding_rule(self, rule: Mapping[str, Any]) -> _Access:
         name = str(rule.get("BindName") or "")
-        ways = {(f"login {rule.get('AuthMethod')}", terms) for terms in _alternatives(str(rule.get("Selector") or ""))}
+        selector = str(rule.get("Selector") or "")
+        ways = {(f"login {rule.get('AuthMethod')}", terms) for terms in _alternatives(selector)}
         policies = {name} if rule.get("BindType") == "policy" else set()
         if rule.get("BindType") == "role":
-            for role in self._by_identity("acl_roles").get((name,), ()):
+            for role in self._by_identity("acl_roles").get((name,), {}).values():
                 policies |= as_role(role).policy_names
         if "${" in name:  # A claim of the login completes the name.
             ways.add((f"{rule.get('BindType')} {name}", frozenset()))
-        return _Access(self._acl(policies), frozenset(ways), rule.get("BindType") == "management")
+        is_management = rule.get("BindType") == "management"
+        return _Access(self._acl(policies), frozenset(ways), is_management, is_opaque=bool(_OPAQUE.search(selector)))
 
     def _acl(self, names: set[str]) -> Acl:
         """Return what some policies grant in the end. One that does not exist grants nothing."""

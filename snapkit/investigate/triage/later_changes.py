@@ -59,18 +59,12 @@ class Outcomes:
         later = self._writes_after(change)
         for write in later[:MAX_COMPARED]:
             if self._undoes(write, change) and not self._is_redone(write, later[-1]):
-                return "changed again" if self._leaves_access(change) else "undone", write
+                return "changed again" if self._access.leaves_access(change) else "undone", write
         if later:
             return "changed again", later[0]
         if change.action in _REMOVALS or self._has_vanished(change):
             return "", None
         return "no later change seen", None
-
-    def _leaves_access(self, change: Action) -> bool:
-        """Whether the access that a change is about is granted in the end. To give access back undoes nothing."""
-        if self._access.grants(change):
-            return self._access.gain_lasts(change)
-        return self._access.loss_is_back(change)
 
     def _is_redone(self, undoing: Action, last: Action) -> bool:
         """Whether the last write of an object has a change again, after another write had undone it."""

@@ -75,15 +75,9 @@ class ObjectIndicators:
     # -- permissions
 
     def _of_lasting_access(self, action: Action) -> Iterator[Indicator]:
-        if self.access.grants_again(action):
+        if self.access.earlier_removal(action):
             yield Indicator("granted-again")
-        if action.is_revert:
-            only_grants = self.access.gain_lasts(action) and not self.access.removes(action)
-            remains = only_grants or self.access.loss_is_back(action)
-        else:
-            is_deleted = self._cluster.deletion_after(action, action.table, action.key) is not None
-            remains = action.action == Verb.CREATED and is_deleted and self.access.gain_lasts(action)
-        if remains:
+        if self.access.is_only_a_return(action):
             yield Indicator("access-remains")
 
     def _of_permissions(self, action: Action) -> Iterator[Indicator]:

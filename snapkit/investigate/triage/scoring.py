@@ -36,7 +36,7 @@ class Match(NamedTuple):
     rule: Rule
     action: Action
     factor: float = 1
-    lasts: bool = False  # whether the action granted access that is granted in the end
+    lasts: bool = False  # whether the match is preferred, because the access that it granted is granted in the end
     is_misleading: bool = False  # whether the title says that access ended, although some is granted in the end
 
     @property
@@ -54,25 +54,31 @@ def with_lasting_access(matches: Sequence[Match], finder: FactFinder) -> list[Ma
     access = finder.objects.access
     gains = {match.action for match in matches if match.action.changes_permissions}
     gains = {action for action in gains if action.action != Verb.DELETED and access.gain_lasts(action)}
-    # The creation of an object grants all of its access, so it says nothing about a later change.
-    widened = {(action.table, action.key) for action in gains if action.action == Verb.CHANGED}
+    # The finding about such an object leads with its temporary access, and adds what is granted in the end.
+    temporary = {(match.action.table, match.action.key) for match in matches if _ends_access(match, finder)}
     weighed = []
     for match in matches:
         action = match.action
-        if match.rule.id == "rights-put-back":
-            match = match._replace(is_misleading=(action.table, action.key) in widened)
-        elif match.rule.id == "policy-narrower":
+        if match.rule.id == "policy-narrower":
             match = match._replace(is_misleading=access.write_access_is_back(action))
         elif action in gains:
             indicators = {indicator.id for indicator in finder.indicators(action)}
-            match = match._replace(lasts=True)
-            if "granted-again" in indicators and action.action == Verb.CHANGED:
+            leads = match.is_hard_evidence or (action.table, action.key) not in temporary
+            match = match._replace(lasts=leads)
+            if leads and "granted-again" in indicators and action.action == Verb.CHANGED:
                 match = match._replace(factor=SURCHARGE)
             if "all-variables-gained" in indicators and match.rule.id in _ROLE_GAINS and match.rule.level == "note":
                 # Teams often get this on purpose, so it keeps its rank.
                 match = match._replace(rule=replace(match.rule, level="warning", weight=match.rule.weight or 1))
         weighed.append(match)
     return weighed
+
+
+def _ends_access(match: Match, finder: FactFinder) -> bool:
+    if match.rule.id == "rights-came-and-went":
+        return True
+    action = match.action
+    return action.changes_permissions and action.is_revert and not finder.objects.access.is_only_a_return(action)
 
 
 def discounted(matches: Sequence[Match], cluster: ClusterActions) -> list[Match]:

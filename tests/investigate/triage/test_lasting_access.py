@@ -1,4 +1,4 @@
-"""Access that is granted in the last snapshot is reported as gained, and never as temporary."""
+"""Access that is granted in the last snapshot is reported as gained, and never as temporary. Other access is."""
 
 from __future__ import annotations
 
@@ -83,12 +83,11 @@ def test_access_that_is_gone_was_temporary(name):
     "steps",
     [
         [role("ro"), role("ro", "rw"), role("ro"), role("ro", "rw2")],
-        [policy("read"), policy("write", "*"), policy("read"), policy("write")],
         [policy("write"), policy("read"), capabilities("list-jobs", "read-job", "alloc-exec")],
-        [capabilities("alloc-exec"), capabilities("read-logs"), capabilities("alloc-exec")],
+        [capabilities("read-logs"), capabilities("alloc-exec"), capabilities("read-logs"), capabilities("alloc-exec")],
         [policy("write"), gone(policy("write")), policy("write")],
     ],
-    ids=["other policy", "one namespace", "one capability", "exchange", "deleted"],
+    ids=["other policy", "one capability", "second exchange", "deleted"],
 )
 def test_access_that_returns_in_another_form(steps):
     assert_is_gained(triage(*steps), len(steps) - 1)
@@ -107,10 +106,84 @@ def test_a_partial_reversion_undoes_nothing(steps):
     assert (finding.start.snapshot, finding.outcome) == (1, "changed again")
 
 
+def assert_was_temporary(found, check="triage.rights-put-back"):
+    [finding] = [finding for finding in found.finding_list if finding.check == check]
+    assert (finding.start.snapshot, finding.severity) == (1, "warning")
+    return finding
+
+
+def still_allowed(finding):
+    lines = [line for line in finding.difference.splitlines() if line.startswith("Still allowed")]
+    assert all(line in finding.what for line in lines)
+    return lines
+
+
+@pytest.mark.parametrize(
+    ("original", "escalated"),
+    [
+        (policy("read"), put("acl_policies", Name="team", Rules='operator { policy = "write" }')),
+        (capabilities("alloc-exec"), capabilities("read-logs")),
+        (role("ro"), role("nodes")),
+        (token("bob", "ro"), token("bob", "nodes")),
+        (rule("a in list.g"), rule("evil in list.g")),
+        (method("a"), method("b")),
+    ],
+)
+def test_an_overwritten_object_that_is_restored_had_temporary_access(original, escalated):
+    nodes = put("acl_policies", Name="nodes", Rules='node { policy = "write" }')
+    [finding] = snapkit.triage(*snapshots([*POLICIES, nodes, original], escalated, original)).finding_list
+    assert (finding.start.snapshot, finding.outcome, finding.end.snapshot) == (1, "undone", 2)
+    assert finding.difference.endswith("Access that this change removed is granted again.")
+    assert still_allowed(finding) == []
+
+
+def test_a_revert_names_the_part_of_the_access_that_returns():
+    steps = policy("read"), policy("write", "*"), policy("read"), policy("write")
+    finding = assert_was_temporary(triage(*steps))
+    assert len(finding.entries) == 3
+    [line] = still_allowed(finding)
+    assert "in namespace default: write access" in line
+
+
 def test_the_revert_of_a_later_grant_does_not_hide_an_earlier_one():
     kept = capabilities("read-job", "alloc-exec")
     [finding] = triage(capabilities("read-job"), kept, policy("write"), kept).finding_list
-    assert (finding.check, finding.start.snapshot) == ("triage.policy-opens-shells", 1)
+    assert (finding.check, finding.start.snapshot) == ("triage.rights-put-back", 2)
+    [line] = still_allowed(finding)
+    assert "run commands" in line
+
+
+def test_a_gain_is_shown_with_the_removal_before_it():
+    [finding] = triage(role("ro"), role("ro", "rw"), role("ro"), role("ro", "rw2")).finding_list
+    assert len(finding.entries) == 3
+
+
+def test_a_narrower_successor_does_not_hide_a_deleted_policy():
+    found = triage(role("ro"), policy("write"), gone(policy("write")), policy("read"))
+    [line] = still_allowed(assert_was_temporary(found, "triage.rights-came-and-went"))
+    assert "read access" in line
+
+
+@pytest.mark.parametrize(("old", "new"), [("staff in list.g", None), ("", None), ("a in list.g", "b in list.g")])
+def test_another_rule_for_the_same_policy_does_not_hide_a_deleted_one(old, new):
+    guest = rule("guest in list.g", id="b2")
+    later = [rule(new, id="b3")] if new else []
+    finding = assert_was_temporary(triage(rule(old), guest, gone(guest), *later), "triage.rights-came-and-went")
+    assert finding.outcome == "undone"
+    assert still_allowed(finding) == []
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        ("(a in list.g or b in list.g) and x in list.g", "(a in list.g or b in list.g or c in list.g) and x in list.g"),
+        ("a in list.g and x in list.g", "(a in list.g or b in list.g) and x in list.g"),
+        ('value.team matches "a"', 'value.team matches "a|b"'),
+    ],
+)
+def test_selectors_that_cannot_be_compared_have_no_direction(first, second):
+    finding = assert_was_temporary(triage(rule(first), rule(second), rule(first)))
+    assert re.findall("granted again|had removed|[Ss]till", finding.what + finding.difference) == []
 
 
 @pytest.mark.parametrize(
