@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from snapkit._compat.modules import with_moved_names
 from snapkit._internal.model import acl
-from snapkit._internal.model.decoding import read
+from snapkit._internal.model.decoding import decode_record, read
 from snapkit._internal.parameters import as_text, is_number_of
-from snapkit.analysis.records.packed import index_of
+from snapkit.analysis.access.permissions import Access
+from snapkit.analysis.access.rules import DENY, LEVELS
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.investigate.triage.lock_out import RotationRow
-from snapkit.investigate.triage.rotation_list import plan_rotation
 from snapkit.runbooks.access_step import SHORT_ID
 from snapkit.runbooks.lock_out.incident import Incident
-from snapkit.runbooks.lock_out.removed import POLICIES, RULES, TOKENS, AclObject, find_object, objects_of
+from snapkit.runbooks.lock_out.removed import POLICIES, ROLES, RULES, TOKENS, AclObject, find_object, objects_of
 from snapkit.runbooks.lock_out.work_files import LockOutRecord
 from snapkit.runbooks.timeline import Timeline
 from snapkit.runbooks.tokens import Token
@@ -25,9 +26,13 @@ from snapkit.snapshot import Snapshot
 ANY_MANAGEMENT = "management"  # the value of `leaked` for an unknown management token, or for a stolen backup
 _KINDS = {TOKENS: "token", RULES: "binding rule", POLICIES: "policy"}
 _MAY_HAVE_CREATED = (
-    "The leaked token may have had other permissions, and so may have created these tokens. If nobody knows one of "
-    f'them, set `leaked` to "{ANY_MANAGEMENT}", and run all cells again.'
+    "The leaked token may have had other permissions, or may have led to the secret of another token. So its holder "
+    f'may have created these tokens. If nobody knows one of them, set `leaked` to "{ANY_MANAGEMENT}", and run all '
+    "cells again."
 )
+#: The capabilities that run nothing, and reveal no variable, log or file. Variables have a `read` of their own.
+_READ_ONLY = {DENY, "list", "read", *LEVELS["namespace"]["read"], *LEVELS["operator"]["read"], "sentinel-read"}
+_UUID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 def find_leaked(
@@ -101,15 +106,60 @@ def _own_writes(
             yield each
 
 
-def may_have_created_tokens(leaked: Token, state: Snapshot, baseline: Snapshot | None) -> bool:
-    """Whether a token that exposes no other one in `state` may have done so earlier. It can demote itself."""
-    key = (leaked.accessor,)
-    record = state.records(TOKENS)[key]
-    if baseline is None or key not in baseline.records(TOKENS):
-        return index_of(record) != index_of(record, "CreateIndex")
-    if index_of(record) != index_of(baseline.records(TOKENS)[key]):
+def may_have_created_tokens(
+    leaked: Token, live: Snapshot, baseline: Snapshot | None, rows: Sequence[RotationRow]
+) -> bool:
+    """Whether the holder of a token may have created others. It is False only if the states rule that out.
+
+    `baseline` is from before the leak, and `rows` has the secrets that the token can read.
+    """
+    token = find_object(live, TOKENS, (leaked.accessor,))
+    if token is None:  # No backup shows what it could do just before its deletion.
         return True
-    return bool(plan_rotation([baseline], token=leaked.accessor).lock_out)
+    if any(row.step == "rotate" for row in rows) or not _has_same_permissions(token, baseline):
+        return True
+    access = Access(live, None, strict=False)
+    holder = access.holders.named("token", leaked.accessor)
+    if holder.management or any(access.problems(holder)):
+        return True
+    grants = access.acl(holder.policies).grants
+    for scope, granted in grants.items():
+        harmless = {DENY, "list"} if scope == "variable" else _READ_ONLY
+        if any(capabilities - harmless for capabilities in granted.by_name.values()):
+            return True
+    states = [live] if baseline is None else [baseline, live]
+    return bool(grants["namespace"].by_name) and _jobs_have_a_token(states, leaked)
+
+
+def _has_same_permissions(token: AclObject, baseline: Snapshot | None) -> bool:
+    """Whether a token, its roles and its policies all exist, unwritten since the baseline or the token's creation."""
+    places = [token.place]
+    policies = set(token.policies)
+    for link in token.token.Roles or ():
+        places.append((ROLES, (link.ID,)))
+        if role := find_object(token.state, ROLES, (link.ID,)):
+            policies |= decode_record(role.record, ROLES, acl.Role).policy_names
+    places += [(POLICIES, (name,)) for name in policies]
+    for table, key in places:
+        current = find_object(token.state, table, key)
+        if current is None:
+            return False
+        clean = find_object(baseline, table, key)
+        is_as_in_baseline = clean is not None and clean.index == current.index
+        if not is_as_in_baseline and current.index > token.token.CreateIndex:
+            return False
+    return True
+
+
+def _jobs_have_a_token(states: Sequence[Snapshot], leaked: Token) -> bool:
+    """Whether a job has the secret of another token. The policy `read` reveals jobs, with their versions and source."""
+    secrets = {token.SecretID for state in states for token in read(state, TOKENS, acl.Token)} - {leaked.secret}
+    for state in states:
+        for table in ("jobs", "job_versions", "job_submissions"):
+            for _, record in state.raw(table):
+                if any(found.decode() in secrets for found in _UUID.findall(record)):
+                    return True
+    return False
 
 
 def review_tokens(rows: Sequence[RotationRow], *, may_have_created: bool) -> list[RotationRow]:

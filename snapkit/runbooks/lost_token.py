@@ -236,14 +236,15 @@ class LostToken(Runbook):
                 incident.leaked = token
                 incident.leaked_index = index_of(state.records("acl_tokens")[token.accessor,], "CreateIndex")
                 incident.leak_is_number = is_number_of(leaked, token.accessor[:SHORT_ID])
-            rotation, baseline, compared_with = self._rotation(stack, state, live)
+            rotation, baseline, is_given, compared_with = self._rotation(stack, state, live)
             # The runbook itself deletes the leaked token.
             own_command = delete_command(incident.leaked.accessor) if incident.leaked else None
             rows = [row for row in rotation.rows if row.command != own_command]
             record = self._readable_record()
             rows = leak_step.without_own_writes(rows, live, baseline, record, saved_secrets(self._token_file))
             if incident.leaked and not rotation.lock_out:
-                may_have_created = leak_step.may_have_created_tokens(incident.leaked, state, baseline)
+                before_leak = baseline if is_given else None
+                may_have_created = leak_step.may_have_created_tokens(incident.leaked, live, before_leak, rows)
                 rows = leak_step.review_tokens(rows, may_have_created=may_have_created)
             is_locked_out = leak_step.is_locked_out(incident, live, record)
         to_review = [row for row in rows if row.step == "review"]
@@ -295,8 +296,10 @@ class LostToken(Runbook):
             return read_record(self.work, self.cluster_id)
         return None
 
-    def _rotation(self, stack: ExitStack, state: Snapshot, live: Snapshot) -> tuple[Rotation, Snapshot | None, str]:
-        """Return what to do about the leak, the baseline if there is one, and words about it or "".
+    def _rotation(
+        self, stack: ExitStack, state: Snapshot, live: Snapshot
+    ) -> tuple[Rotation, Snapshot | None, bool, str]:
+        """Return what to do about the leak, the baseline if any, whether the user chose it, and words about it or "".
 
         Without the parameter `baseline`, it is the oldest of the recent backups, because the newest may already have
         an intruder's token. `state` has the leaked token.
@@ -314,8 +317,9 @@ class LostToken(Runbook):
                 baseline = stack.enter_context(self.open_backup(backup))
                 rotation = plan_rotation([baseline, *states], token=accessor, now=self.now)
                 name = "baseline" if backup is given else "backup"
-                return rotation, baseline, f", compared with the {name} of {format_time(backup.time)} UTC"
-        return plan_rotation(states, token=accessor, now=self.now), None, ""
+                words = f", compared with the {name} of {format_time(backup.time)} UTC"
+                return rotation, baseline, backup is given, words
+        return plan_rotation(states, token=accessor, now=self.now), None, False, ""
 
     # -- 3. Create your own token
 
@@ -432,7 +436,12 @@ class LostToken(Runbook):
         answer = self._ask(question, [] if question.is_repeated else tables)
         if answer != "lock out":
             return self._skipped(question.earlier, answer)
-        return self._perform(steps.record_to_perform(record, question), tokens)
+        record = steps.record_to_perform(record, question)
+        if secrets := saved_secrets(self._token_file):
+            own = self.client.self_token(reveal=True)
+            if own.get("SecretID") in secrets:
+                record = replace(record, own_tokens=(*record.own_tokens, str(own.get("AccessorID"))))
+        return self._perform(record, tokens)
 
     def _refuse_federation(self, regions: Sequence[str]) -> Verdict:
         text = f"Nothing was deleted, because the cluster has the regions {listed(regions, MAX_NAMES)}."
@@ -534,23 +543,27 @@ class LostToken(Runbook):
                 return self.ok(text, *compared.details, UNSEEN, warn=True, outcome=NO_NEW_SECRETS, todo=compared.tasks)
             access = check_step.try_old_access(self.client, situation, record, self.timeout)
             parts = check_step.check_parts(self.client, situation, record, compared)
+            newer = check_step.newer_tokens(situation.live, record)
+            newer_tokens = check_details.newer_tokens_part(newer, record)
             if situation.evidence:  # The summary names what is not back, also if the next step does not run.
                 incident.returned = way_back_details.summary_rows(WayBack(situation, record, (), self.now).items)
         incident.may_store_secrets = parts.may_store_secrets
         incident.checked = [("Old tokens", access), ("Not revoked", check_step.NOT_REVOKED), *parts.states]
+        if newer_tokens.state:
+            incident.checked = [*incident.checked, ("Newer tokens", newer_tokens.state)]
 
         details: list[Detail] = []
         if any(part.has_commands for part in parts):
             setup = check_step.shell_setup(self.client.address, self._tls, self._token_file, practice=self.practice)
             details += ["For the commands below, prepare a shell:", setup]
         details += [detail for part in parts for detail in part.details]
-        others = [token for token in live_tokens(self.client) if token.AccessorID not in record.new_tokens]
-        details += [check_details.newer_tokens_table(others, record.index), UNSEEN]
+        details += [*newer_tokens.details, UNSEEN]
         secrets = check_step.NEW_SECRETS if parts.may_store_secrets else NO_NEW_SECRETS
         text = f"{secrets} {access}"
         if todo := [task for part in parts for task in part.tasks]:
             return self.ok(text, *details, warn=True, outcome=secrets, todo=todo)
-        follow_ups = [*incident.rotation_tasks, SAVE_BACKUP, *check_step.LAST_TASKS]
+        # People rightly issue tokens again, so newer ones don't keep the check open.
+        follow_ups = [*newer_tokens.tasks, *incident.rotation_tasks, SAVE_BACKUP, *check_step.LAST_TASKS]
         passed = Table("What has passed", ("Subject", "State"), parts.states)
         return self.ok(f"The check has passed. {text}", passed, *details, outcome=secrets, todo=follow_ups)
 

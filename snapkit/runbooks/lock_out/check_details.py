@@ -13,10 +13,13 @@ from snapkit.runbooks.lock_out.differences import Authorship
 from snapkit.runbooks.lock_out.jobs import DownJob
 from snapkit.runbooks.lock_out.leftovers import OldAllocations
 from snapkit.runbooks.lock_out.procedure import created_at
+from snapkit.runbooks.lock_out.removed import AclObject
 from snapkit.runbooks.lock_out.root_keys import OldKeys
-from snapkit.runbooks.lock_out.steps import MAX_NAMES, SET_BASELINE
+from snapkit.runbooks.lock_out.steps import CHECK_LOCK_OUT, MAX_NAMES, SET_BASELINE
+from snapkit.runbooks.lock_out.work_files import LockOutRecord
 from snapkit.runbooks.verdict import Code, Detail, Table
 
+MAX_CLIENT_TOKENS = 20  # Each login creates one.
 _PUBLIC_KEYS = (
     "The new root key signs the identities of the new allocations. If Vault or a cloud provider has a copy of Nomad's "
     "public keys, update that copy first."
@@ -171,8 +174,24 @@ def health_part(ran: int, down: Sequence[DownJob], accepted: Collection[str]) ->
     return Part(state, [task], details)
 
 
+def newer_tokens_part(newer: Sequence[AclObject], record: LockOutRecord) -> Part:
+    """Name the tokens that others have written since the lock-out. Its task is only a follow-up."""
+    if not newer:
+        return Part("")
+    management = [f"{each.name} ({each.grant})" for each in newer if each.token.is_management]
+    clients = [f"{each.name} ({each.grant})" for each in newer if not each.token.is_management]
+    names = listed([*management, *clients], len(management) + MAX_CLIENT_TOKENS)
+    count = counted(len(newer), "token")
+    state = f"Since the lock-out, somebody other than this runbook has created or changed {count}: {names}."
+    task = (
+        f'Find out who has created or changed {count} since the lock-out. The step "{CHECK_LOCK_OUT}" has the list. '
+        "If nobody knows, there is a NEW leak: lock out again."
+    )
+    return Part(state, [task], [newer_tokens_table([each.token for each in newer], record.index)])
+
+
 def newer_tokens_table(tokens: Sequence[Token], index: int) -> Table:
     newer = [token for token in tokens if token.CreateIndex > index or not token.CreateIndex]
     rows = [(token.Name, token.AccessorID[:8], token.Type, created_at(token) or "unknown") for token in newer]
-    title = "Tokens created since the lock-out, other than by this runbook. One that nobody knows shows a NEW leak"
+    title = "Tokens created since the lock-out, or changed, other than by this runbook. An unknown one shows a NEW leak"
     return Table(title, ("Name", "Accessor", "Type", "Created (UTC)"), rows)

@@ -19,12 +19,14 @@ from snapkit.restore.planning.preflight_inputs import oldest_release, region_ser
 from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.lock_out import check_details, differences, jobs, leftovers, root_keys
 from snapkit.runbooks.lock_out.check_details import ListedDifference, Part
+from snapkit.runbooks.lock_out.removed import TOKENS, AclObject, objects_of
 from snapkit.runbooks.lock_out.situation import Situation
 from snapkit.runbooks.lock_out.steps import MAX_NAMES
 from snapkit.runbooks.lock_out.work_files import LockOutRecord
 from snapkit.runbooks.runbook import TLS_VARIABLES
 from snapkit.runbooks.tokens import Token
 from snapkit.runbooks.verdict import Code, Table
+from snapkit.snapshot import Snapshot
 
 SAVE_BACKUP = "Save a new backup, because a restore of an older one brings deleted tokens back."
 FOLLOWER_LAG = 3.0  # seconds for which a follower may still accept a deleted token
@@ -110,6 +112,16 @@ def try_old_access(client: Client, situation: Situation, record: LockOutRecord, 
         raise SnapshotError(message, "", "Run all cells, and start the lock-out again.")
     lists = ", ".join(leftovers.anonymous_lists(client)) or "no job, variable, node or namespace"
     return f"The cluster rejects all old ACL tokens ({len(tokens):,} tried). Without a token, one can list {lists}."
+
+
+def newer_tokens(live: Snapshot, record: LockOutRecord) -> list[AclObject]:
+    """Return the tokens that somebody other than this runbook has created or changed since the lock-out."""
+    newer = []
+    for each in objects_of(live, TOKENS):
+        is_own = each.token.AccessorID in record.new_tokens and each.index == each.token.CreateIndex
+        if each.token.CreateIndex > record.index and not is_own:
+            newer.append(each)
+    return sorted(newer, key=lambda each: each.token.CreateIndex)
 
 
 def check_parts(client: Client, situation: Situation, record: LockOutRecord, compared: Part) -> Parts:

@@ -35,10 +35,12 @@ class Situation:
 
     @cached_property
     def removed(self) -> list[Removed]:
-        """What the lock-out has deleted or reduced, and the leaked token."""
+        """What the lock-out has deleted or reduced, and the leaked token. Nobody misses the runbook's own tokens."""
         if self.record is None:
             return []
         removed = with_heirs(removed_objects(self.evidence, self.baseline, self.record.run), self.record.returned)
+        own = {(TOKENS, (accessor,)) for accessor in self.record.own_tokens}
+        removed = [each for each in removed if each.in_baseline is not None or each.last.place not in own]
         key = (self.leaked,)
         if any(each.last.key == key for each in removed):
             return removed

@@ -138,7 +138,7 @@ def record_to_perform(record: LockOutRecord | None, question: Question) -> LockO
         return record
     # What the earlier lock-out has removed may not be back yet.
     returned = () if question.is_undone else record.returned
-    return LockOutRecord(question.cluster_id, began=record.began, returned=returned)
+    return LockOutRecord(question.cluster_id, began=record.began, returned=returned, own_tokens=record.own_tokens)
 
 
 def wrapped(line: str) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from enum import Enum, auto
 from functools import cached_property
@@ -39,6 +39,9 @@ from snapkit.snapshot.ids import job_of_run
 
 MAX_NAMES = 5
 MIN_LIFETIME = timedelta(days=1)  # Nomad allows no longer one by default. Tokens of logins have less.
+HAD_EXPIRED = "It had expired before the lock-out."
+WAS_BACK = "It was brought back, and has been changed or deleted since."
+_LEAKED = "This token has leaked. First close the way by which it did."
 _FOR_BACKUPS = re.compile("backup|snap", re.IGNORECASE)
 
 
@@ -47,6 +50,7 @@ class Stage(Enum):
     WAITING = auto()  # for a difference, or for old allocations
     UNACCEPTED = auto()  # it stays away unless the responder accepts it
     BACK = auto()
+    CHANGED = auto()  # it exists, but somebody has changed it since the lock-out
     OMITTED = auto()  # it never comes back
 
 
@@ -62,6 +66,12 @@ class Item(NamedTuple):
     live: AclObject | None = None  # the object that has taken its place
     saves_backups: bool = False
     doubt: str = ""  # why it needs acceptance although its record may be as in the baseline
+
+    @property
+    def passes_for_login(self) -> bool:
+        """Whether the summary only counts it. A name is no proof, so a token that can read all others is named."""
+        last = self.removed.last
+        return last.is_login and not last.token.is_management and not self.saves_backups
 
 
 class WayBack:
@@ -90,6 +100,7 @@ class WayBack:
         ]
         known_first = sorted(self._situation.removed, key=self._claim)
         items = [self._item(removed, replacements) for removed in known_first]
+        items += self._deleted_earlier(replacements)
         return sorted(items, key=_order)
 
     @property
@@ -101,6 +112,30 @@ class WayBack:
     def _claim(self, removed: Removed) -> tuple[bool, bool]:
         return removed.last.id not in self._record.returned, removed.in_baseline is None
 
+    def _deleted_earlier(self, replacements: list[AclObject]) -> Iterator[Item]:
+        """Yield the baseline's tokens that were gone at the lock-out, and had not expired. They never come back."""
+        situation = self._situation
+        if situation.baseline is None:
+            return
+        known = {each.in_baseline.place for each in situation.removed if each.in_baseline is not None}
+        for each in objects_of(situation.baseline, TOKENS):
+            if each.place in known or self._had_expired(each, situation.evidence[0]):
+                continue
+            removed = Removed(each, each)
+            note = "It was deleted before the lock-out."
+            doubt = _LEAKED if each.key == (situation.leaked,) else "Somebody may have revoked it on purpose."
+            item = Item(removed, "as in the baseline", Stage.OMITTED, note, each, doubt=doubt)
+            item = item._replace(saves_backups=self._saves_backups(each))
+            if live := self._replacement(removed, replacements):
+                yield item._replace(stage=Stage.BACK, note="", version=live, live=live)
+            elif not item.passes_for_login:
+                yield item
+
+    def _had_expired(self, token: AclObject, state: Snapshot) -> bool:
+        """Whether a token had expired when a state was saved."""
+        saved = min(state.meta.created or self._now, self._now)  # A practice run has the time of its backup.
+        return token.token.is_expired(unix_nanoseconds(saved))
+
     def _item(self, removed: Removed, replacements: list[AclObject]) -> Item:
         doubt = self._doubt(removed)
         is_new = removed.in_baseline is None
@@ -111,14 +146,20 @@ class WayBack:
         saves_backups = self._saves_backups(removed.last)
         item = Item(removed, comparison, Stage.BACK, "", removed.last, saves_backups=saves_backups, doubt=doubt)
 
+        copy = self._copies.get(removed.last.id)
+        if copy is not None and copy.content not in self._contents(removed):
+            return item._replace(stage=Stage.CHANGED, version=copy)
         if live := self._replacement(removed, replacements):
-            return item._replace(version=live, live=live)
+            stage = Stage.BACK if live.content in self._contents(removed) else Stage.CHANGED
+            return item._replace(stage=stage, version=live, live=live)
         if removed.last.id in self._record.returned:
-            return item._replace(
-                stage=Stage.OMITTED, note="It was brought back, and has been changed or deleted since."
-            )
+            is_deleted = copy is None and removed.last.id in self._copies
+            note = "It was brought back, and has been deleted since." if is_deleted else WAS_BACK
+            return item._replace(stage=Stage.OMITTED, note=note)
         if reason := self._reason_to_omit(removed.last):
             return item._replace(stage=Stage.OMITTED, note=reason)
+        if self._situation.baseline is None:
+            return item._replace(stage=Stage.OMITTED, note="Nothing comes back without a baseline.")
 
         accepted = [version for version in removed.versions if version.id in self._situation.accepted]
         if len(accepted) > 1:
@@ -144,13 +185,26 @@ class WayBack:
             live = find_object(self._situation.live, POLICIES, last.key)
             is_reduced = live is not None and any(map(live.is_reduction_of, removed.versions))
             return None if is_reduced else live
-        contents = [version.content for version in removed.versions]
-        if last.table == TOKENS:
-            contents += [self._content_as_written(version) for version in removed.versions]
+        contents = self._contents(removed)
         for position, each in enumerate(replacements):
             if each.table == last.table and each.content in contents:
                 return replacements.pop(position)
         return None
+
+    @cached_property
+    def _copies(self) -> dict[str, AclObject | None]:
+        """The live token that the way back has created for each ID, or None if it has been deleted."""
+        returned = [name for name in self._record.returned if name.startswith(f"{TOKENS}/")]
+        # The record adds to both lists at once, but only `returned` begins with the tokens of earlier lock-outs.
+        pairs = zip(reversed(returned), reversed(self._record.new_tokens), strict=False)
+        return {name: find_object(self._situation.live, TOKENS, (accessor,)) for name, accessor in pairs}
+
+    def _contents(self, removed: Removed) -> list[tuple[object, ...]]:
+        """Return the contents with which an object counts as back."""
+        contents = [version.content for version in removed.versions]
+        if removed.last.table == TOKENS:
+            contents += [self._content_as_written(version) for version in removed.versions]
+        return contents
 
     def _content_as_written(self, token: AclObject) -> tuple[object, ...]:
         policies, roles = self._live_grants(token)
@@ -181,9 +235,11 @@ class WayBack:
         """Return why an object needs acceptance although its record may be as in the baseline, or ""."""
         last = removed.last
         if (last.table, last.key) == (TOKENS, (self._situation.leaked,)):
-            return "This token has leaked. First close the way by which it did."
+            return _LEAKED
         if (last.table, last.key) == (POLICIES, (ANONYMOUS,)):
             return "This policy serves an intruder too."
+        if self._situation.baseline is None:
+            return "snapkit can't tell whether it is older than the leak."
         clean = removed.in_baseline
         if clean is not None and clean.key not in self._situation.evidence[0].records(clean.table):
             return "It was deleted before the first lock-out, and has returned since, as with a restore."
@@ -210,6 +266,8 @@ class WayBack:
             return "" if has_method else "Its auth method no longer exists."
         if each.table != TOKENS:
             return ""
+        if self._had_expired(each, each.state):
+            return HAD_EXPIRED
         if each.token.is_expired(unix_nanoseconds(self._now + MIN_LIFETIME)):
             return "It had less than a day left."
         if run_of(each.name):

@@ -9,7 +9,7 @@ from snapkit._internal.display.text import counted, listed
 from snapkit.investigate.triage.acl_grants import describe_grant
 from snapkit.runbooks.lock_out.removed import POLICIES, RULES, TOKENS
 from snapkit.runbooks.lock_out.steps import MAX_NAMES, WAY_BACK
-from snapkit.runbooks.lock_out.way_back import Item, Stage
+from snapkit.runbooks.lock_out.way_back import HAD_EXPIRED, WAS_BACK, Item, Stage
 from snapkit.runbooks.verdict import Detail, Table
 
 COLUMNS = ("Object", "Comparison", "Grants")
@@ -62,6 +62,8 @@ def remaining_details(items: Sequence[Item]) -> Iterator[Detail]:
     for title, stage in (("Not confirmed", Stage.READY), ("Waiting", Stage.WAITING)):
         waiting = [(*_cells(item), item.note) for item in in_stage(items, stage)]
         yield Table(title, (*COLUMNS, "Next step"), waiting)
+    changed = [(item.removed.last.label, item.version.grant) for item in in_stage(items, Stage.CHANGED)]
+    yield Table("Changed since the lock-out", ("Object", "Grants now"), changed, always_open=True)
     yield Table("Back", COLUMNS, list(map(_cells, in_stage(items, Stage.BACK))), collapsed=True)
     omitted = Counter((*_cells(item), item.note) for item in in_stage(items, Stage.OMITTED))
     counted_rows = [(*cells, count) for cells, count in omitted.items()]
@@ -98,7 +100,7 @@ def observations(items: Sequence[Item]) -> Mapping[str, str]:
 
 def summary_rows(items: Sequence[Item]) -> list[tuple[str, str]]:
     """Return how much of each kind of access is back, and a row for each token that is not."""
-    logins = [item for item in in_stage(items, Stage.OMITTED) if item.removed.last.is_login]
+    logins = [item for item in in_stage(items, Stage.OMITTED) if item.passes_for_login]
     login_keys = {item.removed.last.key for item in logins}
     others = [item for item in items if item.removed.last.table != RULES and item.removed.last.key not in login_keys]
     groups = {
@@ -110,7 +112,11 @@ def summary_rows(items: Sequence[Item]) -> list[tuple[str, str]]:
     for subject, group in groups.items():
         states = list(_states(group))
         if subject == "Logins" and logins:
-            states.append(f"NOT back: {counted(len(logins), 'token')} from logins. People have to log in again.")
+            count = counted(len(logins), "token")
+            states.append(
+                f"NOT back: {count} with the name and the lifetime of a login. People have to log in again. If one was "
+                f'made by hand, issue it again: the step "{WAY_BACK}" has the names.'
+            )
         rows += [(subject, state) for state in states or ["snapkit has found nothing of this kind to bring back."]]
     return rows
 
@@ -125,8 +131,13 @@ def _states(items: Sequence[Item]) -> Iterator[str]:
         sentences.append(f"NOT back yet: {labels(pending)}.")
     if unaccepted := in_stage(others, Stage.UNACCEPTED):
         sentences.append(f"Not accepted, and so not back: {labels(unaccepted)}.")
-    if omitted := in_stage(others, Stage.OMITTED):
-        sentences.append(f"NOT back: {labels(omitted)}.")
+    omitted = in_stage(others, Stage.OMITTED)
+    if never_back := [item for item in omitted if item.note != WAS_BACK]:
+        sentences.append(f"NOT back: {labels(never_back)}.")
+    if was_back := [item for item in omitted if item.note == WAS_BACK]:
+        sentences.append(f"Brought back, but changed or deleted since: {labels(was_back)}.")
+    if changed := in_stage(others, Stage.CHANGED):
+        sentences.append(f"In the cluster, but CHANGED since the lock-out: {labels(changed)}.")
     if sentences:
         yield " ".join(sentences)
     tokens = [item for item in items if item.removed.last.table == TOKENS and item.stage is not Stage.BACK]
@@ -136,7 +147,15 @@ def _states(items: Sequence[Item]) -> Iterator[str]:
 
 def _missing_token(item: Item) -> str:
     """Return why a token is not back, and what to do. One that the baseline does not vouch for may be an intruder's."""
-    token = f"{item.removed.last.label} ({item.version.grant})"
+    last, version = item.removed.last, item.version
+    if item.stage is Stage.CHANGED:
+        return (
+            f"CHANGED: {last.label} ({last.grant}). It was brought back, and has been changed since. It now exists as "
+            f"{version.label} ({version.grant}). Find out who has changed it."
+        )
+    token = f"{last.label} ({version.grant})"
+    if item.note == HAD_EXPIRED:
+        return f"NOT back: {token}. {item.note}"
     if item.stage in (Stage.READY, Stage.WAITING):
         advice = f'Bring it back with the step "{WAY_BACK}", or issue it again.'
         return " ".join(filter(None, [f"NOT back yet: {token}.", item.note, advice]))

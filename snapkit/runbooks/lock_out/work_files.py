@@ -35,6 +35,8 @@ class LockOutRecord:
     new_tokens: tuple[str, ...] = ()  # the accessor IDs of the tokens that it has created
     # The records up to snapkit 0.10.0 lack this one.
     writes: tuple[int, ...] = ()  # the Raft indexes at which it has brought back binding rules and policies
+    # The records up to snapkit 0.11.0 lack this one.
+    own_tokens: tuple[str, ...] = ()  # the accessor IDs of the tokens that the token file had when a lock-out began
 
 
 def read_record(work: Path, cluster_id: str) -> LockOutRecord | None:
@@ -59,6 +61,7 @@ def read_record(work: Path, cluster_id: str) -> LockOutRecord | None:
             returned=tuple(map(str, stored.get("returned", ()))),
             new_tokens=tuple(map(str, stored.get("new_tokens", ()))),
             writes=tuple(map(int, stored.get("writes", ()))),
+            own_tokens=tuple(map(str, stored.get("own_tokens", ()))),
         )
     except (ValueError, KeyError, TypeError, OverflowError, RecursionError) as error:
         raise SourceError("The record of the lock-out is damaged.", str(path), "Move it aside.") from error

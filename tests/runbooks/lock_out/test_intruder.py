@@ -16,6 +16,7 @@ from tests.runbooks.lock_out.responder import (
     READS_VARIABLES,
     add_binding_rule,
     answer_with,
+    before_lock_out,
     new_secret,
     new_tokens,
     obey,
@@ -23,6 +24,7 @@ from tests.runbooks.lock_out.responder import (
     put_policy,
     rows_of,
     rules_of,
+    way_back,
 )
 from tests.runbooks.running import plain_commands, run_cells
 from tests.support.agents import bootstrap, real_client, servers, until, wait_for_key
@@ -151,3 +153,29 @@ def test_the_summary_closes_only_when_no_copied_secret_works(tmp_path, monkeypat
         until(lambda: [len(identities(job)) for job in jobs] == [2, 2, 1, 1])
         policies = {each["Name"] for each in run.client.get("/v1/acl/policies").value}
         assert policies == {"deploy", "web", "scaler", "viewer", "orphan"}
+
+
+@pytest.mark.nomad
+@pytest.mark.usefixtures("operator")
+def test_a_token_that_is_promoted_after_its_return_is_reported(tmp_path, monkeypatch):
+    answer_with(monkeypatch, obey)
+    with servers(tmp_path, 1) as (server,):
+        secret = bootstrap(server.address)
+        wait_for_key(server.address, secret)
+        admin = snapkit.Client(server.address, token=secret)
+        put_policy(admin, "nodes", READS_NODES)
+        for name in ("monitor", "untouched"):
+            new_secret(admin, name, "nodes")
+        admin.save("baseline.snap")
+        before_lock_out(server.address, secret, "work").lock_out()
+        own = way_back(server.address, "work", "baseline.snap").client
+        token = own.with_token(dict(new_tokens("work"))["monitor"]).self_token(reveal=True)
+        own.put(f"/v1/acl/token/{token['AccessorID']}", token | {"Type": "management", "Policies": None})
+        run = way_back(server.address, "work", "baseline.snap")
+        states = rows_of(run.finish(), "State")
+
+    listed = rows_of(run.verdicts["Check the lock-out"], "Tokens created since")
+    assert [(row[0], row[2]) for row in listed] == [("monitor", "management")]
+    assert "monitor (management)" in dict(states)["Newer tokens"]
+    assert "now exists as token monitor (management)" in str(states)
+    assert "NOT back" not in str(states)
