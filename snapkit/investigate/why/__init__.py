@@ -169,7 +169,9 @@ def _explained(outage: Outage, last_notes: Iterable[str] = (), *, is_over: bool 
     loss = None
     if obstacles and not step.text and not is_over:
         loss, step = prevention(outage)
-    remarks += [f"Another possible cause is that {each.clause}." for each in diagnoses if each is not diagnosis]
+    has_cause = bool(suspects) and suspects[0].rank <= Rank.FITS  # A restart of the node is then only its trigger.
+    others = [each for each in diagnoses if each is not diagnosis and not (has_cause and each.rank == Rank.WEAK)]
+    remarks += [f"Another possible cause is that {each.clause}." for each in others]
     remarks += caveats(outage, suspects, is_diagnosed=diagnosis is not None)
     remarks += last_notes
     step_lines = [f"Next step: {step.text}", step.command_line] if step.text else []

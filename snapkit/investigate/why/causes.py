@@ -92,7 +92,9 @@ def _with_late_as_obstacles(outage: Outage, suspects: list[SuspectChange]) -> li
     in_time = [suspect for suspect in suspects if not outage.is_late(suspect.action)]
     if not any(suspect.rank < Rank.LATE for suspect in in_time):
         return suspects
-    return [suspect.at_best(Rank.LATE) if outage.is_late(suspect.action) else suspect for suspect in suspects]
+    late = [suspect for suspect in suspects if suspect not in in_time]
+    obstacles = [each for each in late if (each.action.table, each.rank) != ("variables", Rank.ROUTINE)]
+    return [*in_time, *(suspect.at_best(Rank.LATE) for suspect in obstacles)]
 
 
 def _distinct_failures(outage: Outage, *, is_explained: bool) -> list[Attempt]:
@@ -121,11 +123,15 @@ def _differences(outage: Outage, failure: Attempt) -> list[SuspectChange]:
         return suspects
     versions = VersionComparison(outage, failure).suspects()
     if not outage.failures and outage.now.works is None:
-        return [*suspects, *versions]  # no snapshot shows a failure
-    suspects += HostComparison(outage, failure).suspects()
-    suspects += inputs.suspects()
-    if reads_templates(outage.record, failure.fault):
-        suspects += ProviderComparison(outage, suspects_of).services(failure)
+        # No snapshot shows a failure, so an input counts only if a suspected release ended its workaround.
+        changed = inputs.suspects() if versions else []
+        if any(each.rank == Rank.TRIGGER for each in changed):
+            suspects += [each for each in changed if each.rank in (Rank.FITS, Rank.TRIGGER)]
+    else:
+        suspects += HostComparison(outage, failure).suspects()
+        suspects += inputs.suspects()
+        if reads_templates(outage.record, failure.fault):
+            suspects += ProviderComparison(outage, suspects_of).services(failure)
     # A release that only ended a workaround has no fault of its own, unless Nomad's error points to it.
     triggers = {each.action for each in suspects if each.rank == Rank.TRIGGER}
     versions = [each for each in versions if each.action not in triggers or each.rank == Rank.PROVEN]
@@ -190,7 +196,7 @@ def _trigger(outage: Outage, failure: Attempt, suspects: Sequence[SuspectChange]
     is_new_version = cause is not None and is_own_version and cause.latest_index > outage.confirmed_version
     if is_new_version and not outage.now.unplaced:
         return None  # it replaced the allocations itself
-    triggers = [*_moves(outage), *_alloc_stops(outage)]
+    triggers = [*_moves(outage), *_alloc_stops(outage)] or list(_recorded_drains(outage))
     if not is_own_version:
         triggers += _releases(outage, failure)
     since = 0 if cause is None else cause.limits[0]
@@ -234,6 +240,19 @@ def _moves(outage: Outage) -> Iterator[SuspectChange]:
             yield history.evacuation(action, Rank.TRIGGER, outage.spec)
         elif (arrival := history.joined(replacement.after.ID)) and outage.passed_version < arrival.latest_index:
             yield history.suspect(replacement, Rank.TRIGGER, history.ran_on(node_id, outage.spec), outage.spec)
+
+
+def _recorded_drains(outage: Outage) -> Iterator[SuspectChange]:
+    """Yield the drain for which Nomad evaluated the job. No snapshot may have the allocation that it moved."""
+    worked = max(outage.last_good.index if outage.last_good else 0, outage.passed_version)
+    evaluations = [index for seen in outage.since_good for index in seen.drain_evals if index > worked]
+    if not evaluations:
+        return
+    drains = [each for each in outage.all_actions("nodes") if each.action == Verb.DRAINED]
+    before = [each for each in drains if worked < each.latest_index < min(evaluations)]
+    if drain := max(before, key=lambda each: each.latest_index, default=None):
+        link = f"Nomad moved job {outage.name} because of a drain, and this was the last drain before."
+        yield SuspectChange(drain, Rank.TRIGGER, [link])
 
 
 def _alloc_stops(outage: Outage) -> Iterator[SuspectChange]:

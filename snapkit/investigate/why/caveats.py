@@ -18,6 +18,7 @@ from snapkit.analysis.health.tasks import failure_of
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.observations import Observation
 from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.pins import pins_to_unavailable_nodes
 from snapkit.investigate.why.series import JobEdit, is_off
 from snapkit.investigate.why.suspects import Rank, SuspectChange, sentence
 from snapkit.investigate.why.symptoms import recorded_fault, symptom_lines
@@ -33,6 +34,7 @@ def caveats(outage: Outage, suspects: Sequence[SuspectChange], *, is_diagnosed: 
     yield from _history_notes(outage)
     yield from _replaced_without_servers(outage)
     yield from _blocked_drains(outage)
+    yield from pins_to_unavailable_nodes(outage)
     if is_diagnosed:
         return
     if now.works and not suspects:
@@ -138,14 +140,10 @@ def _comparison(outage: Outage, suspects: Sequence[SuspectChange], *, is_explain
     yield from _versions_ruled_out(outage, suspects, is_explained=is_explained)
     if not is_explained:
         yield from _nodes_ruled_out(outage)
-    requests = []
-    for seen in outage.since_good:
-        requests += [(time, "stopped") for time in seen.stops if time > good.time]
-        requests += [(time, "restarted") for time in seen.restarts if time > good.time]
-    if requests and not outage.reverted and all(each.rank != Rank.TRIGGER for each in suspects):
-        time, verb = min(requests)
-        when = time_text(time, time)
-        yield f"A user {verb} an allocation of the job at {when} UTC, which may have triggered the outage."
+    interruptions = [each for seen in outage.since_good for each in seen.interruptions if each[0] > good.time]
+    if interruptions and not outage.reverted and all(each.rank != Rank.TRIGGER for each in suspects):
+        time, clause = min(interruptions)
+        yield sentence(f"{clause} at {time_text(time, time)} UTC, which may have triggered the outage")
 
 
 def _triggers_ruled_out(outage: Outage, suspects: Sequence[SuspectChange]) -> Iterator[str]:

@@ -66,7 +66,7 @@ def described_changes(
         change.by_nomad = action.action in BY_NOMAD
         if not change.by_nomad:
             change.token_name = token_names.get(action.accessor) or action.accessor[:8]
-        if suspect is suspects[0] and suspect.rank < Rank.LATE:
+        if suspect is suspects[0] and suspect.rank < Rank.LATE and suspect.has_exact_time:
             others = series.simultaneous(suspect.action)
             change.simultaneous = list(dict.fromkeys(masked(_headline(each, token_names)) for each in others))
         yield change

@@ -9,11 +9,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 from functools import cached_property
 from typing import NamedTuple
 
-from snapkit._internal.display.text import joined, key_text
+from snapkit._internal.display.text import key_text
 from snapkit._internal.model.acl import Role, Token
 from snapkit._internal.model.decoding import decoded
 from snapkit._internal.model.jobs import Job
@@ -40,6 +39,7 @@ from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.recoveries import recovery_step
 from snapkit.investigate.why.removals import Removal
 from snapkit.investigate.why.suspects import Rank, SuspectChange
+from snapkit.investigate.why.variable_changes import VariableComparison
 
 _UUID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
@@ -51,18 +51,6 @@ class HeldToken(NamedTuple):
     token: Token
     task: TaskKey
     place: str  # such as `variable shop/nomad/jobs/web`
-
-
-def may_explain(outage: Outage, action: Action, task: TaskKey, failure: Attempt, *, is_routine: bool = False) -> bool:
-    """Whether an action came after a task last started well, and before a failure."""
-    if outage.has_survived(action, failure):
-        return False
-    starts = [each.started for each in outage.successes if each.task == task]
-    if outage.last_rollout is not None and (is_routine or outage.fails_at_once):
-        starts.append(outage.last_rollout.action.time or 0)
-    is_change = action.latest_index > outage.baseline or (action.time is not None and action.action == Verb.CHANGED)
-    is_untested = outage.has_worked and is_change and outage.follows(action, max(starts, default=0))
-    return is_untested and outage.precedes(action, failure)
 
 
 class InputComparison:
@@ -189,73 +177,15 @@ class InputComparison:
         fault = self._failure.fault
         suspects: list[SuspectChange] = []
         if reads_templates(self._outage.record, fault):
-            suspects += self._changed_variables()
+            suspects += VariableComparison(self._outage, self._failure, self._messages).suspects(self._reads)
         if not facts_of(fault).is_before_start:
             suspects += self._changed_policies()
             suspects += self._changed_tokens()
             suspects += self._oversubscription()
         return sorted(suspects, key=lambda each: each.action.latest_index, reverse=True)
 
-    def _may_explain(self, action: Action, task: TaskKey, *, is_routine: bool = False) -> bool:
-        return may_explain(self._outage, action, task, self._failure, is_routine=is_routine)
-
-    def _changed_variables(self) -> Iterator[SuspectChange]:
-        for read in self._reads:
-            for action in self._outage.all_actions("variables"):
-                if not read.covers(action.key):
-                    continue
-                yield from self._removed_items(action, read)
-                suspect = self._changed_variable(action, read)
-                if suspect is None:
-                    continue
-                if self._may_explain(action, (read.group, read.task), is_routine=suspect.rank == Rank.ROUTINE):
-                    yield suspect
-
-    def _removed_items(self, action: Action, read: Read) -> list[SuspectChange]:
-        """Return a write that removed items which the job needs and still lacks, and the end of a workaround."""
-        outage, failure = self._outage, self._failure
-        was, new = self._variables.items(action.before), self._variables.items(action.after)
-        if was is None or new is None or not outage.has_worked:
-            return []
-        # A snapshot has only the time of the last write. An earlier one may have removed the item.
-        if not outage.precedes(replace(action, time=None), failure) or outage.has_survived(action, failure):
-            return []
-        now = self._variables.items(self._record(action.key)) or {}
-        lacking = sorted(filter(read.uses, was.keys() - new.keys() - now.keys()))
-        removals = {item: Removal(outage, action, read, self._messages, item) for item in lacking}
-        needed = [item for item in lacking if removals[item].may_be_cause]
-        if not needed:
-            return []
-        variable = f"variable {key_text(action.key)}"
-        names = joined([f'"{item}"' for item in needed], "and")
-        items = f"the item {names}" if len(needed) == 1 else f"the items {names}"
-        cause = SuspectChange(action, Rank.FITS, [f"Job {self._name} reads {items} of {variable}."])
-        triggers = filter(None, (removals[item].end_of_workaround() for item in needed))
-        return [cause.because(f"{variable} no longer has {items}"), *triggers]
-
-    def _changed_variable(self, action: Action, read: Read) -> SuspectChange | None:
-        """Return a write that changed values which the job reads. None if it changed none."""
-        variable = f"variable {key_text(action.key)}"
-        link = f"Job {self._name} {'possibly reads' if read.kind == 'possible' else 'reads'} {variable}."
-        was, new = self._variables.items(action.before), self._variables.items(action.after)
-        if was is None or new is None:
-            return SuspectChange(action, Rank.UNUSUAL if action.action == Verb.DELETED else Rank.ROUTINE, [link])
-        now = self._variables.items(self._record(action.key)) or {}
-        # An item that has its old value again can't be why the job still fails.
-        items = [name for name in {*was, *new} if was.get(name) not in (new.get(name), now.get(name))]
-        items = [name for name in items if read.uses(name) and (name in new or name in now)]
-        if not items:
-            return None
-        earlier = [
-            each for each in self._outage.actions("variables", action.key) if each.latest_index < action.latest_index
-        ]
-        if any(self._changed_items(each) >= set(items) for each in earlier):
-            return SuspectChange(action, Rank.ROUTINE, [link, "Earlier changes of the same items caused no outage."])
-        return SuspectChange(action, Rank.UNUSUAL, [link])
-
-    def _changed_items(self, action: Action) -> set[str]:
-        was, new = self._variables.items(action.before), self._variables.items(action.after)
-        return set() if was is None or new is None else {name for name, _ in was.items() ^ new.items()}
+    def _may_explain(self, action: Action, task: TaskKey) -> bool:
+        return self._outage.may_explain(action, task, self._failure)
 
     def _changed_policies(self) -> Iterator[SuspectChange]:
         """Yield the changes of the policies of tasks whose needs the specification does not show."""

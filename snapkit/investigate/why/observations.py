@@ -77,8 +77,9 @@ class Observation:
     unplaced: dict[str, int] = field(default_factory=dict)  # by task group: the allocations that have no node
     found_no_node: bool = False  # whether the scheduler recorded a failure to place it
     has_healthy_allocation: bool = False  # whether one runs well, even if the job as a whole does not work
-    stops: list[int] = field(default_factory=list)  # when somebody ran `nomad alloc stop`
-    restarts: list[int] = field(default_factory=list)  # when somebody ran `nomad alloc restart`
+    #: The time and a clause for each stop, restart or reboot that made a task start again.
+    interruptions: list[tuple[int, str]] = field(default_factory=list)
+    drain_evals: list[int] = field(default_factory=list)  # the Raft indexes of its evaluations for a drain
     blocked_evals: dict[str, int] = field(default_factory=dict)  # since when each has waited for a node, by its ID
     ended_allocs: set[str] = field(default_factory=set)  # the IDs of those that have ended, and have no replacement
     never_restarted: dict[str, Origin] = field(default_factory=dict)  # the live allocations without a restart, by ID
@@ -130,7 +131,9 @@ def _observation(workload: ClusterHealth, key: JobKey, family: Sequence[Job], ve
         seen.unplaced = _unplaced(cluster, seen.subject)
         evals = cluster.evals_of.get(seen.subject.key, ())
         seen.found_no_node = not seen.works and any(each.failed for each in evals)
-        seen.stops = [each.CreateTime for each in evals if each.TriggeredBy == "alloc-stop"]
+        stops = [each.CreateTime for each in evals if each.TriggeredBy == "alloc-stop"]
+        seen.interruptions += [(time, "a user stopped an allocation of the job") for time in stops]
+        seen.drain_evals = [each.CreateIndex for each in evals if each.TriggeredBy == "node-drain"]
         seen.blocked_evals = {each.ID: each.CreateTime for each in evals if each.Status == "blocked"}
     return seen
 
@@ -209,13 +212,13 @@ def _add_alloc(cluster: ClusterState, seen: Observation, job: Job, alloc: Alloc,
     seen.messages.update(_template_messages(alloc))
     if alloc.has_exited and not alloc.NextAllocation:
         seen.ended_allocs.add(alloc.ID)
-    elif alloc.is_live and not alloc.has_restarts:
+    elif alloc.is_live and not alloc.has_restarts and not alloc.last_event_time(NOT_RESTORED):
         seen.never_restarted[alloc.ID] = Origin(alloc.EvalID, alloc.PreviousAllocation)
     blank = _blank_attempt(job, alloc, health, seen.time)
     attempts: list[Attempt] = []
     for name, task in alloc.tasks.items():
         attempts += _attempts(task, blank._replace(task=(alloc.TaskGroup, name)), is_lost=alloc.is_lost)
-        seen.restarts += [event.Time for event in task.Events or () if event.RestartReason.startswith("User requested")]
+        seen.interruptions += _restarts(cluster, alloc, task)
     if not any(attempt.fault for attempt in attempts):
         attempts += _failure_without_exit(alloc, health, blank)
     seen.attempts += attempts or [blank]
@@ -225,6 +228,15 @@ def _add_alloc(cluster: ClusterState, seen: Observation, job: Job, alloc: Alloc,
     delay = _delay(alloc) if alloc.is_live else None
     if delay is not None and faults <= {delay}:
         seen.pending.append(blank._replace(task=(alloc.TaskGroup, ""), fault=delay))
+
+
+def _restarts(cluster: ClusterState, alloc: Alloc, task: TaskRun) -> Iterator[tuple[int, str]]:
+    node = cluster.nodes.get(alloc.NodeID)
+    for event in task.Events or ():
+        if event.RestartReason.startswith("User requested"):
+            yield event.Time, "a user restarted an allocation of the job"
+        elif event.Type == NOT_RESTORED and node is not None and not alloc.is_lost:
+            yield event.Time, f"node {node.Name} was restarted"
 
 
 def _is_running(alloc: Alloc) -> bool:

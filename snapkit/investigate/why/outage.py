@@ -17,7 +17,7 @@ from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import replaces_allocations
 from snapkit.investigate.why.names import job_name
 from snapkit.investigate.why.nodes import NodeHistory
-from snapkit.investigate.why.observations import Attempt, Observation
+from snapkit.investigate.why.observations import Attempt, Observation, TaskKey
 from snapkit.investigate.why.series import JobEdit, SnapshotSeries, is_off
 
 SKEW = SECOND  # by which the clocks of a client and a server may differ
@@ -268,7 +268,9 @@ class Outage:
         good = self.last_good
         failures: dict[object, Attempt] = {}
         for each in self.attempts:
-            is_recent = good is None or each.ended > good.time or each.alloc in good.allocs
+            # The verdict of a deployment stays on an allocation, also if it runs well afterwards.
+            may_recur = good is not None and each.alloc in good.allocs and each.fault != Kind.UNHEALTHY
+            is_recent = good is None or each.ended > good.time or may_recur
             if each.fault is not None and is_recent:
                 failures.setdefault((each.alloc, each.task, each.ended), each)  # several snapshots can have it
         return sorted(failures.values(), key=lambda each: each.ended)
@@ -363,6 +365,17 @@ class Outage:
         since, until = action.limits
         first_seen = next((seen for seen in self.observations if failure in seen.attempts), self.first_bad)
         return min(since + 1, until) <= first_seen.index
+
+    def may_explain(self, action: Action, task: TaskKey, failure: Attempt, *, is_routine: bool = False) -> bool:
+        """Whether an action came after a task last started well, and before a failure."""
+        if self.has_survived(action, failure):
+            return False
+        starts = [each.started for each in self.successes if each.task == task]
+        if self.last_rollout is not None and (is_routine or self.fails_at_once):
+            starts.append(self.last_rollout.action.time or 0)
+        is_change = action.latest_index > self.baseline or (action.time is not None and action.action == Verb.CHANGED)
+        is_untested = self.has_worked and is_change and self.follows(action, max(starts, default=0))
+        return is_untested and self.precedes(action, failure)
 
     def has_survived(self, action: Action, failure: Attempt) -> bool:
         """Whether the process that failed still worked in a snapshot after an action."""

@@ -5,6 +5,8 @@ Replacing nodes is routine, and no new node gets the ID of an old one. So the jo
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.model.nodes import Node
 from snapkit._internal.schema.credentials import mask_credentials
@@ -64,6 +66,16 @@ def pin_suspects(outage: Outage) -> list[SuspectChange]:
     if departure.latest_index < edit.version:
         return [cause]
     return [cause, SuspectChange(departure, Rank.TRIGGER, [f"Only node {node.Name} met the constraint."])]
+
+
+def pins_to_unavailable_nodes(outage: Outage) -> Iterator[str]:
+    """Yield a note if the job waits for the one node that it is bound to, and that may come back."""
+    for pin in _pins(outage.now.subject or Job()) if outage.now.unplaced and not broken_pin(outage) else ():
+        for node in filter(pin.fits, outage.cluster.nodes.values()):
+            if not node.is_ready:
+                fact = f"A constraint binds job {outage.name} to node {node.Name}."
+                yield f"{fact} Remove the constraint if the node is gone."
+                return
 
 
 def pin_step(outage: Outage, pin: Constraint) -> NextStep:

@@ -11,7 +11,6 @@ from snapkit._internal.model.jobs import Job, JobGroup, JobKey
 from snapkit._internal.model.volumes import CsiVolume
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.access.task_reads import services_read, tasks_of
-from snapkit.investigate.why.inputs import may_explain
 from snapkit.investigate.why.job_fields import paths_in
 from snapkit.investigate.why.moments import predicate
 from snapkit.investigate.why.names import job_name, version_name
@@ -75,7 +74,7 @@ class ProviderComparison:
                 for edit in outage.series.edits(key):
                     was, now = endpoints(edit.before), endpoints(edit.after)
                     is_known = edit.before is not None or edit.is_first
-                    if was != now and is_known and may_explain(outage, edit.action, task, failure):
+                    if was != now and is_known and outage.may_explain(edit.action, task, failure):
                         link = f'Job {outage.name} uses the service "{name}" from job {job_name(key)}.'
                         is_withdrawn = not now and key in failed
                         yield SuspectChange(edit.action, rank if is_withdrawn else Rank.UNUSUAL, [link])

@@ -133,14 +133,15 @@ def _other_items(outage: Outage, source: Snapshot, action: Action) -> str:
 
 def _restart(outage: Outage) -> str:
     """Return how to start a service that Nomad has given up on, or "". The return of a variable does not do that."""
-    if outage.now.health.state != "failed" or outage.spec.is_batch:
+    waits = Kind.TEMPLATE in outage.now.kinds and outage.now.health.state != "failed"
+    if outage.now.health.state not in ("failed", "degraded") or waits or outage.spec.is_batch:
         return ""
     deployment = current_deployment(outage.cluster, outage.spec)
     has_failed_deployment = deployment is not None and deployment.Status == "failed"
     if outage.now.kinds == {Kind.COLLECTED} and not has_failed_deployment:
         command = shell_line(outage.command("eval", flags=["-force-reschedule", "-detach"]))
         return f"Afterwards, start the job with `{command}`."
-    return "Nomad has stopped retrying, so afterwards register the job with any change, for example to its meta block."
+    return "Nomad may not retry, so afterwards register the job with any change, for example to its meta block."
 
 
 def _can_decrypt(outage: Outage, source: Snapshot, key: tuple[str, ...]) -> bool:

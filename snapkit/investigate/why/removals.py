@@ -19,7 +19,7 @@ from snapkit.investigate.why.suspects import Rank, SuspectChange
 
 
 class Removal:
-    """An action that took away a variable, the access to it, or one of its items.
+    """An action that took away a variable, the access to it, or one of its items or values.
 
     `read` is how the failing version reads the variable, and `messages` are those of its templates.
     """
@@ -44,6 +44,16 @@ class Removal:
     def may_be_cause(self) -> bool:
         """Like `is_cause`, but the job may have stopped reading the thing first. Snapshots don't date a deletion."""
         return any(self._was_read(index) for index in self.action.limits) and not self._has_started_since
+
+    @property
+    def was_followed_by_outage(self) -> bool:
+        """Whether a later snapshot shows an outage of a version that reads the thing, from which the job recovered."""
+        good = self._outage.last_good
+        for seen in self._outage.observations:
+            is_between = good is not None and self.action.latest_index <= seen.index < good.index
+            if is_between and seen.is_in_trouble and self._was_read(seen.index):
+                return True
+        return False
 
     def end_of_workaround(self) -> SuspectChange | None:
         """Return the later version that went back to reading the thing, as a trigger. None if there is none."""

@@ -66,6 +66,7 @@ class SnapshotSeries:
         self.latest = ClusterHealth(snapshots[-1])
         self.variables = VariableReader(snapshots)
         self._indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
+        self.has_log = log is not None
         self._log = log
         self._reads_whole_ledger = whole_ledger or log is not None  # a log has to be read completely for any table
         self._all_actions: list[Action] | None = None
@@ -197,6 +198,7 @@ class _Beginning(SnapshotSeries):
     def __init__(self, whole: SnapshotSeries, count: int) -> None:
         super().__init__(whole.snapshots[:count], None, reveal=whole.reveal)
         self._whole = whole
+        self.has_log = whole.has_log
         self.mask, self.times, self.variables = whole.mask, whole.times, whole.variables
         self.describer, self.formatter, self.tokens = whole.describer, whole.formatter, whole.tokens
 

@@ -52,6 +52,7 @@ class SuspectChange(NamedTuple):
     step: NextStep | None = None  # None: undo the action
     difference: str = ""  # a few words, if they say it better than the first of `fields`
     reason: str = ""  # a clause after `because`, if it explains the outage better than the action alone
+    has_exact_time: bool = True  # False: the action's time may be that of a later write
 
     def because(self, reason: str) -> SuspectChange:
         """Return the suspect with a reason, which is also its last link."""

@@ -18,6 +18,7 @@ from tests.support import agents
 MARK = 'echo "$RELEASE" >> "$MARKS"'
 APP = f'[ "$X" = 1 ] && [ -z "$BAD" ] && {MARK} && {SLEEP}'
 NEVER = {"ReschedulePolicy": {"Attempts": 0, "Unlimited": False}}
+ONE_RESTART = {"RestartPolicy": {"Attempts": 1, "Delay": SECOND, "Interval": 3600 * SECOND, "Mode": "fail"}}
 QUICK = {"Update": {"MinHealthyTime": 2 * SECOND, "MaxParallel": 1, "ProgressDeadline": 0}}
 YEARLY = {"Enabled": True, "SpecType": "cron", "Spec": "0 0 29 2 *", "ProhibitOverlap": True}
 BATCH, PERIODIC = {"Type": "batch"}, {"Type": "batch", "Periodic": YEARLY}
@@ -96,9 +97,15 @@ def monday(week):
     week.eligibility("d", "ineligible")
     agents.wait_for_key(week.server.address, week.token)
     readers = ("stale", "hotfix-var", "hotfix-item", "same-day", "at-risk", "collected")
+    readers += ("recreated", "hotfix-value", "late")
     for name in readers:
         week.variable(f"nomad/jobs/{name}", x="1", other="a")
         week.app(name, template=own(name))
+    week.variable("nomad/jobs/crashed", x="1", other="a")
+    script = f"grep -q X=1 local/env && {APP}"
+    week.app("crashed", template=own("crashed"), script=script, group=NEVER | QUICK | ONE_RESTART)
+    week.variable("nomad/jobs/hotfix-nightly", x="1", other="a")
+    week.batch("hotfix-nightly", top=PERIODIC, template=own("hotfix-nightly"))
     week.variable("nomad/jobs/optional", x="1", level="debug")
     week.app("optional", template=own("optional").replace("{{ end }}", "\nLEVEL={{ .level }}{{ end }}"))
     week.variable("shared/db", x="1")
@@ -111,7 +118,7 @@ def monday(week):
     week.batch("pinned-nightly", on="ab", top=PERIODIC, script=MARK)
     week.batch("crunch", on="c", top=BATCH)
     week.batch("crunch-nightly", on="c", top=PERIODIC)
-    week.pass_deployments(*readers, "optional", "hotfix-policy", "moved", "paused", "pinned")
+    week.pass_deployments(*readers, "crashed", "optional", "hotfix-policy", "moved", "paused", "pinned")
     week.app("moved", on="ac")  # it stays on c, but may move
     pin = [where("${node.unique.id}", week.node("b"))]
     week.app("pinned", constraints=pin)
@@ -128,10 +135,14 @@ def tuesday(week):
     week.wait(lambda: week.request("PUT", "system/gc") and not week.statuses("collected"))
     week.variable("nomad/jobs/optional", x="1")
     week.variable("nomad/jobs/hotfix-item", other="b")
-    for name in ("hotfix-var", "at-risk", "moved", "same-day"):
+    week.variable("nomad/jobs/hotfix-value", x="wrong", other="a")
+    for name in ("hotfix-var", "at-risk", "moved", "same-day", "recreated"):
         week.request("DELETE", f"var/nomad/jobs/{name}")
+    for name in ("recreated", "hotfix-nightly", "crashed"):
+        week.variable(f"nomad/jobs/{name}", other="a")
+    week.app("late", env={"BAD": "yes"})
     week.request("DELETE", "acl/policy/db")
-    for name in ("optional", "hotfix-var", "hotfix-item", "hotfix-policy"):
+    for name in ("optional", "hotfix-var", "hotfix-item", "hotfix-policy", "hotfix-value", "recreated"):
         week.app(name, release=2)
     for name in ("stale", "same-day"):
         week.app(name, release=2, template=HOT_FIX)
@@ -139,14 +150,16 @@ def tuesday(week):
     week.variable("nomad/jobs/stale", other="a")
     week.drain("c")
     week.miss_variables("hotfix-var", "hotfix-policy", "moved")
-    week.fail_deployments("hotfix-item")
+    week.fail_deployments("hotfix-item", "hotfix-value", "recreated", "late")
     week.eligibility("c", "eligible")
 
 
 def wednesday(week):
-    fixed = ("hotfix-var", "hotfix-item", "hotfix-policy")
+    fixed = ("hotfix-var", "hotfix-item", "hotfix-policy", "hotfix-value", "recreated")
     for name in fixed:
         week.app(name, release=3, template=HOT_FIX)
+    week.app("hotfix-nightly", template=HOT_FIX)
+    week.variable("nomad/jobs/late", other="a")
     week.variable("nomad/jobs/moved", x="1")
     week.pass_deployments(*fixed)
     week.wait(lambda: "running" in week.statuses("moved"))
@@ -154,8 +167,11 @@ def wednesday(week):
 
 def thursday(week):
     week.app("optional", release=4, env={"BAD": "yes"})
-    for name in ("stale", "same-day", "hotfix-var", "hotfix-item"):
+    for name in ("stale", "same-day", "hotfix-var", "hotfix-item", "hotfix-value", "recreated", "hotfix-nightly"):
         week.app(name, release=4, template=own(name))
+    [alloc] = week.get("job/crashed/allocations")
+    week.wait(lambda: "X=1" not in week.request("GET", f"client/fs/cat/{alloc['ID']}?path=main/local/env").text)
+    week.request("POST", f"client/allocation/{alloc['ID']}/signal", {"Signal": "SIGKILL"})
     week.app("hotfix-policy", release=4, template=variable("shared/db"))
     week.app("train", on="d")
     week.app("paused", release=4, group=NEVER | {"Update": {"MinHealthyTime": 20 * SECOND, "MaxParallel": 1}})
@@ -167,7 +183,8 @@ def thursday(week):
     week.clients["b"].stop()
     week.request("PUT", f"node/{node}/purge")
     run = week.launch("pinned-nightly")
-    week.fail_deployments("optional", "stale", "hotfix-item")
+    week.fail_deployments("optional", "stale", "hotfix-item", "hotfix-value", "recreated")
+    week.wait(lambda: week.statuses("crashed") == ["failed"])
     week.miss_variables("hotfix-var", "hotfix-policy", "same-day")
     week.wait(lambda: all(map(week.is_blocked, ("pinned", "train", run))))
     week.wait(lambda: week.starts("paused") > 2 and week.statuses("paused").count("running") == 2)

@@ -71,12 +71,15 @@ def contains(bounds, time):
         ("hotfix-var", "cause", "variables/default/nomad/jobs/hotfix-var"),
         ("hotfix-item", "likely cause", "variables/default/nomad/jobs/hotfix-item"),
         ("hotfix-policy", "cause", "acl_policies/db"),
+        ("hotfix-value", "likely cause", "variables/default/nomad/jobs/hotfix-value"),
+        ("hotfix-nightly", "likely cause", "variables/default/nomad/jobs/hotfix-nightly"),
+        ("recreated", "likely cause", "variables/default/nomad/jobs/recreated"),
     ],
 )
 def test_a_release_that_ends_a_workaround_is_only_the_trigger(workarounds, job, role, cause):
     answer = snapkit.why(job, workarounds)
     assert roles(answer) == [(role, cause), ("trigger", f"jobs/default/{job}")]
-    assert trigger(answer).headline == f"version 3 of job {job} was registered"
+    assert trigger(answer).raft_index == workarounds[-1].jobs.JobModifyIndex["default", job]
     assert answer.command.startswith("snapkit recover ")
     assert "day1.snap" in answer.command
 
@@ -86,6 +89,42 @@ def test_a_removal_that_the_job_could_do_without_is_no_cause(workarounds, job):
     answer = snapkit.why(job, workarounds)
     assert roles(answer) == [("likely cause", f"jobs/default/{job}")]
     assert answer.command == f"nomad job revert -namespace=default {job} 1"
+
+
+def test_a_removal_explains_why_a_task_that_has_crashed_does_not_start_again(workarounds):
+    assert roles(snapkit.why("crashed", workarounds)) == [("likely cause", "variables/default/nomad/jobs/crashed")]
+
+
+def test_a_removal_during_an_outage_is_a_further_obstacle(workarounds):
+    answer = snapkit.why("late", workarounds)
+    obstacle = "further obstacle", "variables/default/nomad/jobs/late"
+    assert roles(answer) == [("likely cause", "jobs/default/late"), obstacle]
+    assert "revert" not in answer.command
+
+
+def test_a_drain_is_the_trigger_if_only_its_evaluation_is_left():
+    cluster = Cluster()
+    cluster.add_node("other", {})
+    event = {"Message": "Node drain strategy set", "CreateIndex": cluster.write()["CreateIndex"]}
+    cluster.nodes[-1]["Events"] = [event]
+    evaluation = {"ID": "e", "Namespace": "default", "JobID": "web", "TriggeredBy": "node-drain", "Status": "complete"}
+    cluster.tables["evals"] = [evaluation | cluster.write()]
+    cluster.run(EXIT)
+    assert roles(cluster.why()) == [("trigger", "nodes/other")]
+
+
+def test_an_old_verdict_of_a_deployment_is_not_the_first_failure():
+    cluster = Cluster()
+    cluster.run([{"Type": "Started"}, {"Type": "Alloc Unhealthy"}])
+    [alloc] = cluster.allocs
+    alloc |= {"ClientStatus": "running", "DeploymentStatus": {"Healthy": False}}
+    alloc["TaskStates"]["app"] |= {"State": "running", "Failed": False}
+    cluster.save()
+    cluster.release(Env={"BAD": "1"})
+    cluster.run(EXIT)
+    answer = cluster.why()
+    assert answer.began.earliest == answer.last_worked.time == answer.moments[1].time
+    assert roles(answer) == [("likely cause", "jobs/default/web")]
 
 
 def test_no_revert_is_advised_if_the_version_before_may_be_a_workaround(workarounds):
