@@ -373,7 +373,9 @@ class Outage:
         starts = [each.started for each in self.successes if each.task == task]
         if self.last_rollout is not None and (is_routine or self.fails_at_once):
             starts.append(self.last_rollout.action.time or 0)
-        is_change = action.latest_index > self.baseline or (action.time is not None and action.action == Verb.CHANGED)
+        # Before the first snapshot, a creation is only a change if the task is known to have started earlier.
+        is_dated_change = action.time is not None and (action.action == Verb.CHANGED or any(starts))
+        is_change = action.latest_index > self.baseline or is_dated_change
         is_untested = self.has_worked and is_change and self.follows(action, max(starts, default=0))
         return is_untested and self.precedes(action, failure)
 

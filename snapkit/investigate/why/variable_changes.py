@@ -35,8 +35,7 @@ class VariableComparison:
                     continue
                 was, new = self._variables.items(action.before), self._items_after(action)
                 if was is None or new is None:
-                    rank = Rank.UNUSUAL if action.action == Verb.DELETED else Rank.ROUTINE
-                    yield from self._if_untested(SuspectChange(action, rank, [self._link(action, read)]), read)
+                    yield from self._unknown_write(action, read)
                     continue
                 yield from self._removed_items(action, read, was.keys() - new.keys())
                 if action.action == Verb.DELETED and self._failure.fault == Kind.TEMPLATE:
@@ -74,6 +73,17 @@ class VariableComparison:
         return bool(deletions) and None not in map(self._variables.items, contents)
 
     # -- what a write did
+
+    def _unknown_write(self, action: Action, read: Read) -> list[SuspectChange]:
+        """Return a write whose effect on the items is unknown, for example because it precedes the first snapshot."""
+        outage = self._outage
+        rank = Rank.UNUSUAL if action.action == Verb.DELETED else Rank.ROUTINE
+        suspect = SuspectChange(action, rank, [self._link(action, read)])
+        # It may have removed an item, which only the processes that started after it can miss.
+        affected = (each for each in (self._failure, *outage.failures) if not outage.has_survived(action, each))
+        failure = next(affected, self._failure)
+        is_suspect = outage.may_explain(action, (read.group, read.task), failure, is_routine=rank == Rank.ROUTINE)
+        return [suspect] if is_suspect else []
 
     def _removed_items(self, action: Action, read: Read, removed: Collection[str]) -> list[SuspectChange]:
         """Return a write that removed items which the job needs and still lacks, and the end of a workaround."""

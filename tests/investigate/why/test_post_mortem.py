@@ -91,8 +91,9 @@ def test_a_removal_that_the_job_could_do_without_is_no_cause(workarounds, job):
     assert answer.command == f"nomad job revert -namespace=default {job} 1"
 
 
-def test_a_removal_explains_why_a_task_that_has_crashed_does_not_start_again(workarounds):
-    assert roles(snapkit.why("crashed", workarounds)) == [("likely cause", "variables/default/nomad/jobs/crashed")]
+@pytest.mark.parametrize("first", [0, 2, 3])
+def test_a_removal_explains_why_a_task_that_has_crashed_does_not_start_again(workarounds, first):
+    assert snapkit.why("crashed", workarounds[first:]).cause.place == "variables/default/nomad/jobs/crashed"
 
 
 def test_a_removal_during_an_outage_is_a_further_obstacle(workarounds):
