@@ -7,6 +7,7 @@ of a cause or a trigger is never used instead: the job may have failed before it
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import takewhile
 
 from snapkit._internal.model.jobs import Job
 from snapkit.analysis.health.faults import Kind
@@ -79,7 +80,8 @@ def end_of(observations: Sequence[Observation]) -> TimeRange | None:
     good = next((seen for seen in observations if seen.works), None)
     if good is None or good.spec is None:
         return None
-    bad = [seen for seen in observations if seen.works is False and seen.index < good.index][-1]
+    before = takewhile(lambda seen: seen is not good, observations)
+    bad = [seen for seen in before if seen.works is False][-1]
     new = [each for each in _processes(good) if each.started > bad.time]
     if not new:
         return time_range(bad.time, good.time)
