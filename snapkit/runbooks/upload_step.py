@@ -277,12 +277,12 @@ def reopened(
 
 
 @contextmanager
-def continuing(run: RestoreRunbook, progress: RestoreProgress, **options: Any) -> Iterator[RestoreSession]:
+def continuing(run: RestoreRunbook, progress: RestoreProgress, **overrides: Any) -> Iterator[RestoreSession]:
     """Open the restore for a step after the upload. Fail if the cluster does not have the expected state now."""
     if _may_be_restored_again(run, progress):
         run.check_again()
     require_state(run)
-    with reopened(run, progress, run.options(run.timeout) | options) as session:
+    with reopened(run, progress, run.options(run.timeout) | overrides) as session:
         journal = session.run.journal
         known = len(journal.entries)
         try:

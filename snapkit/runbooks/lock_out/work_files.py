@@ -35,7 +35,7 @@ class LockOutRecord:
     new_tokens: tuple[str, ...] = ()  # the accessor IDs of the tokens that it has created
     # The records up to snapkit 0.10.0 lack this one.
     writes: tuple[int, ...] = ()  # the Raft indexes at which it has brought back binding rules and policies
-    # The records up to snapkit 0.11.0 lack this one.
+    # The records up to snapkit 0.10.0 lack this one.
     own_tokens: tuple[str, ...] = ()  # the accessor IDs of the tokens that the token file had when a lock-out began
 
 
