@@ -138,7 +138,7 @@ def test_the_runbook_leads_from_a_panic_to_a_running_server(
         environment = {"NOMAD_BIN": nomad, "NOMAD_TOKEN": token}
         parameters = {"data_dir": disk, "address": server.address, "work": tmp_path / "work", "message": message}
         first = papermill(NAME, tmp_path, environment, **parameters, confirm=cluster_id(disk), timeout=0)
-        assert "of raft.db is damaged" in first.text
+        assert "of the log's database is damaged" in first.text
         assert "There is no leader after 0 seconds" in first.text, first.text
         paste(re.search(r"mv -T .*\n.*\n.*chown .*", first.text)[0], check=True)
         server.start()
