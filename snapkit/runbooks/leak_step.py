@@ -22,6 +22,7 @@ from snapkit.runbooks.lock_out.work_files import LockOutRecord
 from snapkit.runbooks.timeline import Timeline
 from snapkit.runbooks.tokens import Token
 from snapkit.snapshot import Snapshot
+from snapkit.snapshot.ids import UUID
 
 ANY_MANAGEMENT = "management"  # the value of `leaked` for an unknown management token, or for a stolen backup
 _KINDS = {TOKENS: "token", RULES: "binding rule", POLICIES: "policy"}
@@ -32,7 +33,7 @@ _MAY_HAVE_CREATED = (
 )
 #: The capabilities that run nothing, and reveal no variable, log or file. Variables have a `read` of their own.
 _READ_ONLY = {DENY, "list", "read", *LEVELS["namespace"]["read"], *LEVELS["operator"]["read"], "sentinel-read"}
-_UUID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_PACKED_UUID = re.compile(UUID.pattern.encode())
 
 
 def find_leaked(
@@ -157,7 +158,7 @@ def _jobs_have_a_token(states: Sequence[Snapshot], leaked: Token) -> bool:
     for state in states:
         for table in ("jobs", "job_versions", "job_submissions"):
             for _, record in state.raw(table):
-                if any(found.decode() in secrets for found in _UUID.findall(record)):
+                if any(found[0].decode() in secrets for found in _PACKED_UUID.finditer(record)):
                     return True
     return False
 

@@ -47,14 +47,14 @@ def caveats(outage: Outage, suspects: Sequence[SuspectChange], *, is_diagnosed: 
         yield "The last snapshot does not show whether the job works."
     elif not now.works or outage.reverted:
         yield from _comparison(outage, suspects, is_explained=bool(causes))
-    if any(snapshot.salvage is not None for snapshot in outage.series.snapshots):
-        yield "A salvaged snapshot lacks records, so changes may be missing."
     if causes and _has_masked_values(outage, causes[0]):
         yield "Secret values are masked. To see them, add --reveal (in Python, reveal=True)."
 
 
 def series_notes(outage: Outage, unexplained: Observation | None) -> Iterator[str]:
     """Yield which outages an answer lacks. `unexplained` is the last snapshot of those that it had no room for."""
+    if any(snapshot.salvage is not None for snapshot in outage.series.snapshots):
+        yield "A salvaged snapshot lacks records, so changes may be missing, and a job that worked can look down."
     if unexplained is not None:
         yield f"The job had further outages. To explain them, use the snapshots up to {unexplained.source}."
     yield from _failures_between_snapshots(outage)
@@ -75,7 +75,7 @@ def _failures_between_snapshots(outage: Outage) -> Iterator[str]:
             f"{counted(len(times), 'failure')} in between, from {first} UTC on."
         )
         if starts := [each.started for each in seen.attempts if each.is_confirmed and each.started > max(times)]:
-            yield f"After the last failure, a task has run since {time_text(min(starts), min(starts))} UTC."
+            yield f"A task that runs in {seen.source} started afterwards, at {time_text(min(starts), min(starts))} UTC."
         return
 
 

@@ -177,6 +177,7 @@ class Explanation:
         moments = []
         for moment in self.moments:
             moments.append({**moment._asdict(), "time": moment.time.isoformat(), "is_down": moment.is_down})
+        cause = self.cause or self.start_obstacle_cause
         values: dict[str, Any] = {
             "job": self.job,
             "works": self.works,
@@ -193,8 +194,9 @@ class Explanation:
             "start_obstacle": self.start_obstacle,
             "began": None if self.began is None else self.began.to_json(),
             "ended": None if self.ended is None else self.ended.to_json(),
-            "simultaneous": [] if self.cause is None else list(self.cause.simultaneous),
+            "simultaneous": [] if cause is None else list(cause.simultaneous),
             "earlier_outages": [outage.to_json() for outage in self.earlier_outages],
+            "start_obstacle_cause": None if self.start_obstacle_cause is None else self.start_obstacle_cause._asdict(),
         }
         if self.survey is not None:
             values["survey"] = {"summary": self.survey.summary, "jobs": [job._asdict() for job in self.survey.jobs]}

@@ -128,7 +128,9 @@ class InputComparison:
         fields = paths_in(edit.action.changes, "Templates", "Secrets")
         release = SuspectChange(edit.action, rank, [], fields).because(reason)
         if any(removal.may_be_cause for removal in removals):  # a revert could go back to a workaround
-            release.links.append("The snapshots do not show whether the job still read the variable when it lost it.")
+            release.links.append(
+                "It is unknown whether the job still read the variable when the change below was made."
+            )
             release = release._replace(step=recovery_step(outage, losses))
         return [release, *losses]
 

@@ -87,7 +87,7 @@ def pin_step(outage: Outage, pin: Constraint) -> NextStep:
     if pin in _pins(owner.spec):
         sentences = [f"Remove or correct the constraint {constraint} in job {owner.name}, and register the job."]
         if revert := _revert(owner, pin):
-            sentences.append(f"A revert to version {revert[-1]} also removes the constraint.")
+            sentences.append(f"Or revert the job to version {revert[-1]}, which also undoes all other changes since.")
             commands.append(revert)
     run = outage.now.subject
     if run is not None and run.Dispatched and outage.now.unplaced:  # a stop would lead to the loss of its payload
@@ -100,7 +100,7 @@ def pin_step(outage: Outage, pin: Constraint) -> NextStep:
 
 
 def _revert(owner: Outage, pin: Constraint) -> tuple[str, ...]:
-    """Return the command that reverts a job to a version without a pin. Empty if it would undo anything else."""
+    """Return the command that reverts a job to the version before a pin. Empty if that would undo a later release."""
     edit = _pinning(owner, pin)
     if edit is None or edit.before is None or _pins(edit.before):
         return ()

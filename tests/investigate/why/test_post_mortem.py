@@ -157,6 +157,13 @@ def test_a_job_that_would_not_start_again_gets_a_repair_but_needs_no_attention(d
     assert answer.command.endswith("day1.snap variables/farms/nomad/jobs/frost-alerts")
 
 
+def test_json_has_the_cause_of_an_obstacle_as_the_text_does(dairy, log):
+    values = snapkit.why("frost-alerts", dairy, log=log).to_json()
+    cause = values["start_obstacle_cause"]
+    assert (cause["place"], cause["when"]) == ("variables/farms/nomad/jobs/frost-alerts", "2026-09-15 06:00:27")
+    assert "policy summer-students was deleted" in values["simultaneous"]
+
+
 # -- pins
 
 
@@ -225,7 +232,16 @@ def test_failures_between_two_good_snapshots_are_a_note(dairy):
     assert (answer.earlier_outages, answer.needs_attention) == ([], False)
     notes = " ".join(answer.caveats)
     assert "4 failures in between, from 2026-09-19 02:35:41 UTC" in notes
-    assert "since 2026-09-19 03:11:41 UTC" in notes
+    assert "started afterwards, at 2026-09-19 03:11:41 UTC" in notes
+
+
+def test_a_job_that_has_recovered_is_told_of_a_salvaged_snapshot(dairy):
+    data = (HERE / "dairy" / "day5.snap").read_bytes()
+    with snapkit.open(data[:-300], salvage=True) as damaged:
+        assert damaged.salvage is not None
+        answer = snapkit.why("tanker-routing", dairy[3], damaged, dairy[5])
+    assert answer.works
+    assert any("salvaged" in note for note in answer.caveats)
 
 
 def test_only_the_last_outages_are_explained():
