@@ -136,8 +136,13 @@ def test_the_viewer_has_the_version_of_the_package() -> None:
 
 # -- the small core
 
-#: What opens, shows and verifies a snapshot. `docs/design.md` begins with it, because it can be read on its own.
+#: What opens, shows and verifies a snapshot. `docs/design.md` names it, because it can be read on its own.
 CORE = ("_internal", "archive", "checks", "snapshot")
+
+
+def test_the_design_page_names_the_core() -> None:
+    [listed] = re.findall(r"The core is ([^.]+)\.", (ROOT / "docs/design.md").read_text(encoding="utf-8"))
+    assert tuple(re.findall(r"`(\w+)/`", listed)) == CORE
 
 
 def test_the_core_imports_no_other_package() -> None:
