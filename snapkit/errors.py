@@ -13,9 +13,12 @@ SnapshotError
 from __future__ import annotations
 
 import copy
+import os
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from pathlib import Path
+from typing import Self
 
 from snapkit._internal.kernel import wait_for_queued_cells
 
@@ -94,6 +97,18 @@ class SnapshotError(Exception):
         elif not self.place.startswith(source):
             located.place = f"{source}: {self.place}"
         return located
+
+    def with_directory(self, path: str | os.PathLike[str] | None = None) -> Self:
+        """Add the working directory to the message if `path`, or by default `place`, is a relative path."""
+        name = self.place if path is None else os.fspath(path)
+        if not name or "://" in name or Path(name).anchor:
+            return self
+        try:
+            directory = f"{Path.cwd()}, the working directory"
+        except OSError:
+            directory = "the working directory, which no longer exists"
+        self.message = f"{as_sentence(self.message, capital=False)} The path is relative to {directory}."
+        return self
 
 
 class SourceError(SnapshotError):

@@ -68,7 +68,7 @@ def read_errors(path: str | os.PathLike[str], what: str = "file") -> Iterator[No
         yield
     except OSError as error:
         message = f"The {what} can't be read ({error.strerror or error})."
-        raise SourceError(message, os.fspath(path), "Check the path and its permissions.") from error
+        raise SourceError(message, os.fspath(path), "Check the path and its permissions.").with_directory() from error
 
 
 def lock(handle: int, timeout: float = 0, *, shared: bool = False) -> bool:
@@ -155,7 +155,9 @@ def temporary_folder(parent: Path | None = None) -> Iterator[Path]:
     try:
         directory = Path(tempfile.mkdtemp(prefix=".snapkit-", dir=parent))
     except OSError as error:
-        raise SourceError(f"The directory is not writable ({error.strerror}).", str(parent), "Use another.") from error
+        raise SourceError(
+            f"The directory is not writable ({error.strerror}).", str(parent), "Use another."
+        ).with_directory() from error
     with folder_in_use(directory):
         try:
             directory = directory.rename(f"{directory}.tmp")  # cleanup matches this name, so lock first
@@ -232,7 +234,7 @@ def _create(temporary: Path, path: Path) -> int:
 def _unwritable(error: Exception, path: Path) -> SourceError:
     reason = getattr(error, "strerror", None) or str(error)
     advice = "Choose a valid file name in a writable directory."
-    return SourceError(f"The file can't be written ({reason}).", str(path), advice)
+    return SourceError(f"The file can't be written ({reason}).", str(path), advice).with_directory()
 
 
 def publish(temporary: Path, path: Path, overwrite: bool = False) -> None:

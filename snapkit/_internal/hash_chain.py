@@ -281,6 +281,8 @@ def _open(path: Path, new: bool | None) -> int:
         raise TargetExistsError("The file already exists.", str(path), "Specify another file.") from error
     except OSError as error:
         advice = "Check the path and its permissions."
-        raise SourceError(f"The file can't be written ({error.strerror}).", str(path), advice) from error
+        raise SourceError(
+            f"The file can't be written ({error.strerror}).", str(path), advice
+        ).with_directory() from error
     sync_folder(path.parent)
     return handle

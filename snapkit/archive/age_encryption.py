@@ -231,7 +231,7 @@ def _read_text(path: str, error_type: type[SnapshotError], advice: str) -> str:
         content = as_path(path).read_bytes()
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or error
-        raise error_type(f"The file can't be read ({reason}).", path, advice) from error
+        raise error_type(f"The file can't be read ({reason}).", path, advice).with_directory() from error
     try:
         return decode(content)
     except ValueError as error:

@@ -235,7 +235,9 @@ def _list_local(source: str, access: BackupAccess, *, recursive: bool) -> list[L
         place = shown(getattr(error, "filename", None) or source)
         if getattr(error, "errno", None) == errno.ENAMETOOLONG:
             place, advice = f"{place:.100}…", "Move the directories that are nested too deeply"
-        raise SourceError(f"It can't be read ({getattr(error, 'strerror', error)})", place, advice) from error
+        raise SourceError(
+            f"It can't be read ({getattr(error, 'strerror', error)})", place, advice
+        ).with_directory() from error
 
 
 def _matching_files(pattern: str, access: BackupAccess) -> list[Location]:

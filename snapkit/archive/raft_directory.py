@@ -102,4 +102,4 @@ def _no_snapshot(folder: Path, unfinished: list[Path]) -> SourceError:
         advice = f"Without {META}, specify the file: {folder / STATE}"
     if any(folder.glob("*.snap")) or any(folder.glob("*/*.snap")):
         return directory_error(str(folder))
-    return SourceError(message, "", advice)
+    return SourceError(message, "", advice).with_directory(folder)

@@ -103,7 +103,10 @@ def read(
     except SnapshotError as error:
         raise error.at(name) from error.__cause__
     except OSError as error:
-        raise SourceError(f"The file can't be read ({error.strerror or error}).", name, _advice(name)) from error
+        unreadable = SourceError(f"The file can't be read ({error.strerror or error}).", name, _advice(name))
+        if isinstance(source, str | os.PathLike):  # the name of a stream is no path
+            unreadable = unreadable.with_directory()
+        raise unreadable from error
 
 
 def read_meta(stream: IO[bytes]) -> dict[str, Any]:

@@ -40,7 +40,7 @@ def files_of(name: str, identity: Identity | None, on_note: OnNote) -> list[str]
     else:
         files = _addresses(name, identity, on_note) or [name]
     if not files:
-        raise SourceError(f"No file matches {describe(name)!r}.", "", "Check the pattern.")
+        raise SourceError(f"No file matches {describe(name)!r}.", "", "Check the pattern.").with_directory(name)
     return files
 
 

@@ -294,7 +294,7 @@ def check(
         chain, newest = read_chain(log, EVIDENCE), _copied_entry(head_file)
     if not chain.lines:
         advice = "Specify a file that `snapkit verify --evidence` wrote."
-        raise SourceError("The file contains no evidence.", str(place), advice) from chain.error
+        raise SourceError("The file contains no evidence.", str(place), advice).with_directory() from chain.error
     problems = list(_check_entries(chain, str(place), newest, head_file))
     if anchor is not None and anchor.lower() not in chain.hashes:
         message = f"No entry has the SHA-256 {anchor.lower()}."

@@ -8,6 +8,7 @@ import sys
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
 from typing import Annotated, Any, TypeVar
 
 import typer
@@ -244,7 +245,18 @@ def main() -> None:
         _fail(OUT_OF_MEMORY)
     except OSError as error:
         _discard_stdout()
-        _fail(f"{error.filename or 'input or output'}: {error.strerror or error}; check the path, permissions and disk")
+        _fail(_system_error_text(error))
+
+
+def _system_error_text(error: OSError) -> str:
+    name = str(error.filename or "")
+    if isinstance(error, FileNotFoundError) and not name:
+        try:
+            Path.cwd()
+        except FileNotFoundError:
+            return "The working directory no longer exists. Change to another directory."
+    problem = SnapshotError(f"{error.strerror or error}; check the path, permissions and disk").with_directory(name)
+    return f"{name or 'input or output'}: {problem.message}"
 
 
 def _fail(message: str) -> None:

@@ -152,7 +152,7 @@ def _read_key(path: Path) -> bytes:
     except OSError as error:
         raise SourceError(
             f"The key can't be read ({error.strerror}).", str(path), "Check the path and its permissions"
-        ) from error
+        ).with_directory() from error
     if not key:
         raise SnapshotError("The key file is empty.", str(path), "Run `head -c 32 /dev/urandom | base64 > KEYFILE`")
     return key

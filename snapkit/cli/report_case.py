@@ -143,7 +143,7 @@ def case(
         opened_case.save(output, overwrite=overwrite)
     entries = opened_case.entries
     if not entries:
-        raise SnapshotError("The case has no entries.", str(case_file), "Add one with --note")
+        raise SnapshotError("The case has no entries.", str(case_file), "Add one with --note").with_directory()
     if file is not None or note_:
         entries = entries[-1:]
     print_prose(opened_case.to_text(entries))

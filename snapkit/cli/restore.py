@@ -149,7 +149,7 @@ def restore(
         if not earlier_journal.is_file():
             raise SnapshotError(
                 "There is no such journal", str(earlier_journal), "Use the path that the restore printed"
-            )
+            ).with_directory()
         if is_interactive and was_prompted(earlier_journal):
             dialog.prompted()
         # The snapshot may have moved since the restore started.

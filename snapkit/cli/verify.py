@@ -206,7 +206,8 @@ def _sources(files: list[str], identity: str | None) -> _Sources:
             matches = paths_matching(name) if is_pattern(name) else [name]
             sources += matches
             if not matches:
-                unread.append(UnreadableSource(name, f"{name}: matches no file; check the pattern"))
+                unmatched = SourceError("matches no file; check the pattern").with_directory(name)
+                unread.append(UnreadableSource(name, f"{name}: {unmatched.message}"))
         not_decrypted = []
         for file in found:
             if file.found_by != "name":

@@ -44,9 +44,8 @@ def why(
     files = files or []
     if job is None or not (files or _may_be_snapshots(job)):
         problem = "No snapshot was specified." if job is None else f"There is no file or directory {job!r:.200}."
-        raise SnapshotError(
-            problem, "", "Name the backups, as in `snapkit why backups/` or `snapkit why web backups/`."
-        )
+        advice = "Name the backups, as in `snapkit why backups/` or `snapkit why web backups/`."
+        raise SnapshotError(problem, "", advice).with_directory(job)
     if not files or _is_snapshots(job):
         answer(None, [job, *files])
         return

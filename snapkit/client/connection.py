@@ -199,7 +199,7 @@ def _translate_tls_errors(file_type: str, path: str | os.PathLike[str]) -> Itera
     except OSError as error:  # ssl.SSLError is one
         reason = _file_reason(error, "not PEM")
         message = f"The {file_type} can't be used ({reason})."
-        raise TLSError(message, str(path), "Specify a readable PEM file.") from error
+        raise TLSError(message, str(path), "Specify a readable PEM file.").with_directory() from error
 
 
 class Credentials:

@@ -46,7 +46,10 @@ def find_nomad(binary: str | os.PathLike[str] | None = None) -> str:
         message = "No Nomad binary was found in PATH"
         if name:
             message = f"The Nomad binary {name} does not exist"
-        raise SnapshotError(message, "", "Set NOMAD_BIN to its path, such as /usr/local/bin/nomad")
+        error = SnapshotError(message, "", "Set NOMAD_BIN to its path, such as /usr/local/bin/nomad")
+        if os.sep in name:  # A plain name is looked up in PATH.
+            error = error.with_directory(name)
+        raise error
     return path
 
 

@@ -336,7 +336,9 @@ def translate_write_errors(target: str, errors: type[Exception] = OSError) -> It
         reason = archive.reason_without_credentials(error, target)
         advice = "Check the path, the free space and your permissions."
         # Not `from error`: a traceback could show credentials in the URL.
-        raise SourceError(f"The file can't be written ({reason}).", archive.describe(target), advice) from None
+        raise SourceError(
+            f"The file can't be written ({reason}).", archive.describe(target), advice
+        ).with_directory() from None
 
 
 def is_remote_directory(system: Any, path: str) -> bool:

@@ -141,7 +141,11 @@ class ServedCluster(Site):
         except (OSError, AssertionError) as error:  # AssertionError: a key without a certificate
             reason = getattr(error, "strerror", None) or "no certificate"
             advice = "specify a certificate and its key, both as PEM files"
-            raise SnapshotError(f"TLS setup failed ({reason})", self.address, advice) from error
+            failure = SnapshotError(f"TLS setup failed ({reason})", self.address, advice)
+            files = [tls.get(name) for name in ("ssl_certfile", "ssl_keyfile", "ssl_ca_certs")]
+            if missing := [file for file in files if file and not os.path.lexists(file)]:
+                failure = failure.with_directory(missing[0])
+            raise failure from error
         self._uvicorn = uvicorn.Server(config)
         self._listener = listener
         self._ended = threading.Event()

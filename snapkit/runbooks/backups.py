@@ -65,7 +65,9 @@ def newest_first(
     found = choose_backups([expand_home(source)], BackupAccess(os.urandom(32), identity))
     files = [file for file in found.backups if found.headers[file.path].kind != "foreign"] or found.backups
     if not files:
-        raise SourceError(f"There is no backup. {found.note}", describe(source), "Check the parameter `backup`.")
+        raise SourceError(
+            f"There is no backup. {found.note}", describe(source), "Check the parameter `backup`."
+        ).with_directory()
     note = found.note
     if found.copies:
         note += f" {found.copies_note} To use one, set `backup` to this file."

@@ -444,4 +444,6 @@ def _require_writable(save_to: str) -> None:
     else:
         directory = next(path for path in (directory, *directory.parents) if path.exists())
     if not directory.is_dir() or not os.access(directory, os.W_OK):
-        raise SourceError("This is not a writable directory.", str(directory), "Check the parameter `save_to`.")
+        raise SourceError(
+            "This is not a writable directory.", str(directory), "Check the parameter `save_to`."
+        ).with_directory()

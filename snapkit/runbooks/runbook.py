@@ -230,7 +230,7 @@ class Runbook(StepRunner):
     def _check_keystore(self) -> None:
         if self.keystore is not None and not self.keystore.exists():
             advice = "Set `keystore` to a copy of the directory server/keystore."
-            raise SourceError("The keystore does not exist.", str(self.keystore), advice)
+            raise SourceError("The keystore does not exist.", str(self.keystore), advice).with_directory()
 
     # -- findings and confirmations
 
@@ -301,7 +301,9 @@ class Runbook(StepRunner):
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:
             advice = "Set `work` to another directory."
-            raise SourceError(f"The directory can't be created ({error.strerror}).", str(directory), advice) from error
+            raise SourceError(
+                f"The directory can't be created ({error.strerror}).", str(directory), advice
+            ).with_directory() from error
         return directory
 
     def _timeline_file(self) -> Path | None:

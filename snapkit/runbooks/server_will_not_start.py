@@ -118,7 +118,9 @@ class ServerWillNotStart(Runbook):
         super().check_parameters(parameters)
         for other in [] if self.practice else as_list(parameters.get("others")):
             if not as_path(other).is_dir():
-                raise SnapshotError("There is no such directory.", other, "Correct the parameter `others`.")
+                raise SnapshotError(
+                    "There is no such directory.", other, "Correct the parameter `others`."
+                ).with_directory()
 
     def start(self) -> Verdict:
         """Report whether this is a practice run or a real one."""

@@ -230,4 +230,6 @@ def _files_in(keystore: Path) -> list[Path]:
         return sorted(keystore.iterdir())
     except OSError as error:
         advice = "Specify the keystore directory of a server."
-        raise SourceError(f"The keystore can't be read ({error.strerror}).", str(keystore), advice) from error
+        raise SourceError(
+            f"The keystore can't be read ({error.strerror}).", str(keystore), advice
+        ).with_directory() from error

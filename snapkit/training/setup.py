@@ -40,7 +40,7 @@ def prepare_training(folder: str | os.PathLike[str]) -> Path:
             CourseFolder(folder).write({})
     except OSError as error:
         advice = "Choose a writable directory."
-        raise SourceError(f"can't be written ({error.strerror})", str(folder), advice) from error
+        raise SourceError(f"can't be written ({error.strerror})", str(folder), advice).with_directory() from error
     return folder / FIRST_PAGE
 
 
@@ -72,7 +72,9 @@ def reset_training(folder: str | os.PathLike[str], number: int | None = None) ->
     """Reset one exercise, or all. The learner's files are moved to `old/`, with a copy of the progress."""
     folder = Path(folder)
     if not is_copy(folder):
-        raise SourceError("This is not a copy of the course.", str(folder), "Create one with `snapkit lab --training`.")
+        raise SourceError(
+            "This is not a copy of the course.", str(folder), "Create one with `snapkit lab --training`."
+        ).with_directory()
     if number is not None and number not in PLANS:
         raise SnapshotError(f"There is no exercise {number!r:.20}.", "", f"Choose a number from 1 to {len(PLANS)}.")
     numbers = tuple(PLANS) if number is None else (number,)

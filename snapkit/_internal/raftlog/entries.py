@@ -177,11 +177,11 @@ def find_log(source: Path) -> Path:
         if not source.exists():
             raise SourceError(
                 "There is no such file or directory.", str(source), "Specify a Nomad server's data directory."
-            )
+            ).with_directory()
         if description := describe_directory(source):
             raise SourceError(f"This is {description}.", str(source), "Specify the data directory of a Nomad server.")
     advice = "Specify a Nomad server's data directory: it has server/raft/raft.db, or server/raft/wal."
-    raise SourceError("There is no Raft log here.", str(source), advice)
+    raise SourceError("There is no Raft log here.", str(source), advice).with_directory()
 
 
 def read_entries(source: Path, *, recovered: bool = False) -> Entries:

@@ -62,7 +62,9 @@ def backups_of_one_cluster(
         raise SourceError("No backups are specified.", "", _CHECK_PARAMETER)
     found = choose_backups(sources, BackupAccess(os.urandom(32)))
     if not found.backups:
-        raise SourceError(f"There is no backup. {found.note}".strip(), describe(sources[0]), _CHECK_PARAMETER)
+        raise SourceError(
+            f"There is no backup. {found.note}".strip(), describe(sources[0]), _CHECK_PARAMETER
+        ).with_directory()
     if found.copies:
         on_note(found.copies_note)
     backups = sorted(found.backups, key=found.time_of, reverse=True)

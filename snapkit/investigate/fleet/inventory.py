@@ -80,7 +80,8 @@ class Inventory:
             advice = "Check the pattern. Example: 'backups/*/*.snap'"
             if self.found.foreign:
                 raise SourceError("None of the files is a Nomad snapshot", "", self.found.note)
-            raise SourceError("There are no backups", ", ".join(self._sources), self.found.note or advice)
+            error = SourceError("There are no backups", ", ".join(self._sources), self.found.note or advice)
+            raise error.with_directory()
 
     def _is_known_backup(self, file: Location) -> bool:
         backup = self.known.backups.get(file.path)

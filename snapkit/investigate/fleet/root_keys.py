@@ -21,7 +21,7 @@ def keys_in(keystore: str | os.PathLike[str]) -> frozenset[str]:
     """Return the IDs of the intact root keys in a directory tree. Keys that need a KMS are not decrypted."""
     if not Path(keystore).is_dir():
         advice = "Specify a directory with copies of server/keystore."
-        raise SourceError("The keystore is not a directory.", os.fspath(keystore), advice)
+        raise SourceError("The keystore is not a directory.", os.fspath(keystore), advice).with_directory()
     key_ids = set()
     for file in key_files(Path(keystore)):
         with suppress(SnapshotError):  # another copy may be intact. If not, the key is reported as missing

@@ -68,7 +68,9 @@ class Store:
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:
-            raise SourceError(f"The directory can't be created ({error.strerror})", str(directory)) from error
+            raise SourceError(
+                f"The directory can't be created ({error.strerror})", str(directory)
+            ).with_directory() from error
         self.key = key if key is not None else _load_key(directory / KEY)
         self.mask = masker(self.key)
         # The store saves this key check value, so that it can reject a different key.

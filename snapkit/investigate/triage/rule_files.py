@@ -180,10 +180,13 @@ def load_rules(folder: str | Path | None = None) -> list[Rule]:
     if folder.is_file():
         name = _FILE_NAME.fullmatch(folder.name)
         return [_rule(name[1] if name else folder.stem, folder.name, _content(folder))]
-    names = {path: _FILE_NAME.fullmatch(path.name) for path in sorted(folder.iterdir())}
+    paths = [folder / path.name for path in folder.absolute().iterdir()]  # An OSError then says where snapkit looked.
+    names = {path: _FILE_NAME.fullmatch(path.name) for path in sorted(paths)}
     rules = [_rule(name[1], path.name, _content(path)) for path, name in names.items() if name]
     if not rules:
-        raise SnapshotError("The directory contains no rules.", str(folder), "Rule files must end in .toml.")
+        raise SnapshotError(
+            "The directory contains no rules.", str(folder), "Rule files must end in .toml."
+        ).with_directory()
     return rules
 
 

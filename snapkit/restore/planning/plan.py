@@ -240,7 +240,7 @@ class Plan:
             document = json.loads(Path(path).read_bytes())
         except OSError as error:
             message = f"The plan can't be read ({error.strerror})"
-            raise SourceError(message, os.fspath(path), "Check the path") from error
+            raise SourceError(message, os.fspath(path), "Check the path").with_directory() from error
         except (ValueError, RecursionError) as error:
             raise _not_a_plan(os.fspath(path)) from error
         return cls.from_json(document, os.fspath(path))

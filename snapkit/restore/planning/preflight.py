@@ -158,7 +158,7 @@ def _disk(live: Snapshot | None, directory: Path) -> Iterator[Finding]:
     try:
         free = shutil.disk_usage(directory).free
     except OSError as error:
-        yield check.finding(str(directory), f"The directory is not writable ({error.strerror}).")
+        yield check.finding(str(directory.absolute()), f"The directory is not writable ({error.strerror}).")
         return
     if live is not None and free < live.meta.size:  # an upper bound: the file is compressed
         message = f"{free:,} bytes are free, and the current state has up to {live.meta.size:,}."

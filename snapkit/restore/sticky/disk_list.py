@@ -102,7 +102,9 @@ def read_list(path: Path) -> list[SavedDisk]:
         with open_regular(path) as file:
             content = file.read(MAX_SIZE + 1)
     except OSError as error:
-        raise SourceError(f"The list of saved disks can't be read ({error.strerror}).", str(path)) from error
+        raise SourceError(
+            f"The list of saved disks can't be read ({error.strerror}).", str(path)
+        ).with_directory() from error
     if len(content) > MAX_SIZE:
         raise SnapshotError(f"The list of saved disks has more than {MAX_SIZE:,} bytes.", str(path))
     disks = []
