@@ -202,6 +202,10 @@ class Browser:
     def _ipython_display_(self) -> None:
         self._displayed = Displayed(self.widget, self.to_html(), repr(self))
 
+    def _repr_html_(self) -> str:
+        """Return the static version, for a notebook without IPython, such as marimo. IPython never calls this."""
+        return self.to_html()
+
     def _update_static(self) -> None:
         """Update the static version, so that a saved notebook shows the current selection."""
         if self._displayed is not None:

@@ -157,3 +157,7 @@ def test_a_notebook_shows_errors_without_a_traceback() -> None:
         snapkit.browse("nope.snap")
     (line,) = caught.value._render_traceback_()
     assert line.startswith("SourceError: nope.snap: ")
+
+
+def test_a_notebook_without_ipython_gets_the_static_version():
+    assert "payments" in snapkit.browse(TUESDAY)._repr_html_()
