@@ -1,7 +1,7 @@
 """A catalogue of damaged archives, built from real ones, with the finding that `verify` must report for each.
 
 `oracles/verdicts.json` records what a Nomad 2.0.5 server did when it had to restore each of them.
-`cluster/test_verdicts.py` writes that file.
+`client/test_verdicts.py` writes that file.
 """
 
 from __future__ import annotations

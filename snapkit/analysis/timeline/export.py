@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pandas as pd
 import pyarrow as pa
@@ -19,9 +18,6 @@ from snapkit._internal.display.text import printable_json
 from snapkit._internal.files import publish, refuse_existing, temporary_name
 from snapkit._internal.parameters import normalize_arguments
 from snapkit.errors import SnapshotError
-
-if TYPE_CHECKING:
-    pass
 
 
 @normalize_arguments

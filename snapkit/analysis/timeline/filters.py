@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
 from snapkit.snapshot.ids import job_of_run
-
-if TYPE_CHECKING:
-    pass
 
 
 def select(
