@@ -42,9 +42,9 @@ def test_prepare_lab_copies_notebooks_and_data(tmp_path: Path) -> None:
     lab = tmp_path / "new" / "lab"
     assert files(lab / "notebooks") == files(ROOT / "notebooks", "*.ipynb")
     assert NOT_KEPT not in (lab / "notebooks" / "training" / "00-start-here.ipynb").read_text()
-    assert files(lab / "data") == files(DATA)
+    assert files(lab / "data") | {"README.md": ""} == files(DATA) | {"README.md": ""}  # It loses its spoilers.
     assert {path.name for path in lab.iterdir()} == {"notebooks", "data", "docs"}
-    assert files(lab / "docs", "*.md") == files(ROOT / "docs", "*.md")
+    assert files(lab / "docs", "*.md").keys() == files(ROOT / "docs", "*.md").keys() - {"reference/course-answers.md"}
     assert not [path for path in lab.rglob("*") if path.is_symlink()]
     assert {path.stat().st_mode & 0o777 for path in lab.rglob("*.snap")} == {0o600}
     assert is_copy(lab / "notebooks" / "training"), "the course keeps its progress"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import platform
+import posixpath
 import re
 import shutil
 from pathlib import Path
@@ -15,6 +16,10 @@ IN_LAB = Path("notebooks", "training")  # the directory of the course
 #: The files to copy from each directory. Running a notebook can leave a backup or a report beside it.
 SHARED = (("notebooks", "*.ipynb"), ("data", "*"), ("docs", "*.md"), ("docs", "*.png"))
 INSTALLED = Path(__file__).resolve().parents[1] / "_share"  # where a wheel has these directories
+#: No copy has the answers to the course, because each has the course. They are this page, and the end of that one.
+ANSWERS = "docs/reference/course-answers.md"
+STORIES, STORIES_HEADING = "data/README.md", "\n## Spoiler"
+_LINK = re.compile(r"\[(?P<text>[^][]+)\]\((?P<path>[\w./-]+)(?P<anchor>#[^)]*)?\)")
 
 
 def shared(name: str) -> Path:
@@ -27,7 +32,7 @@ def shared(name: str) -> Path:
 
 
 def copy_shared(folder: Path, course_link: str = "") -> None:
-    """Copy the notebooks, their data and the manual to a directory. It replaces no files.
+    """Copy the notebooks, their data and the manual to a directory, without the course's answers. It replaces no files.
 
     Args:
         folder: Gets the directories `notebooks`, `data` and `docs`.
@@ -41,17 +46,36 @@ def copy_shared(folder: Path, course_link: str = "") -> None:
                 continue
             relative = name / file.relative_to(source)
             target = folder / relative
-            if target.exists() or (course_link and relative.is_relative_to(IN_LAB)):
+            if target.exists() or (course_link and relative.is_relative_to(IN_LAB)) or relative.as_posix() == ANSWERS:
                 continue
             target.parent.mkdir(parents=True, exist_ok=True)
-            if file.suffix == ".ipynb":
-                notebook = notebook_for_this_python(file)
-                if course_link:
-                    notebook = re.sub(r"\]\(((?:\.\./)*)training/", rf"](\1{course_link}/", notebook)
-                target.write_text(notebook, encoding="utf-8")
+            if file.suffix in (".ipynb", ".md"):
+                target.write_text(_page_for_copy(file, relative.as_posix(), course_link), encoding="utf-8")
             else:
                 shutil.copyfile(file, target)
             target.chmod(0o600)  # a snapshot has every token of its cluster
+
+
+def _page_for_copy(file: Path, page: str, course_link: str) -> str:
+    """Return a notebook or a Markdown page with links that work in a copy. A link to what it lacks becomes text."""
+    text = notebook_for_this_python(file) if file.suffix == ".ipynb" else file.read_text(encoding="utf-8")
+    if page == STORIES:
+        text = text.partition(STORIES_HEADING)[0]
+    text = text.replace("\nreference/course-answers\n", "\n")  # in the table of contents
+    directory = posixpath.dirname(page)
+    copied = {name for name, _ in SHARED}
+
+    def relink(link: re.Match[str]) -> str:
+        target = posixpath.normpath(f"{directory}/{link['path']}")
+        if target == ANSWERS or target.partition("/")[0] not in copied:
+            return link["text"]
+        if course_link and Path(target).parent == IN_LAB:
+            to_top = "../" * page.count("/")
+            path = posixpath.normpath(f"{to_top}notebooks/{course_link}/{posixpath.basename(target)}")
+            return f"[{link['text']}]({path}{link['anchor'] or ''})"
+        return link[0]
+
+    return _LINK.sub(relink, text)
 
 
 def notebook_for_this_python(path: Path) -> str:

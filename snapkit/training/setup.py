@@ -22,7 +22,7 @@ REFERENCE = "reference"  # has the other notebooks and their data, unless the co
 
 
 def prepare_training(folder: str | os.PathLike[str]) -> Path:
-    """Copy the course, without its solutions, to a directory. Files that exist already are not changed."""
+    """Copy the course, without its answers, to a directory. Files that exist already are not changed."""
     folder = Path(folder)
     try:
         folder.mkdir(parents=True, exist_ok=True)

@@ -52,7 +52,7 @@ def test_opening_a_notebook_does_not_change_it(path: Path) -> None:
 @pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda p: p.stem)
 def test_links_lead_to_files_that_the_lab_has(path: Path) -> None:
     texts = [cell.source for cell in nbformat.read(path, 4).cells if cell.cell_type == "markdown"]
-    links = [link for text in texts for link in re.findall(r"\]\(([^):#]+)[)#]", text) if link != "report.html"]
+    links = [link for text in texts for link in re.findall(r"\]\(([^):#]+)[)#]", text)]
     shared = [ROOT / "notebooks", ROOT / "data", ROOT / "docs"]  # what `snapkit lab` copies
     for link in links:
         target = (path.parent / link).resolve()

@@ -18,6 +18,7 @@ import pytest
 import snapkit
 from snapkit import training
 from snapkit._internal.bundled import shared
+from snapkit.jupyter import prepare_lab
 from snapkit.training import exercise_files, live
 from snapkit.training.exercises import PLANS
 from snapkit.training.learner import is_copy
@@ -167,15 +168,42 @@ def test_each_notebook_has_the_questions_of_its_exercise(copy: Path) -> None:
         assert headings[0].startswith(f"# {plan.number}. {plan.title}")
 
 
-def test_a_copy_has_the_other_notebooks_and_each_link_leads_to_a_file(copy: Path) -> None:
-    notebooks = list(copy.rglob("*.ipynb"))
+@pytest.mark.essential
+@pytest.mark.parametrize("prepare", [training.prepare_training, prepare_lab])
+def test_a_new_copy_has_all_notebooks_no_answers_and_no_dead_link(tmp_path, prepare):
+    prepare(tmp_path)
+    notebooks = list(tmp_path.rglob("*.ipynb"))
     assert len(notebooks) == len(list(shared("notebooks").rglob("*.ipynb")))
+    pages = {path: path.read_text(encoding="utf-8") for path in tmp_path.rglob("*.md")}
     for path in notebooks:
-        texts = [cell.source for cell in nbformat.read(path, 4).cells if cell.cell_type == "markdown"]
-        for link in re.findall(r"\]\(([^):#]+\.(?:ipynb|snap|md))[)#]", "\n".join(texts)):
-            target = (path.parent / link).resolve()
-            assert target.is_file(), (path, link)
-            assert target.is_relative_to(copy), (path, link)
+        pages[path] = "\n\n".join(cell.source for cell in nbformat.read(path, 4).cells if cell.cell_type == "markdown")
+
+    links = [(path, link) for path, text in pages.items() for link in relative_links(text)]
+    assert len(links) > len(pages)
+    targets = {(path, link): (path.parent / link).resolve() for path, link in links}
+    dead = [
+        key for key, target in targets.items() if not target.exists() or not target.is_relative_to(tmp_path.resolve())
+    ]
+    assert dead == []
+
+    assert list(tmp_path.rglob("course-answers*")) == []
+    assert [path.name for path, text in pages.items() if "night shift" in text or "backup-06" in text] == []
+    [stories] = [text for path, text in pages.items() if path.match("data/README.md")]
+    assert "nightly/intrusion" in stories
+    assert [word for word in PLANTED if word in stories] == []
+
+
+def relative_links(markdown: str) -> list[str]:
+    prose = re.sub(r"(?ms)^```.*?^```", "", markdown)
+    return [link for link in re.findall(r"\]\(([^)#\s]+)", prose) if ":" not in link]
+
+
+def test_an_earlier_copy_keeps_its_answers(tmp_path):
+    answers = tmp_path / "reference/docs/reference/course-answers.md"
+    answers.parent.mkdir(parents=True)
+    answers.write_text("with my notes")
+    training.prepare_training(tmp_path)
+    assert answers.read_text() == "with my notes"
 
 
 def test_the_trainer_s_answers_are_correct(copy: Path) -> None:
