@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from snapkit._internal.files import folder_in_use
+from snapkit.client.guard import DELETE, KEEP
 from snapkit.errors import SnapshotError
 
 LOOPBACK = "127.0.0.1"
@@ -131,7 +132,15 @@ class Agent:
 class Agents:
     """The agents in one directory. Leave the `with` block to end all their processes."""
 
-    def __init__(self, folder: Path, nomad: str, *, temporary: Path | None = None, delete: Sequence[Path] = ()) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        nomad: str,
+        *,
+        temporary: Path | None = None,
+        delete: Sequence[Path] = (),
+        always_delete: bool = False,
+    ) -> None:
         """Start nothing yet.
 
         Args:
@@ -139,12 +148,15 @@ class Agents:
             nomad: The binary.
             temporary: The agents' TMPDIR, for spooled snapshots and the sockets of plugins. Default: `folder`.
             delete: The directories to delete if this process is killed.
+            always_delete: Whether the guard also deletes them when the block ends. A kernel can't rely on doing
+                that itself: Jupyter terminates it 2.5 seconds after it has asked for a shutdown.
         """
         self.folder = folder
         self.nomad = nomad
         self._mark = secrets.token_hex(16)
         self._temporary = temporary or folder
         self._delete = delete
+        self._last_order = DELETE if always_delete else KEEP
         self._stack = ExitStack()
 
     def __enter__(self) -> Self:
@@ -159,7 +171,7 @@ class Agents:
                 pass_fds=[folder_lock],  # the guard still needs the folder after this process is killed
                 start_new_session=True,  # a signal to this process group must not kill the guard
             )
-        self._stack.callback(guard.communicate, b".")
+        self._stack.callback(guard.communicate, self._last_order)
         return self
 
     def __exit__(self, *_: object) -> None:

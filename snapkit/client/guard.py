@@ -5,8 +5,8 @@
 `Agents` starts this file. Executors and tasks outlive their agent, so they are found by a variable in their
 environment. Clients that run as root also leave cgroups, and mounts in FOLDER.
 
-Only the parent can write to stdin. It writes one byte when it is done. EOF without that byte means that the parent was
-killed, so this process deletes the parent's directories.
+Only the parent can write to stdin. It writes one byte when it is done: KEEP or DELETE, for its directories. EOF without
+that byte means that the parent was killed, so this process deletes them.
 """
 
 import os
@@ -18,6 +18,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+KEEP, DELETE = b"k", b"d"
 REAP_TIMEOUT = 3.0  # seconds. In a container without an init process, killed processes stay as zombies.
 
 
@@ -72,12 +73,12 @@ def remove_cgroups(folder: str) -> None:
 
 def main(mark: str, folder: str, *directories: str) -> None:
     signal.signal(signal.SIGTERM, signal.SIG_IGN)  # A shutdown sends it to the parent too.
-    was_killed = not os.read(0, 1)
+    deletes = os.read(0, 1) != KEEP
     killed = kill_marked(mark)
     unmount_below(folder)
     with suppress(OSError):
         remove_cgroups(folder)
-    if was_killed:
+    if deletes:
         deadline = time.monotonic() + REAP_TIMEOUT
         while any(send(pid, 0) for pid in killed) and time.monotonic() < deadline:
             time.sleep(0.05)

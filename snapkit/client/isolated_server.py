@@ -114,7 +114,8 @@ class IsolatedServer:
                 "server": {"enabled": True, "bootstrap_expect": 1, "encrypt": gossip_key()},
                 "tls": mutual_tls(certificate, http=True),
             }
-            agents = stack.enter_context(Agents(folder, self.binary, delete=[folder, self.data_dir]))
+            agents = Agents(folder, self.binary, delete=[folder, self.data_dir], always_delete=not self._given_data_dir)
+            stack.enter_context(agents)
             self._agent = agents.add("server", settings)
             self._agent.start()
             stack.callback(self._agent.stop, graceful=True)
