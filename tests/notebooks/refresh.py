@@ -1,7 +1,8 @@
 """Runs notebooks and stores their outputs: `python -m tests.notebooks.refresh [NOTEBOOK ...]`. Default: all.
 
 Each notebook runs in an empty folder beside a temporary copy of `data/`, so it leaves no files in the checkout. A
-notebook that fails, or whose outputs are the same as before, is not written.
+notebook that fails, or whose outputs are the same as before, is not written. A cell with the tag `recorded` keeps its
+outputs: those of the game day need Nomad, and come from `python -m tests.training.record_round`.
 """
 
 import json
@@ -26,12 +27,16 @@ def executed(path: Path) -> nbformat.NotebookNode:
     """Return a notebook with new outputs, and without timings or the state of widgets."""
     notebook = nbformat.read(path, 4)
     metadata = json.loads(json.dumps(notebook.metadata))
+    recorded = {cell.id: cell.outputs for cell in notebook.cells if "recorded" in cell.metadata.get("tags", ())}
     with tempfile.TemporaryDirectory() as copy:
         shutil.copytree(ROOT / "data", Path(copy, "data"))
         folder = Path(copy, path.parent.relative_to(ROOT))
         folder.mkdir(parents=True)
         client = NotebookClient(notebook, record_timing=False, store_widget_state=False, coalesce_streams=True)
         client.execute(cwd=str(folder))
+    for cell in notebook.cells:
+        if cell.get("id") in recorded:
+            cell.outputs = recorded[cell.id]
     notebook.metadata = nbformat.from_dict(metadata)
     return notebook
 

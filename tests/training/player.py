@@ -1,19 +1,43 @@
-"""Plays the person on call for a practice cluster, who runs the runbooks through papermill."""
+"""Plays the person on call for a practice cluster, who runs the copies of the runbooks through papermill."""
 
 from __future__ import annotations
 
+import inspect
+import json
 import os
+import re
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-from snapkit import Client
+from snapkit import Client, PracticeCluster
 from snapkit.training.game_day.disasters import DISASTERS
 from snapkit.training.game_day.workload import GREETING
-from tests.runbooks.running import papermill
+from tests.runbooks.running import RUNBOOKS, papermill
 from tests.support.agents import until
 
 PATIENCE = 120  # seconds that a check or a step may wait on a busy machine
+CALL = re.compile(r"`(cluster\.\w+\([^`]*\))` in section 3 of the notebook game-day")
+_PROHIBITIONS = re.compile(r"(and not|Run no) `systemctl`")
+_ON_A_REAL_MACHINE = re.compile(
+    r"systemctl|systemd|journalctl|\b(ssh|sudo|kill|chown|mv) |/(opt|etc)/nomad"
+    r"|\$\{?DATA_DIR|procedures\.md|\(464[67]\)"
+)
+_WITHOUT_ADDRESS = re.compile(r"(?<![\w/.-])(nomad (?!operator (snapshot inspect|raft info))|snapkit restore -)[a-z-]")
+
+
+def assert_fits_the_practice_cluster(text):
+    """Assert that no instruction in a text could reach a real agent, and that each call on `cluster` exists."""
+    lines = _PROHIBITIONS.sub("", text).splitlines()
+    assert not (wrong := list(filter(_ON_A_REAL_MACHINE.search, lines))), wrong
+    for command in text.replace("&&\n", "&& ").splitlines():
+        if _WITHOUT_ADDRESS.search(command):
+            assert re.search(r"(NOMAD_ADDR|-address)=(https?://127\.0\.0\.1:|\"\$\{TEMPORARY:\?)", command), command
+    for name in re.findall(r"`(?:print\()?cluster\.(\w+)", text):
+        assert hasattr(PracticeCluster, name), name
+    for call in CALL.findall(text):
+        name, _, arguments = call.removeprefix("cluster.").partition("(")
+        eval(f"bind(None, {arguments}", {"bind": inspect.signature(getattr(PracticeCluster, name)).bind})
 
 
 class Player:
@@ -45,6 +69,8 @@ class Player:
         assert DISASTERS[disaster].runbook in alert.hints[-1]
         assert not any(hint in repr(alert) for hint in alert.hints)
         assert alert._repr_html_().count("<details>") == len(alert.hints)
+        assert_fits_the_practice_cluster("\n".join([repr(alert), *alert.hints]))
+        self.copies = Path(links.links[0][1]).parent
         self.still_has(problem)
         return repr(alert)
 
@@ -53,16 +79,45 @@ class Player:
         assert not checked
         assert problem in " ".join(checked.problems), checked
 
-    def follow(self, environment=None, **parameters):
-        """Run the runbook of the disaster, and return its outputs."""
+    def follow(self, environment=None, *, original=False, stops=False, **parameters):
+        """Run the disaster's runbook, by default its copy, and return its outputs."""
         cluster = self.cluster
         runbook = DISASTERS[cluster.disaster].runbook
         variables = cluster.environment | (environment or {})
-        done = papermill(runbook, self.folder, variables, address=cluster.address, work=cluster.work, **parameters)
-        assert done.status == 0, done.text
+        if original:
+            parameters |= {"address": cluster.address, "work": cluster.work}
+        done = papermill(runbook, self.folder, variables, of=RUNBOOKS if original else self.copies, **parameters)
+        assert bool(done.status) == stops, done.text
+        if not original:
+            assert_fits_the_practice_cluster(done.text)
+            scripts = [*cluster.work.glob("*.sh"), *cluster.work.glob("*.disks.txt")]
+            assert not [script for script in scripts if _ON_A_REAL_MACHINE.search(script.read_text())]
         secrets = self.secrets | {variables["NOMAD_TOKEN"], *(environment or {}).values()}
         assert not [secret for secret in secrets if secret and secret in done.file]
         return done.text
+
+    def screen(self):
+        """Return the outputs of the running runbook so far. papermill saves it after each cell."""
+        with suppress(OSError, ValueError):
+            cells = json.loads((self.folder / "out.ipynb").read_text())["cells"]
+            outputs = [output for cell in cells for output in cell.get("outputs", ())]
+            return "\n".join("".join(output.get("data", {}).get("text/plain", "")) for output in outputs)
+        return ""
+
+    def make_calls(self, text):
+        """Make each call that a text gives, as in the game day's kernel. Return the names of the methods."""
+        calls = list(dict.fromkeys(CALL.findall(text)))
+        for call in calls:
+            assert eval(call, {"cluster": self.cluster}).heading == "DONE"
+        return [re.split(r"\W", call)[1] for call in calls]
+
+    def follow_calls(self, **parameters):
+        """Run the copy, and make its calls as soon as it shows them. Return its outputs, and the methods."""
+        calls = []
+        text = self.follow_with(
+            lambda: CALL.search(self.screen()), lambda: calls.extend(self.make_calls(until(self.screen))), **parameters
+        )
+        return text, calls
 
     def follow_with(self, ready, work_on_machines, **parameters):
         """Run the runbook, and do the manual work as soon as `ready()` is true."""

@@ -46,3 +46,15 @@ def test_total_loss(release, servers, tmp_path):
         assert player.pids("promo")
         folder = cluster.backups.parent
     assert (processes_of(folder), folder.exists()) == ([], False)
+
+
+@pytest.mark.nomad
+def test_total_loss_from_the_screens(tmp_path):
+    with PracticeCluster(installed(RELEASES[0]), servers=1) as cluster:
+        player = Player(cluster, tmp_path)
+        player.suffer("total-loss", "There is no leader")
+        assert player.make_calls(player.follow(stops=True)) == ["start_new_servers"]
+        parameters = {"confirm": player.cluster_id(), "timeout": PATIENCE}
+        assert player.make_calls(player.follow(stops=True, **parameters)) == ["restart_clients"]
+        player.follow(**parameters)
+        player.has_repaired()

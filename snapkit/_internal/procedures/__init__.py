@@ -5,12 +5,14 @@ A finding names one with `reference`. A runbook or a numbered list shows its `in
 """
 
 from snapkit._internal.procedures.keys import BRING_KEYS
+from snapkit._internal.procedures.ports import CLOSE_PORTS
 from snapkit._internal.procedures.procedure import Instruction, Procedure
 from snapkit._internal.procedures.restart_agent import RESTART_AGENT
 from snapkit._internal.procedures.servers import INSTALL_DIRECTORY, INSTALL_PEERS, REJOIN, START_EMPTY_SERVER
 
 __all__ = [
     "BRING_KEYS",
+    "CLOSE_PORTS",
     "INSTALL_DIRECTORY",
     "INSTALL_PEERS",
     "PROCEDURES",

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from snapkit._internal.manual import with_manual_paths
 
@@ -32,6 +34,21 @@ class Instruction(NamedTuple):
 
     text: str
     command: str  # shell commands that stop at the first error, or empty
+
+
+#: The title of a procedure -> the steps that replace its own.
+OtherSteps: TypeAlias = Mapping[str, tuple[Step, ...]]
+_other_steps: ContextVar[OtherSteps] = ContextVar("other_steps")
+
+
+@contextmanager
+def with_other_steps(steps: OtherSteps) -> Iterator[None]:
+    """Have procedures show other steps in this block. The machines of a game day have no service manager."""
+    previous = _other_steps.set(steps)
+    try:
+        yield
+    finally:
+        _other_steps.reset(previous)
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +83,7 @@ class Procedure:
             raise TypeError(f"No step of {self.title!r} depends on {', '.join(sorted(unknown))}.")
         all_values = {**self.defaults, **(values or {})}
         instructions = []
-        for step in self.steps:
+        for step in _other_steps.get({}).get(self.title, self.steps):
             if text := _text(step, facts):
                 text = _filled(with_manual_paths(text), all_values)
                 command = _filled(" &&\n".join(step.commands), all_values)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 from snapkit._compat.modules import with_moved_names
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.model import acl
+from snapkit._internal.procedures import CLOSE_PORTS
 from snapkit.analysis.access.lock_out_tokens import run_of
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError
 from snapkit.runbooks.inputs import ask, in_notebook
@@ -31,12 +32,6 @@ SAME_INCIDENT = timedelta(hours=12)
 MAX_NAMES = 5
 PROMPT_WIDTH = 100  # JupyterLab wraps a verdict, but not a prompt.
 SET_BASELINE = "Set `baseline` to one backup from before the leak."
-_CLOSE_PORTS = "First close the API (4646), and the servers' RPC port (4647), to all but your own machines."
-_WHY_CLOSE_PORTS = (
-    "Somebody who polls the API can read your new token. Somebody who reaches the RPC port can act as a node, also "
-    "after the lock-out. So keep that port closed, unless it requires certificates (`tls.rpc` and "
-    "`verify_server_hostname`) that have not leaked."
-)
 
 Answer: TypeAlias = Literal["lock out", "only check", "same leak", "skip", "unattended"]
 
@@ -123,7 +118,8 @@ def ask_question(question: Question, tables: Sequence[Table], prompt: str) -> An
 def _ask_below(tables: Sequence[Table], prompt: str) -> str | None:
     if not tables:
         return ask(prompt)
-    screen = Verdict("warning", _CLOSE_PORTS, (_WHY_CLOSE_PORTS, *tables))
+    close_ports, *reasons = (instruction.text for instruction in CLOSE_PORTS.instructions())
+    screen = Verdict("warning", close_ports, (*reasons, *tables))
     if not in_notebook():
         return ask(f"{screen!r}\n{prompt}")
     show(screen)

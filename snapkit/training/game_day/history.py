@@ -53,7 +53,8 @@ class Scene:
         return Code(f"$ nomad {shlex.join(arguments)}\n{done.stdout.strip()}")
 
     def job_status(self) -> Code:
-        return self.terminal("job", "status", "-namespace", "*")
+        """Return the list of jobs. The command has the address, because a trainee may paste it into any terminal."""
+        return self.terminal("job", "status", f"-address={self.machines.servers[0].address}", "-namespace", "*")
 
 
 def create_on_call_token(api: Client) -> str:
