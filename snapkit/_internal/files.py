@@ -1,13 +1,19 @@
-"""Atomic file writes: a temporary file with permissions 0600 is written, then renamed."""
+"""Opens, locks and writes files on each operating system, and refuses on Windows what it can't do safely.
+
+A write is atomic: a temporary file with permissions 0600 is written, then renamed.
+"""
 
 from __future__ import annotations
 
 import errno
+import io
 import os
 import secrets
 import shutil
 import stat
+import sys
 import tempfile
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -16,15 +22,92 @@ from typing import Any, BinaryIO, TypeVar
 
 from snapkit.errors import SnapshotError, SourceError, TargetExistsError
 
-try:
-    import fcntl
-except ImportError:  # Whatever reads or writes a file imports this module.
-    raise SnapshotError("snapkit needs Linux or macOS.", "", "On Windows, use WSL.") from None
-
+WINDOWS = sys.platform == "win32"
 Closable = TypeVar("Closable", bound=Any)  # has a method close()
 _FULL = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}
 #: Advice for a file that already exists.
 HOW_TO_REPLACE = "Use another path, or replace the file with --overwrite (in Python: overwrite=True)."
+USE_WSL = "On Windows, use WSL."
+
+# -- what differs between systems
+
+if sys.platform == "win32":
+    import msvcrt
+
+    RAW = os.O_BINARY  # Text mode would change line endings, and stop at the byte 0x1a.
+    _NO_LINKS = 0
+    _LOCKED_BYTE = 1 << 40  # Nobody else can read a locked byte, so it lies beyond the content.
+    _SEEKING = threading.Lock()
+
+    def pread(handle: int, size: int, offset: int) -> bytes:
+        with _positioned(handle, offset):
+            return os.read(handle, size)
+
+    def _try_lock(handle: int, shared: bool) -> None:
+        with _positioned(handle, _LOCKED_BYTE):
+            try:
+                msvcrt.locking(handle, msvcrt.LK_NBLCK, 1)
+            except PermissionError as error:
+                raise BlockingIOError from error
+
+    @contextmanager
+    def _positioned(handle: int, offset: int) -> Iterator[None]:
+        with _SEEKING:
+            position = os.lseek(handle, 0, os.SEEK_CUR)
+            os.lseek(handle, offset, os.SEEK_SET)
+            try:
+                yield
+            finally:
+                os.lseek(handle, position, os.SEEK_SET)
+
+else:
+    import fcntl
+
+    #: The flags of `os.open()` that read and write bytes unchanged, and don't wait for the other end of a pipe.
+    RAW = os.O_NONBLOCK
+    _NO_LINKS = os.O_NOFOLLOW
+    pread = os.pread
+
+    def _try_lock(handle: int, shared: bool) -> None:
+        kind = fcntl.LOCK_SH if shared else fcntl.LOCK_EX
+        fcntl.flock(handle, kind | fcntl.LOCK_NB)
+
+
+def refuse_windows(feature: str) -> None:
+    """Raise an error on Windows. `feature` begins its sentence."""
+    if WINDOWS:
+        raise SnapshotError(f"{feature} needs Linux or macOS.", "", USE_WSL)
+
+
+def with_slashes(path: str) -> str:
+    """Return a local path with `/` between its parts. Windows accepts that too, and a shell needs no quotes for it."""
+    return path.replace(os.sep, "/")
+
+
+def is_pipe(stream: io.BufferedReader) -> bool:
+    """Whether a stream can't be rewound. On Windows, `seekable()` is also true of a pipe, although seeking fails."""
+    if WINDOWS and isinstance(stream.raw, io.FileIO):
+        return not stat.S_ISREG(os.fstat(stream.fileno()).st_mode)
+    return not stream.seekable()
+
+
+@contextmanager
+def pipe_errors() -> Iterator[None]:
+    """Raise BrokenPipeError if the block writes to a pipe whose reader has ended. Windows reports EINVAL for that."""
+    try:
+        yield
+    except OSError as error:
+        if WINDOWS and error.errno == errno.EINVAL:
+            raise BrokenPipeError from error
+        raise
+
+
+def may_be_shared(path: Path) -> bool:
+    """Whether a new file is not known to be private. On Windows, it inherits the permissions of its directory."""
+    return WINDOWS and not path.resolve().is_relative_to(Path.home().resolve())
+
+
+# -- reading and writing
 
 
 def open_regular(path: Path, *, follow_links: bool = False) -> BinaryIO:
@@ -33,12 +116,14 @@ def open_regular(path: Path, *, follow_links: bool = False) -> BinaryIO:
     `follow_links`: for paths from the user. In an untrusted directory, a symlink could point to any file.
     """
     advice = "Copy the directory again, with regular files only."
-    flags = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK  # opening a pipe would block
+    flags = os.O_RDONLY | RAW
     if follow_links:
         advice = "Specify a regular file."
     else:
-        flags |= os.O_NOFOLLOW
+        flags |= _NO_LINKS
     try:
+        if WINDOWS and not follow_links and path.is_symlink():  # It has no O_NOFOLLOW.
+            raise OSError(errno.ELOOP, "")
         handle = os.open(path, flags)
     except OSError as error:
         if error.errno == errno.ELOOP:
@@ -73,11 +158,10 @@ def read_errors(path: str | os.PathLike[str], what: str = "file") -> Iterator[No
 
 def lock(handle: int, timeout: float = 0, *, shared: bool = False) -> bool:
     """Lock an open file until it is closed or the process ends. Return False if another process holds the lock."""
-    kind = fcntl.LOCK_SH if shared else fcntl.LOCK_EX
     deadline = time.monotonic() + timeout
     while True:
         try:
-            fcntl.flock(handle, kind | fcntl.LOCK_NB)
+            _try_lock(handle, shared)
             return True
         except BlockingIOError:
             if time.monotonic() >= deadline:
@@ -87,6 +171,7 @@ def lock(handle: int, timeout: float = 0, *, shared: bool = False) -> bool:
 
 def require_file_mode(mode: object) -> None:
     """Check that permissions let the owner read, and have no other bits than those for reading and writing."""
+    refuse_windows("Setting the mode of a file")
     if not isinstance(mode, int) or mode & ~0o666 or not mode & stat.S_IRUSR:
         advice = "Use read and write permissions, such as --mode 640 (in Python: mode=0o640)."
         raise SourceError("The mode is not valid for a snapshot.", "", advice)
@@ -125,6 +210,9 @@ def temporary_name(path: Path) -> Iterator[Path]:
     handle = None
     try:
         handle = _create(temporary, path)
+        if WINDOWS:  # It can't rename an open file.
+            os.close(handle)
+            handle = None
         with full_disk_errors(path, temporary):
             yield temporary
     finally:  # also after Ctrl-C in _create()
@@ -173,7 +261,7 @@ def folder_in_use(directory: Path) -> Iterator[int]:
 
     Yield the file descriptor. A child process that inherits it holds the lock until it exits.
     """
-    handle = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
+    handle = os.open(os.devnull if WINDOWS else directory, os.O_RDONLY)  # Windows can't open a directory.
     try:
         with suppress(OSError):  # a file system without locks
             lock(handle, shared=True)
@@ -185,7 +273,7 @@ def folder_in_use(directory: Path) -> Iterator[int]:
 def memory_folder(room: int) -> Path | None:
     """Return a writable directory on a tmpfs with this many bytes free, if there is one."""
     try:
-        mounts = [line.split() for line in Path("/proc/mounts").read_text(errors="replace").splitlines()]
+        mounts = [line.split() for line in Path("/proc/mounts").read_text("utf-8", "replace").splitlines()]
     except OSError:  # not Linux
         return None
     types = {Path(mount[1]): mount[2] for mount in mounts}
@@ -199,11 +287,13 @@ def memory_folder(room: int) -> Path | None:
 
 def _delete_abandoned(directory: Path) -> None:
     """Delete the temporary files and directories of processes that were killed. Running processes lock theirs."""
+    if WINDOWS:  # There, they can't.
+        return
     for path in directory.glob(".snapkit-*.tmp"):
         with suppress(OSError):
             is_folder = path.is_dir()
             access = os.O_RDONLY if is_folder else os.O_RDWR  # NFS only locks files that are open for writing
-            handle = os.open(path, access | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK)
+            handle = os.open(path, access | _NO_LINKS | RAW)
             try:
                 if lock(handle):
                     shutil.rmtree(path) if is_folder else path.unlink()
@@ -247,13 +337,24 @@ def publish(temporary: Path, path: Path, overwrite: bool = False) -> None:
             linked = True
     if not linked:
         refuse_existing(path, overwrite)
-        temporary.replace(path)
+        replace_file(temporary, path)
     sync_folder(path.parent)
+
+
+def replace_file(temporary: Path, path: Path) -> None:
+    """Move a file to `path`, in place of what is there."""
+    try:
+        temporary.replace(path)
+    except OSError as error:
+        if WINDOWS and isinstance(error, PermissionError):
+            advice = "If another program has this file open, close it there."
+            raise SourceError(f"The file can't be replaced ({error.strerror}).", str(path), advice) from error
+        raise _unwritable(error, path) from error
 
 
 def sync_file(path: Path) -> None:
     """Flush a file to disk (fsync). Otherwise, a crash after a rename can leave an empty file under the new name."""
-    with path.open("rb") as file:
+    with path.open("r+b" if WINDOWS else "rb") as file:  # Windows flushes only what is open for writing.
         os.fsync(file.fileno())
 
 

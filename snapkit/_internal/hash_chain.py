@@ -16,13 +16,14 @@ import json
 import os
 import re
 import socket
+import sys
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self, TypeAlias
 
-from snapkit._internal.files import atomic, lock, open_regular, read_errors, sync_folder
+from snapkit._internal.files import RAW, atomic, lock, open_regular, pread, read_errors, sync_folder
 from snapkit._internal.formats import Format
 from snapkit.errors import SnapshotError, SourceError, TargetExistsError
 
@@ -60,8 +61,8 @@ def whoami() -> str:
     """Return `user@host`."""
     try:
         user = getpass.getuser()
-    except (KeyError, OSError):  # no such user in a container
-        user = str(os.getuid())
+    except (KeyError, OSError, ImportError):  # no such user in a container, or no USERNAME on Windows
+        user = "unknown" if sys.platform == "win32" else str(os.getuid())
     return f"{user}@{socket.gethostname()}"
 
 
@@ -189,7 +190,7 @@ class ChainWriter:
         try:
             if not lock(self._handle, timeout):
                 raise ChainError("Another process is writing to this file.", str(path), "Wait until it finishes.")
-            if os.pread(self._handle, 2, 0) in UTF16_BOMS:
+            if pread(self._handle, 2, 0) in UTF16_BOMS:
                 advice = "Save it as UTF-8, or specify a new file."
                 raise ChainError("The file was saved as UTF-16, so snapkit can't append to it.", str(path), advice)
             self.last, self.head, self._size = self._newest_of_copy() or self._newest_of_log(ends_run)
@@ -209,7 +210,7 @@ class ChainWriter:
                 copy = self._copy.read_bytes()
         copied = parse_chain(copy, self._form, str(self._path))
         size = os.fstat(self._handle).st_size
-        end = os.pread(self._handle, len(copy), max(size - len(copy), 0))
+        end = pread(self._handle, len(copy), max(size - len(copy), 0))
         if copied.lines and end in (copy, b""):
             return copied.lines[-1], copied.hashes[-1], size - len(end[copied.ends[-1] :])  # without empty lines
         return None
@@ -230,7 +231,7 @@ class ChainWriter:
     def append(self, *contents: Mapping[str, Any]) -> None:
         """Append the lines of one run, one for each content, and sync them to disk."""
         data = b""
-        if self._size and os.pread(self._handle, 1, self._size - 1) not in LINE_ENDS:
+        if self._size and pread(self._handle, 1, self._size - 1) not in LINE_ENDS:
             data = b"\n"  # an editor removed it
         last, head = self.last, self.head
         for content in contents:
@@ -270,7 +271,7 @@ class ChainWriter:
 
 
 def _open(path: Path, new: bool | None) -> int:
-    flags = os.O_RDWR | os.O_APPEND | os.O_CLOEXEC | os.O_NONBLOCK
+    flags = os.O_RDWR | os.O_APPEND | RAW
     if new is not False:
         flags |= os.O_CREAT
     if new:

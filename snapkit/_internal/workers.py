@@ -113,14 +113,16 @@ def _starting_process() -> Iterator[None]:
     The process ignores Ctrl-C until it is ready, or it would print a traceback. It does not run the user's script
     again, and imports nothing from the working directory.
     """
-    signals = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
+    if sys.platform != "win32":
+        signals = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     main, safe_path = sys.modules["__main__"], os.environ.get("PYTHONSAFEPATH", "")
     sys.modules["__main__"], os.environ["PYTHONSAFEPATH"] = ModuleType("__main__"), "1"
     try:
         yield
     finally:
         sys.modules["__main__"], os.environ["PYTHONSAFEPATH"] = main, safe_path
-        signal.pthread_sigmask(signal.SIG_SETMASK, signals)
+        if sys.platform != "win32":
+            signal.pthread_sigmask(signal.SIG_SETMASK, signals)
 
 
 def _prepare_process() -> None:

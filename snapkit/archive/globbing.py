@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from itertools import takewhile
 from pathlib import Path
 
+from snapkit._internal.files import with_slashes
+
 
 def matching_paths(pattern: str) -> list[str]:
     """Return the paths that match a pattern, sorted. `**` is any number of directories. Wildcards skip hidden files.
@@ -17,7 +19,7 @@ def matching_paths(pattern: str) -> list[str]:
     Raises:
         OSError: A directory can't be listed, or the one before the first wildcard is missing.
     """
-    *parents, last = pattern.split("/")
+    *parents, last = with_slashes(pattern).split("/")
     top = "".join(f"{part}/" for part in takewhile(lambda part: not glob.has_magic(part), parents))
     os.scandir(top or ".").close()  # it may be a volume that is not mounted
     folders = [""]  # each is empty, or ends with a slash

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO, Any, Literal
 
-from snapkit._internal.files import open_regular
+from snapkit._internal.files import open_regular, with_slashes
 from snapkit._internal.schema.codec import parse_time
 from snapkit._internal.time_units import SECOND
 from snapkit.archive.age_encryption import Identity
@@ -212,8 +212,8 @@ def _remote_path(url: str) -> str:
 
 
 def shown(path: str) -> str:
-    """Return a path as valid text: bytes that are not UTF-8 become `\\xff`."""
-    return os.fsencode(path).decode("utf-8", "backslashreplace")
+    """Return a path as valid text, with slashes. Bytes that are not UTF-8 become `\\xff`."""
+    return os.fsencode(with_slashes(path)).decode("utf-8", "backslashreplace")
 
 
 def _list_local(source: str, access: BackupAccess, *, recursive: bool) -> list[Location]:

@@ -17,6 +17,8 @@ from contextlib import contextmanager, suppress
 from queue import Empty, Queue
 from typing import IO, Any, Generic, TypeVar
 
+from snapkit._internal.files import is_pipe, pipe_errors
+
 T = TypeVar("T")
 
 BUFFER = 256 << 10  # bytes of the write buffer
@@ -52,8 +54,8 @@ class _BackgroundCall(threading.Thread, Generic[T]):
 
 def read_interruptibly(stream: IO[bytes], size: int) -> bytes:
     """Read from a stream. Another thread waits for a pipe, so that the main thread can't miss a Ctrl-C."""
-    is_pipe = type(stream) is io.BufferedReader and not stream.seekable()
-    if is_pipe and threading.current_thread() is threading.main_thread():
+    may_block = type(stream) is io.BufferedReader and is_pipe(stream)
+    if may_block and threading.current_thread() is threading.main_thread():
         return _BackgroundCall(lambda: stream.read(size), "snapkit-reader").result()
     return stream.read(size)
 
@@ -88,7 +90,8 @@ class Consumer(Generic[T]):
     def write(self, chunk: bytes | memoryview) -> int:
         """Write to the pipe. Raises the reading function's error if that ended early."""
         try:
-            return self._out.write(chunk)
+            with pipe_errors():
+                return self._out.write(chunk)
         except BrokenPipeError as error:  # the CLI would mistake it for a closed stdout
             self._thread.result()
             raise RuntimeError("The reading function ended before everything was written.") from error
@@ -99,7 +102,7 @@ class Consumer(Generic[T]):
         return self._thread.result()
 
     def _close(self) -> None:
-        with suppress(BrokenPipeError):  # the reader has already ended
+        with suppress(BrokenPipeError), pipe_errors():  # the reader has already ended
             self._out.close()
 
 

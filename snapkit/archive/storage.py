@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import IO, Any, cast
 from urllib.parse import unquote
 
+from snapkit._internal.files import with_slashes
 from snapkit._internal.urls import split_url
 from snapkit.archive.model import Source
 from snapkit.archive.pipes import read_interruptibly
@@ -63,9 +64,9 @@ def describe(source: Source) -> str:
             return path.partition("?")[0]
         if "://" in path:
             return split_url(path).shown
-        return path
+        return with_slashes(path)
     if hasattr(source, "name"):
-        return str(source.name)
+        return with_slashes(str(source.name))
     if hasattr(source, "read"):
         return "a stream"
     return f"a {type(source).__name__}"

@@ -28,6 +28,7 @@ from typing import IO, Any, TypeAlias
 
 from isal import isal_zlib
 
+from snapkit._internal.files import is_pipe
 from snapkit.archive import age_encryption
 from snapkit.archive.bundle_members import begins_with_namesake, failed_save_error
 from snapkit.archive.model import (
@@ -181,7 +182,8 @@ def is_converted_or_joined(stream: IO[bytes], on_chunk: Callable[[], object] | N
     are searched, and are rewound afterwards. Downloads and pipes are not read. `on_chunk` is called for each chunk,
     and can raise an exception to cancel.
     """
-    if not (isinstance(stream, io.BufferedReader | io.BytesIO) and stream.seekable()):
+    is_file = isinstance(stream, io.BufferedReader) and not is_pipe(stream)
+    if not (is_file or isinstance(stream, io.BytesIO)):
         return False
     start = stream.tell()
     try:

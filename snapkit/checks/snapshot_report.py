@@ -9,6 +9,7 @@ from itertools import islice
 from pathlib import Path
 
 from snapkit import archive
+from snapkit._internal.files import WINDOWS
 from snapkit.archive import Source
 from snapkit.checks.check_input import CheckInput
 from snapkit.checks.decoding import Decoding
@@ -76,6 +77,8 @@ def _run(subject: CheckInput, levels: tuple[str, ...], limit: int) -> list[Findi
 
 def _can_run(check: Check, subject: CheckInput, levels: tuple[str, ...]) -> bool:
     """Whether a check can run. If the state can't be split into records, only checks of the archive can."""
+    if WINDOWS and check.id == "archive.mode":  # There, a file's mode does not say who can read it.
+        return False
     return check.level in levels and (check.level == "archive" or subject.framed is not None)
 
 

@@ -12,7 +12,6 @@ import sys
 from importlib import import_module
 
 from snapkit._internal.memory import THRESHOLD
-from snapkit.errors import SnapshotError
 
 #: Module -> its subcommands. Only the module of the given subcommand is imported, which saves time.
 SUBCOMMANDS = {
@@ -44,11 +43,6 @@ def load(subcommand: str = "") -> None:
 
 def main() -> None:
     """Run the command."""
-    try:
-        import_module("snapkit._internal.files")  # It refuses Windows.
-    except SnapshotError as error:
-        sys.stderr.write(f"snapkit: {error}\n")
-        sys.exit(2)
     from snapkit.cli.progress import terminal_progress
 
     # Commands create millions of objects, and few cycles. With the default of 700, collection takes 5% of the time.

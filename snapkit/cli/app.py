@@ -15,6 +15,7 @@ import typer
 from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 
 from snapkit._compat.options import old_command, with_new_options
+from snapkit._internal.files import with_slashes
 from snapkit._internal.remedies import advice_for
 from snapkit.cli import corrections
 from snapkit.cli.output import echo, note
@@ -38,7 +39,8 @@ ORDER = {
 @contextmanager
 def _catch_signals() -> Iterator[None]:
     """Treat the first SIGTERM or SIGHUP like Ctrl-C, so that temporary files are cleaned up."""
-    caught = [each for each in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(each) is signal.SIG_DFL]
+    hang_up = signal.SIGBREAK if sys.platform == "win32" else signal.SIGHUP
+    caught = [each for each in (signal.SIGTERM, hang_up) if signal.getsignal(each) is signal.SIG_DFL]
 
     def interrupt(number: int, frame: object) -> None:
         for other in caught:
@@ -181,7 +183,7 @@ class _Commands(Group):
                 self.main(["--version"], prog_name="snapkit")
             if first == "help":
                 self.main([*args[1:], "--help"], prog_name="snapkit")
-            looks_like_path = "." in first or "/" in first  # also a path that does not exist
+            looks_like_path = "." in first or "/" in with_slashes(first)  # also a path that does not exist
             if looks_like_path or corrections.is_file(first):
                 args = corrections.show_or_overview(args)
             elif (error := corrections.unknown_command(args)) is not None:
@@ -234,7 +236,8 @@ def main() -> None:
             raise SnapshotError("Standard output is closed.", advice="Redirect it to a file or to /dev/null.")
         with _catch_signals(), _handle_exits(), advice_for("command"):
             try:
-                app(prog_name="snapkit")
+                # On Windows, typer would take every argument for a pattern of files, also the `*` of --namespace.
+                app(prog_name="snapkit", windows_expand_args=False)
             except SystemExit:
                 sys.stdout.flush()  # raises here if the disk is full, instead of at exit
                 raise

@@ -5,6 +5,9 @@ from __future__ import annotations
 import os
 import shlex
 import shutil
+import signal
+import subprocess
+import sys
 import tempfile
 import textwrap
 from contextlib import chdir
@@ -124,7 +127,16 @@ def lab(
         return
     command = lab_command(first, context.args)
     with paused():
-        os.execve(command[0], command, lab_environment())
+        _replace_process(command, lab_environment())
+
+
+def _replace_process(command: list[str], environment: dict[str, str]) -> None:
+    """Run a program in place of this one."""
+    if sys.platform == "win32":  # There, execve() returns to the prompt at once, and splits arguments at spaces.
+        with subprocess.Popen(command, env=environment) as program:
+            signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the program.
+        sys.exit(program.returncode)
+    os.execve(command[0], command, environment)
 
 
 def _reset(folder: Path, which: str) -> None:

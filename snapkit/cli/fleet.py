@@ -13,6 +13,7 @@ import typer
 from snapkit._compat import with_old_arguments
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted
+from snapkit._internal.files import refuse_windows
 from snapkit.cli.app import App, Group, app
 from snapkit.cli.inputs import moment_of, require_free
 from snapkit.cli.options import Identity, Json, Limit, Overwrite, Target, argument, option
@@ -112,6 +113,8 @@ def check(
     from snapkit.investigate.fleet.gaps import parse_interval
     from snapkit.investigate.fleet.retention import parse_rule
 
+    if prune:
+        refuse_windows("Pruning")  # before any backup is read
     if prune and keep is None:
         raise SnapshotError("--prune requires a retention policy", "", "Example: --keep daily=14,monthly=12")
     rule = parse_rule(keep) if keep is not None else None

@@ -22,6 +22,7 @@ import typer
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.shell import with_ascii_words
 from snapkit._internal.display.text import printable_json
+from snapkit._internal.files import pipe_errors
 from snapkit._internal.progress import paused
 from snapkit._internal.shortening import shorten
 from snapkit.cli.progress import writing_to
@@ -51,7 +52,7 @@ def print_text(text: str, *, err: bool = False) -> None:
     if not _is_unicode(encoding):
         text = with_ascii_words(text)
     text = text.encode(encoding, "replace").decode(encoding)
-    with writing_to(stream, text):
+    with writing_to(stream, text), pipe_errors():
         stream.write(text)
         stream.flush()
 

@@ -5,13 +5,15 @@ from __future__ import annotations
 import os
 import stat
 import sys
-import termios
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import TextIO
 
 from snapkit._internal.progress import Indicator, Status, paused
+
+if sys.platform != "win32":
+    import termios
 
 STARTED = time.monotonic()  # `snapkit.cli` imports this module first
 ERASE_LINE = "\r\x1b[K"
@@ -59,6 +61,8 @@ def _is_pipe(descriptor: int) -> bool:
 
 def _owns_terminal() -> bool:
     """Return False in a background job, and while a pager or password prompt in our pipeline has turned echo off."""
+    if sys.platform == "win32":  # Its older console would print the escape sequences.
+        return False
     with suppress(OSError, termios.error):  # not our controlling terminal
         if os.tcgetpgrp(2) not in (0, os.getpgrp()):
             return False

@@ -115,11 +115,14 @@ def restore(
     from snapkit.cli.restore_outcome import show_outcome
     from snapkit.cli.restore_plan import Request, printing_cancel, prompt_for_restore, refused_plan
     from snapkit.client.client import Client
+    from snapkit.client.served import require_writable
     from snapkit.restore.planning.node_effects import DATA_LOST
     from snapkit.restore.restore import Plan, apply_restore, plan_restore
     from snapkit.restore.state.interrupted import require_no_held_jobs, was_prompted
 
     client = Client.from_env()
+    if not plan_:
+        require_writable(client)  # before anybody follows the steps of a plan
     require_free(overwrite, output, inputs=[file, resume_, rollback])
     dialog = TerminalDialog(may_offer=not (json_ or restart_lost or restart_job or file == "-"))
     preflight: dict[str, Any] = {"keystore": keystore, "identity": identity}  # the options of plan_restore()

@@ -24,7 +24,15 @@ from typing import IO, TYPE_CHECKING, Any, Self, cast
 from snapkit import archive
 from snapkit._compat import with_old_attributes
 from snapkit._internal.display.dates import format_for_file_name
-from snapkit._internal.files import closed_on_error, publish, refuse_existing, require_file_mode, temporary_name
+from snapkit._internal.files import (
+    closed_on_error,
+    may_be_shared,
+    publish,
+    refuse_existing,
+    require_file_mode,
+    temporary_name,
+    with_slashes,
+)
 from snapkit._internal.parameters import as_text, normalize_arguments
 from snapkit._internal.progress import with_progress
 from snapkit.archive import Archive, Progress, Source, age_encryption
@@ -300,7 +308,7 @@ class Client:
         if is_url:
             return self._save_to_url(target, overwrite, download)
         local = Path(target.removeprefix("file://"))
-        if target.endswith("/"):
+        if with_slashes(target).endswith("/"):
             with translate_write_errors(str(local)):
                 local.mkdir(parents=True, exist_ok=True)
         is_directory = local.is_dir()
@@ -316,7 +324,13 @@ class Client:
             if mode is not None:
                 temporary.chmod(mode)
             publish(temporary, local, overwrite)
-        return replace(saved, path=str(local))
+        if may_be_shared(local) and not saved.encrypted:
+            warning = (
+                f"{archive.describe(local)} is outside your user profile, and inherits the permissions of its "
+                "directory. Whoever can read it has every token of the cluster. Check these permissions, or encrypt it."
+            )
+            warnings.warn_explicit(warning, UserWarning, "snapkit", 0)
+        return replace(saved, path=archive.describe(local))
 
     def _save_to_stdout(self, download: Callable[[IO[bytes]], Saved]) -> Saved:
         if sys.stdout.isatty():

@@ -29,6 +29,7 @@ from urllib3 import HTTPConnectionPool, HTTPSConnectionPool
 from urllib3 import exceptions as urllib3_errors
 from urllib3.connection import HTTPConnection, HTTPSConnection
 
+from snapkit._internal.files import USE_WSL, WINDOWS, refuse_windows
 from snapkit._internal.remedies import remedy
 from snapkit.client.cluster_errors import (
     SNAPSHOT_NOT_YET,
@@ -43,6 +44,7 @@ from snapkit.client.cluster_errors import (
     TLSError,
     response_error,
 )
+from snapkit.errors import SnapshotError
 from snapkit.version import __version__
 
 log = logging.getLogger(__name__)
@@ -54,6 +56,11 @@ RETRY_STATUSES = (429, 502, 503, 504)  # the server or a proxy is busy, so a GET
 #: A server still forwards to a failed leader. It detects the failure after about 4 seconds, which takes one more retry.
 _LEADER_FAILED = re.compile("failed to get conn|broken pipe|connection reset by peer")
 _PAGE = re.compile(r"/(?:ui|v1)(?:/|$)")  # where the path of the web UI or the API begins
+#: A path that only a served snapshot has, and its response. It needs no token.
+SERVED_PATH = "/v1/snapkit/served"
+SERVED_TEXT = "This is a snapshot that snapkit serves."
+#: The requests that write nothing, although Nomad takes them as PUT.
+_QUESTIONS = re.compile(r"/v1/(?:jobs/parse|validate/job|job/[^/?#]+/plan)")
 
 _HEADERS = {
     "User-Agent": f"snapkit/{__version__}",
@@ -62,7 +69,7 @@ _HEADERS = {
 }
 #: A server may send nothing for minutes while it creates a snapshot. TCP keepalive detects a dead peer meanwhile.
 _KEEPALIVE = [*HTTPConnection.default_socket_options, (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)]
-if hasattr(socket, "TCP_KEEPIDLE"):  # macOS lacks it
+if hasattr(socket, "TCP_KEEPIDLE") and not WINDOWS:  # macOS lacks it, and older Windows rejects it
     _KEEPALIVE.append((socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 60))
 PathOrNone: TypeAlias = str | os.PathLike[str] | None
 
@@ -107,6 +114,7 @@ def parse_address(address: str) -> ServerAddress:
     address = address.strip()
     scheme, _, rest = address.partition("://")
     if scheme == "unix" and rest:
+        refuse_windows("A Unix socket")
         return ServerAddress(f"unix://{rest}", "http://localhost", "", None, socket=rest)
     shown = shown_address(address)
     if scheme.lower() not in ("http", "https"):
@@ -262,6 +270,8 @@ class Connection:
 
         `accept` lists status codes besides 2xx that do not raise an error.
         """
+        if method != "GET" and not (method == "PUT" and _QUESTIONS.fullmatch(path)):
+            self.require_writable(timeout)
         all_headers = {**_HEADERS, **self.credentials.headers, **(headers or {})}
         request = requests.Request(method, self.endpoint.url + path, all_headers, data=body, params=query)
         with ExitStack() as stack:
@@ -284,6 +294,22 @@ class Connection:
                 yield response
             except (requests.RequestException, urllib3_errors.HTTPError) as error:
                 raise self._connection_error(error, timeout.connection, timeout.chunk) from error
+
+    def require_writable(self, timeout: Timeouts) -> None:
+        """On Windows, raise an error unless the server is a served snapshot."""
+        if WINDOWS and not self.is_served(timeout):
+            message = "Writing to a real cluster needs Linux or macOS, and no served snapshot responds at this address."
+            raise SnapshotError(message, self.endpoint.shown, USE_WSL)
+
+    def is_served(self, timeout: Timeouts) -> bool:
+        """Whether the server says that it is a served snapshot."""
+        headers = {**_HEADERS, **self.credentials.headers}
+        request = requests.Request("GET", self.endpoint.url + SERVED_PATH, headers)
+        try:
+            with self._send_once(request, timeout) as response:
+                return response.raw.read(MAX_ERROR_TEXT) == SERVED_TEXT.encode()
+        except (ClusterError, urllib3_errors.HTTPError):
+            return False
 
     @contextmanager
     def _send_once(

@@ -27,7 +27,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Self
 
-from snapkit._internal.files import temporary_folder
+from snapkit._internal.files import refuse_windows, temporary_folder
 from snapkit._internal.parameters import normalize_arguments
 from snapkit.client.agents import Agents, gossip_key, mutual_tls
 from snapkit.client.client import Client
@@ -40,6 +40,7 @@ START_TIMEOUT = 60.0  # seconds until a server has a leader
 
 def find_nomad(binary: str | os.PathLike[str] | None = None) -> str:
     """Return the path of a Nomad binary: the given one, or the one in NOMAD_BIN or on PATH."""
+    refuse_windows("Starting Nomad")
     name = os.fspath(binary or os.environ.get("NOMAD_BIN") or "")
     path = shutil.which(name or "nomad")
     if path is None:

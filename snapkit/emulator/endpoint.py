@@ -24,6 +24,7 @@ from starlette.requests import Request as HttpRequest
 from starlette.responses import Response as HttpResponse
 
 from snapkit._internal.files import closed_on_error
+from snapkit.client.connection import SERVED_PATH, SERVED_TEXT
 from snapkit.emulator import state
 from snapkit.emulator.api.core import ApiError, Response
 from snapkit.emulator.cluster import STATUSES, SimulatedCluster, seconds_to_wait
@@ -105,6 +106,8 @@ class Endpoint:
         path = request.scope["raw_path"].decode("ascii", "replace")
         self._reject_cross_origin(request)
         self._check_http_auth(request)
+        if path == SERVED_PATH:
+            return text_response(200, SERVED_TEXT)
         if served.web_ui is not None and (path in ("/", "/ui") or path.startswith("/ui/")):
             return await self._serve_ui_file(served.web_ui, request, path)
         if served.days is None:

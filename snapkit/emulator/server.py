@@ -11,6 +11,7 @@ import math
 import os
 import socket
 import ssl
+import sys
 import threading
 import time
 import uuid
@@ -23,7 +24,7 @@ from typing import Any, Self
 
 from snapkit._compat import with_old_attributes
 from snapkit._internal.display.dates import format_time
-from snapkit._internal.files import closed_on_error
+from snapkit._internal.files import closed_on_error, refuse_windows
 from snapkit._internal.nomad_releases import EMULATED_RELEASE
 from snapkit._internal.parameters import check_arguments, normalize_arguments
 from snapkit._internal.progress import paused
@@ -276,13 +277,16 @@ def _bound_socket(host: str, port: int, uds: Path | None) -> Iterator[socket.soc
     address: Any = (host, port)
     advice = "choose another port (on the command line, with --port)"
     if uds is not None:
+        refuse_windows("A Unix socket")
         listener, address = socket.socket(socket.AF_UNIX), os.fspath(uds)
         advice = "specify a new file in an existing directory"
     else:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         # asyncio sets TCP_NODELAY only if the protocol is given. Without it, responses take 40 ms longer.
         listener = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        # On Windows, SO_REUSEADDR would share the port with another program, such as Nomad.
+        option = socket.SO_EXCLUSIVEADDRUSE if sys.platform == "win32" else socket.SO_REUSEADDR
+        listener.setsockopt(socket.SOL_SOCKET, option, 1)
     with closed_on_error(listener):
         try:
             listener.bind(address)

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import IO, cast
 
 from snapkit import archive
-from snapkit._internal.files import closed_on_error, read_errors
+from snapkit._internal.files import closed_on_error, pread, read_errors
 from snapkit._internal.time_units import MILLISECOND
 from snapkit.analysis.access.authority import Authority
 from snapkit.archive import Source, age_encryption
@@ -253,7 +253,7 @@ def _crash_reason(file: IO[bytes]) -> str | None:
 def chunks(file: IO[bytes]) -> Iterator[bytes]:
     """Yield the content of a file in chunks. The file offset is not moved, because other readers share it."""
     offset = 0
-    while chunk := os.pread(file.fileno(), CHUNK, offset):
+    while chunk := pread(file.fileno(), CHUNK, offset):
         offset += len(chunk)
         yield chunk
 

@@ -64,7 +64,8 @@ class TriageWorker:
 
 
 def _write_findings() -> None:
-    os.nice(10)
+    if sys.platform != "win32":
+        os.nice(10)
     # Report only new findings: those already in the earlier backup belong to that day.
     rules = [replace(rule, needs_baseline=True) for rule in load_rules()]
     for earlier, later, identity in pickle.load(sys.stdin.buffer):

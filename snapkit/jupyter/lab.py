@@ -73,7 +73,7 @@ def require_lab(arguments: list[str]) -> None:
     if importlib.util.find_spec("jupyterlab") is None:
         advice = how_to_install("jupyterlab", "ipywidgets", "anywidget", "matplotlib")
         raise SnapshotError("JupyterLab is not installed", advice=advice)
-    if os.geteuid() == 0 and "allow_root" not in map(_option, arguments):
+    if sys.platform != "win32" and os.geteuid() == 0 and "allow_root" not in map(_option, arguments):
         raise SnapshotError("JupyterLab does not start as root", advice="Add --allow-root, or use another account.")
 
 

@@ -22,7 +22,7 @@ import pandas as pd
 
 from snapkit import archive
 from snapkit._internal.display.dates import format_time
-from snapkit._internal.files import refuse_existing, temporary_folder
+from snapkit._internal.files import refuse_existing, refuse_windows, temporary_folder
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.progress import with_progress
 from snapkit._internal.raftlog.boltdb import BusyFileError
@@ -247,6 +247,7 @@ def _describe_range(log: Entries) -> str:
 
 def _find_binary(log: Entries, client: str) -> str:
     """Return the path of the Nomad binary. Without one, the error names the release to install."""
+    refuse_windows("Replaying a Raft log with Nomad")
     try:
         return find_nomad()
     except SnapshotError as error:

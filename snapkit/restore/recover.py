@@ -31,6 +31,7 @@ from snapkit.client.cluster_errors import (
     PermissionDeniedError,
     ServerError,
 )
+from snapkit.client.served import require_writable
 from snapkit.diff.compare import compare
 from snapkit.errors import RecordError, SnapshotError, as_sentence
 from snapkit.restore.objects.api_objects import ApiObject, api_objects, parse_source
@@ -135,6 +136,8 @@ def prepare_recovery(
     **options: Unpack[ObjectOptions],
 ) -> Recovery:
     """Do the part of `recover()` that writes nothing, so that a front end can show the warning first."""
+    if not dry_run:
+        require_writable(client)
     with phase("Reading the objects"):
         converted = api_objects(snapshot, [each for each in objects if not isinstance(each, Omitted)], **options)
         omitted = omitted_by(snapshot, objects)

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
 from snapkit._internal.display.dates import format_date, format_time
 from snapkit._internal.display.text import counted, duration_text
-from snapkit._internal.files import temporary_folder
+from snapkit._internal.files import WINDOWS, refuse_windows, temporary_folder
 from snapkit._internal.hash_chain import whoami
 from snapkit._internal.parameters import as_flag, as_number, as_path, as_text, expand_home, normalize_arguments
 from snapkit.archive import describe
@@ -35,6 +35,7 @@ from snapkit.client.client import Client
 from snapkit.client.cluster_errors import SNAPSHOT_NOT_YET, ClusterError, ServerError, TLSError
 from snapkit.client.connection import parse_address
 from snapkit.client.polling import poll
+from snapkit.client.served import require_writable
 from snapkit.errors import SnapshotError, SourceError, as_sentence, suggest
 from snapkit.findings import Finding, Report
 from snapkit.restore.planning.confirmation import confirms
@@ -169,6 +170,10 @@ class Runbook(StepRunner):
             raise SnapshotError(message, "", "Set it in the first cell.")
         seconds = as_number("timeout", timeout)
         self.timeout = 0 if self.practice else seconds
+        if WINDOWS and not self.practice:
+            if self.target_parameter != "address":
+                refuse_windows("A real run of this runbook")
+            require_writable(Runbook.client_with(self, ""))
 
     def __repr__(self) -> str:
         mode = "practice" if self.practice else "real"

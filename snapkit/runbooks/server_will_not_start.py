@@ -155,7 +155,8 @@ class ServerWillNotStart(Runbook):
             (server / "node-id").write_text(status.peers[0].id)
             with (server / "raft" / "raft.db").open("r+b") as file:
                 meta = BoltFile(file).metas[0]
-                os.pwrite(file.fileno(), bytes(meta.page_size), meta.freelist * meta.page_size)
+                file.seek(meta.freelist * meta.page_size)
+                file.write(bytes(meta.page_size))
         return server.parent
 
     @property

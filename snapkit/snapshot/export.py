@@ -20,7 +20,7 @@ import pyarrow.parquet
 from snapkit._internal.display.frames import KEY_TEXT
 from snapkit._internal.display.spreadsheets import sanitize_table
 from snapkit._internal.display.text import printable_json
-from snapkit._internal.files import publish, refuse_existing, temporary_folder, temporary_name
+from snapkit._internal.files import publish, refuse_existing, replace_file, temporary_folder, temporary_name
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy
@@ -259,7 +259,7 @@ def _schema_and_batches(snapshot: Snapshot, table: str, masking: MaskOptions) ->
 
 def _jsonl(snapshot: Snapshot, table: str, path: Path, masking: MaskOptions) -> int:
     rows = 0
-    with path.open("w", encoding="utf-8") as file:
+    with path.open("w", encoding="utf-8", newline="\n") as file:
         for batch in snapshot.arrow_batches(table, **masking):
             nested = json_columns(batch.schema)
             for record in records(to_frame(batch)):
@@ -340,7 +340,7 @@ def _duckdb(snapshot: Snapshot, tables: Sequence[str], path: Path, masking: Mask
                     statement = f'INSERT INTO "{table}" SELECT * FROM batch'
                     rows[-1] += batch.num_rows
         database.chmod(0o600)
-        database.replace(path)
+        replace_file(database, path)
     return rows
 
 

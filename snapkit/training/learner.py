@@ -134,8 +134,8 @@ class CourseFolder:
         """
         with ExitStack() as stack:
             if self.private:  # a temporary directory is locked already, and only this process uses it
-                with suppress(OSError):  # a file system without locks
-                    handle = os.open(self.folder, os.O_RDONLY | os.O_CLOEXEC)
+                with suppress(OSError):  # a file system without locks, or Windows
+                    handle = os.open(self.folder, os.O_RDONLY)
                     stack.callback(os.close, handle)
                     lock(handle, timeout=10)
             exercises = self.progress()

@@ -6,7 +6,6 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import tarfile
 import zlib
 from collections.abc import Iterator
@@ -87,12 +86,6 @@ def test_an_empty_name_is_not_the_current_folder(
 ) -> None:
     monkeypatch.chdir(FRIDAY.parent)  # the newest snapshot here is not the cluster in "$NOMAD_ADDR"
     assert "The file name is empty. If it comes from a variable" in failed(run(*arguments))
-
-
-def test_on_windows_the_command_names_wsl() -> None:
-    code = "import sys; sys.modules.update(fcntl=None, termios=None); from snapkit.cli import main; main()"
-    done = subprocess.run([sys.executable, "-c", code, "--help"], capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stderr) == (2, "snapkit: snapkit needs Linux or macOS. On Windows, use WSL.\n")
 
 
 def test_a_file_without_permission_is_explained_in_one_line(tmp_path: Path) -> None:

@@ -17,7 +17,7 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key, load_pem_public_key
 
-from snapkit._internal.files import atomic, lock, open_regular, read_errors
+from snapkit._internal.files import atomic, lock, open_regular, read_errors, refuse_windows
 from snapkit._internal.formats import EVIDENCE
 from snapkit._internal.hash_chain import GENESIS, as_written, canonical, digest, parse_canonical, parse_chain
 from snapkit.checks import evidence, evidence_folder
@@ -73,9 +73,10 @@ def record_signed(
 @contextmanager
 def _locked(folder: Path) -> Iterator[None]:
     """Create the directory, and lock it against other signers, so that `head.json` names the newest entry."""
+    refuse_windows("Writing signed evidence")
     try:
         folder.mkdir(0o700, parents=True, exist_ok=True)
-        handle = os.open(folder, os.O_RDONLY | os.O_CLOEXEC)
+        handle = os.open(folder, os.O_RDONLY)
     except OSError as error:
         message = f"Signed evidence needs a directory ({error.strerror})."
         raise SourceError(message, str(folder), "Specify a writable directory.") from error

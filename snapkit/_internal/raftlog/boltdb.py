@@ -20,7 +20,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import BinaryIO, NamedTuple, TypeAlias, TypeVar
 
-from snapkit._internal.files import open_regular, read_errors
+from snapkit._internal.files import open_regular, pread, read_errors
 from snapkit._internal.raftlog.other_directories import CLIENT_STATE, SOURCE_ADVICE, is_client_state
 from snapkit.errors import ArchiveError
 
@@ -150,7 +150,7 @@ class BoltFile:
         self.page_size = self.metas[0].page_size if self.metas else PAGE_SIZE
         self.used = bytearray(self.size // self.page_size)
         self._budget = 8 * self.size  # remaining bytes to read. In a hostile file, each page can extend to EOF
-        if not self.metas and os.pread(file.fileno(), 6, 0).startswith(COMPRESSED):
+        if not self.metas and pread(file.fileno(), 6, 0).startswith(COMPRESSED):
             raise ArchiveError("The file is compressed.", "", "Unpack it first. For a directory: `tar xf FILE`.")
 
     def has_changed(self) -> bool:
@@ -233,20 +233,20 @@ class BoltFile:
         size = self.page_size
         if not 2 <= number < len(self.used):
             return memoryview(b"")
-        page = os.pread(self._file.fileno(), size, number * size).ljust(size, b"\0")
+        page = pread(self._file.fileno(), size, number * size).ljust(size, b"\0")
         own_number, _, _, overflow = _PAGE.unpack_from(page)
         length = (overflow + 1) * size
         if own_number != number or length > min(MAX_PAGE, self._budget):
             return memoryview(b"")
         self._budget -= length
-        return memoryview(os.pread(self._file.fileno(), length, number * size) if overflow else page)
+        return memoryview(pread(self._file.fileno(), length, number * size) if overflow else page)
 
     def has_freelist_page(self) -> bool:
         """Whether the page that the meta page points to has the type of a freelist. Otherwise bbolt panics."""
         number = self.metas[0].freelist
         if number >= len(self.used):
             return False
-        return bool(os.pread(self._file.fileno(), 1, number * self.page_size + 8) == bytes([FREELIST]))
+        return bool(pread(self._file.fileno(), 1, number * self.page_size + 8) == bytes([FREELIST]))
 
     @cached_property
     def free(self) -> bytearray | None:
@@ -289,7 +289,7 @@ def _valid_metas(file: BinaryIO) -> list[MetaPage]:
 
 def _meta_at(file: BinaryIO, offset: int) -> MetaPage | None:
     """Return the meta page at an offset. None if there is none: they are the first two pages of a file."""
-    page = os.pread(file.fileno(), _PAGE.size + _META.size, offset)
+    page = pread(file.fileno(), _PAGE.size + _META.size, offset)
     if len(page) < _PAGE.size + _META.size:
         return None
     magic, version, size, _, root, _, freelist, pages, transaction, checksum = _META.unpack_from(page, _PAGE.size)

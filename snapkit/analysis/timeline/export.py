@@ -11,7 +11,6 @@ import pyarrow.compute as pc
 import pyarrow.csv
 import pyarrow.parquet
 
-from snapkit._internal.display.dates import ISO_UTC, ISO_WITHOUT_ZONE
 from snapkit._internal.display.frames import KEY_TEXT
 from snapkit._internal.display.spreadsheets import sanitize_table
 from snapkit._internal.display.text import printable_json
@@ -73,14 +72,18 @@ def _for_timesketch(frame: pd.DataFrame) -> pa.Table:
     ]
     head = {
         "message": events["Message"],
-        "datetime": pc.strftime(
-            pc.cast(timestamps, pa.timestamp("us", "UTC"), safe=False), f"{ISO_WITHOUT_ZONE}+00:00"
-        ),
+        "datetime": _iso_times(timestamps, "us", "+00:00"),
         "timestamp_desc": pc.coalesce(*descriptions, "Not Known"),
     }
     rest = {name: events[name] for name in events.column_names if name != "Message"}
-    formatted_times = {name: pc.strftime(events[name], ISO_UTC) for name in _TIME_DESCRIPTIONS}
+    formatted_times = {name: _iso_times(events[name], "ns", "Z") for name in _TIME_DESCRIPTIONS}
     return pa.table(head | rest | formatted_times)
+
+
+def _iso_times(times: pa.ChunkedArray, unit: str, zone: str) -> pa.ChunkedArray:
+    """Return UTC times as text. `strftime()` needs Arrow's database of time zones, which Windows may lack."""
+    texts = times.cast(pa.timestamp(unit), safe=False).cast(pa.string())
+    return pc.binary_join_element_wise(pc.replace_substring(texts, " ", "T"), zone, "")
 
 
 def _arrow(frame: pd.DataFrame) -> pa.Table:
@@ -97,6 +100,6 @@ def _write_csv(events: pa.Table, path: Path) -> None:
 
 
 def _write_jsonl(events: pa.Table, path: Path) -> None:
-    with path.open("w", encoding="utf-8") as file:
+    with path.open("w", encoding="utf-8", newline="\n") as file:
         for batch in events.to_batches(max_chunksize=10_000):
             file.writelines(printable_json(row) + "\n" for row in batch.to_pylist())

@@ -10,8 +10,10 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from snapkit.client.served import NO_PATH
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, authorize, route
+
+#: The response to a request for a client agent. Nomad's own message ends before the colon.
+NO_PATH = "No path to node: this is a backup, and its tasks run elsewhere"
 
 #: The statistics of an allocation that is still running. They are empty, but prove that a client has it.
 _STATS: Mapping[str, Any] = {

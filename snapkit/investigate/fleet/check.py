@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+from snapkit._internal.files import refuse_windows
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.progress import with_progress
 from snapkit.errors import SnapshotError
@@ -58,6 +59,8 @@ def check_backups(
             variables need a root key that neither it nor the directory has. Without it, the result only has a note.
         progress: See `Catalog.refresh()`.
     """
+    if prune:
+        refuse_windows("Pruning")
     if not isinstance(catalog, Catalog):
         catalog = Catalog(catalog)
     reported = reported_problems(catalog.folder / REPORTED)  # before any write: a newer snapkit may have written it

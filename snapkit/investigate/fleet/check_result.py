@@ -251,7 +251,7 @@ class FleetCheck:
         data = self.to_prometheus()
         with atomic(path, overwrite) as file:
             file.write(data)
-            os.fchmod(file.fileno(), 0o644)
+            Path(file.name).chmod(0o644)
 
     def to_frame(self) -> pd.DataFrame:
         """Return the problems: Cluster, Kind, File, Message and Advice (all str)."""

@@ -14,7 +14,6 @@ number of snapshots. The top of `investigate/fleet/schema.py` lists all tables.
 
 from __future__ import annotations
 
-import os
 import shutil
 import time
 from collections.abc import Collection
@@ -26,6 +25,7 @@ from typing import NamedTuple
 import numpy as np
 import pyarrow as pa
 
+from snapkit._internal.files import sync_file
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.investigate.fleet.backup import Backup
 from snapkit.investigate.fleet.backup_reader import Reading
@@ -102,8 +102,7 @@ class Writer:
         self.connection.commit()
         self.connection.execute("CHECKPOINT store; USE memory; DETACH store")
         self.connection.close()
-        with self._copy.open("rb") as file:
-            os.fsync(file.fileno())
+        sync_file(self._copy)
         self._copy.replace(self._path)
 
     def save_progress(self) -> None:

@@ -34,7 +34,7 @@ from snapkit.investigate.redact.pseudonym_alphabet import (
 _CACHE_ENTRIES = 500_000  # maximum entries per cache
 
 #: Words that Nomad itself uses in states, messages, policies and attributes. They are kept, in any letter case.
-WORDS = frozenset(files("snapkit.investigate.redact").joinpath("nomad_words.txt").read_text().split())
+WORDS = frozenset(files("snapkit.investigate.redact").joinpath("nomad_words.txt").read_text("utf-8").split())
 _NUMBER_OR_DURATION = re.compile(r"\d{1,4}|(?:\d{1,4}(?:h|ms|m|s|us|ns|d))+", re.ASCII)
 
 UUID = re.compile(r"[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")

@@ -13,6 +13,7 @@ from snapkit._internal.files import refuse_existing
 from snapkit._internal.remedies import remedy
 from snapkit.archive import RereadableSource, Source
 from snapkit.client.client import Client
+from snapkit.client.served import require_writable
 from snapkit.errors import SnapshotError
 from snapkit.restore.journal import CHANGED_NOTHING, Journal, changed_nothing
 from snapkit.restore.journal_steps import JournalStep
@@ -44,6 +45,7 @@ def begin(
 ) -> Iterator[RestoreSession]:
     """Begin a restore, with the arguments of `apply()`. If the block fails before the upload, its files are deleted."""
     options = Options.from_keywords(keywords)
+    require_writable(client)
     if not confirms_restore(confirm, plan):
         message = f"The confirmation {confirm!r:.40} is not the beginning of the live cluster's ID. Nothing was sent."
         raise ConfirmationError(message, "", f"Type the {CONFIRMATION_LENGTH} characters that the plan shows.")
@@ -118,6 +120,7 @@ def reopen(
 ) -> Iterator[RestoreRun]:
     """Open the journal of a restore, on the cluster that it was written for."""
     options = Options.from_keywords(keywords)
+    require_writable(client)
     with Journal(journal, new=False, who=options.who) as log:
         run = RestoreRun(client, log, options)
         run.wants_rollback = rollback or log.state == "rolling back"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -13,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from snapkit._compat import with_moved_names
+from snapkit._internal.files import lock
 from snapkit._internal.time_units import SECOND
 from snapkit.client.client import Client
 
@@ -57,12 +57,8 @@ class PracticeJobs:
         for path in sorted(self._records.iterdir()):
             with path.open() as record, suppress(ValueError):  # The task has not written it yet.
                 about = json.load(record)
-                try:
-                    fcntl.flock(record, fcntl.LOCK_SH | fcntl.LOCK_NB)
-                except BlockingIOError:
-                    found.append(Process(**about, is_alive=True))
-                else:
-                    found.append(Process(**about, is_alive=False))
+                has_ended = lock(record.fileno(), shared=True)
+                found.append(Process(**about, is_alive=not has_ended))
         return found
 
     def open_shop(self, client: Client) -> None:
