@@ -192,7 +192,7 @@ def _lines_for_terminal(names: Sequence[str], rows: list[Sequence[str]], right: 
         table.add_row(*(Padding.indent(text[2:], 2) if text.startswith("  ") else text for text in row))
     # On a dumb terminal, rich ignores a width without a height.
     # No styles: `print_text()` would replace their escape characters.
-    console = Console(width=width(), height=24, color_system=None, highlight=False, markup=False)
+    console = Console(width=width(), height=24, color_system=None, highlight=False, markup=False, legacy_windows=False)
     with console.capture() as drawn:  # Rich would exit if the pipe is closed
         console.print(table)
     return drawn.get().splitlines()

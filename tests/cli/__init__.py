@@ -16,6 +16,7 @@ from unittest import mock
 import typer.main
 
 from snapkit import cli
+from snapkit._internal.files import pread
 
 from ..conftest import ROOT
 
@@ -55,7 +56,7 @@ def run(*arguments: object, stdin: bytes = b"", columns: int = 200, stdout: int 
         handles = [os.dup(file.fileno()) for file in files]
         if stdout is not None:
             os.dup2(stdout, handles[0])
-        streams = [stack.enter_context(open(handle, "w", encoding="utf-8")) for handle in handles]  # noqa: PTH123
+        streams = [stack.enter_context(open(each, "w", encoding="utf-8", newline="")) for each in handles]  # noqa: PTH123
         stack.enter_context(mock.patch.object(sys, "argv", ["snapkit", *map(str, arguments)]))
         stack.enter_context(mock.patch.object(sys, "stdin", io.TextIOWrapper(io.BytesIO(stdin))))
         stack.enter_context(mock.patch.dict(os.environ, {"COLUMNS": str(columns)}))
@@ -71,7 +72,7 @@ def run(*arguments: object, stdin: bytes = b"", columns: int = 200, stdout: int 
             status = error.code or 0
         for stream in streams:
             stream.flush()
-        written = [os.pread(file.fileno(), os.fstat(file.fileno()).st_size, 0).decode() for file in files]
+        written = [pread(file.fileno(), os.fstat(file.fileno()).st_size, 0).decode() for file in files]
     return Ran(status, *written)
 
 

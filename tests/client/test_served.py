@@ -5,19 +5,19 @@ from unittest import mock
 import pytest
 
 import snapkit
-from snapkit.client.cluster_errors import ClusterTimeoutError, ServerError
 from snapkit.client.served import is_served_snapshot
+from tests.client.raw import http, reset
 from tests.conftest import DATA
 
 
-@pytest.mark.parametrize(
-    "error", [None, ServerError("Failed.", status=404, body="No path to node"), ClusterTimeoutError("No response.")]
-)
-def test_no_response_of_a_real_server_counts_as_served(error):
-    client = mock.Mock()
-    client.nodes.return_value = [{"ID": "n1"}]
-    client.get.side_effect = error
-    assert not is_served_snapshot(client)
+@pytest.mark.parametrize("answer", [http(b"", "404 Not Found"), http(b"<html>a proxy</html>"), reset])
+def test_no_response_of_a_real_server_counts_as_served(raw, answer):
+    assert not is_served_snapshot(snapkit.Client(raw(answer).address))
+
+
+def test_a_served_snapshot_says_so_without_a_token_or_a_leader():
+    with snapkit.serve(DATA / "nightly/outage/monday.snap", faults=snapkit.Faults(no_leader=True)) as cluster:
+        assert is_served_snapshot(snapkit.Client(cluster.address))
 
 
 @pytest.mark.slow

@@ -12,6 +12,7 @@ from dataclasses import replace
 from datetime import datetime
 from itertools import pairwise
 
+from snapkit._internal.files import with_slashes
 from snapkit._internal.display.text import listed
 from snapkit.archive.copy_marks import without_copies
 from snapkit.archive.path_shapes import has_date, series_of
@@ -235,7 +236,7 @@ def _directory_name(directories: Sequence[str]) -> str:
     if not others and any(map(str.isalpha, name)):  # also if the directory was moved, and the store has both paths
         return name
     try:
-        common = os.path.commonpath(directories)
+        common = with_slashes(os.path.commonpath(directories))
     except ValueError:  # some are URLs, and some are not
         common = directories[0]
     return common.rpartition("/")[2] or "unknown"
