@@ -37,7 +37,7 @@ demo: $(call with,lab) ## a snapshot from archive to answers, in the terminal
 lab: $(call with,lab) ## the notebooks, in JupyterLab. As root, add ARGS=--allow-root
 	@$(BIN)/snapkit lab $(ARGS)
 
-test: $(call with,test) ## the notebooks and the quick tests: about three minutes on two idle cores
+test: $(call with,test) ## the notebooks and the quick tests
 	@$(PYTEST) -m "not slow and not browser and not nomad"; status=$$?; \
 	  echo "Left out: the slow tests, and those that need a browser or real Nomad. 'make test-all' runs them."; exit $$status
 

@@ -84,6 +84,14 @@ def with_slashes(path: str) -> str:
     return path.replace(os.sep, "/")
 
 
+def relative_path(path: str | Path, start: str | Path = ".") -> str:
+    """Return the way from a directory to a path. If there is none, as between two drives, return the absolute path."""
+    try:
+        return with_slashes(os.path.relpath(path, start))
+    except ValueError:
+        return with_slashes(str(Path(path).absolute()))
+
+
 def is_pipe(stream: io.BufferedReader) -> bool:
     """Whether a stream can't be rewound. On Windows, `seekable()` is also true of a pipe, although seeking fails."""
     if WINDOWS and isinstance(stream.raw, io.FileIO):
@@ -104,7 +112,10 @@ def pipe_errors() -> Iterator[None]:
 
 def may_be_shared(path: Path) -> bool:
     """Whether a new file is not known to be private. On Windows, it inherits the permissions of its directory."""
-    return WINDOWS and not path.resolve().is_relative_to(Path.home().resolve())
+    if not WINDOWS:
+        return False
+    profile = os.environ.get("USERPROFILE")
+    return not profile or not path.resolve().is_relative_to(Path(profile).resolve())
 
 
 # -- reading and writing

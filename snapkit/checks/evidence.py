@@ -23,7 +23,7 @@ from snapkit import archive
 from snapkit._compat import with_old_arguments
 from snapkit._internal.display.dates import format_iso
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.files import read_errors, with_slashes
+from snapkit._internal.files import read_errors, relative_path
 from snapkit._internal.formats import EVIDENCE
 from snapkit._internal.hash_chain import (
     SHA256,
@@ -184,7 +184,7 @@ def _source(report: Report, log: Path) -> dict[str, Any]:
         raise error.at(report.source) from error.__cause__
     for file in files:  # so that check() finds it after both were moved together
         path = Path(file["path"])
-        file["relative"] = with_slashes(os.path.relpath(_folder(path) / path.name, _folder(log)))
+        file["relative"] = relative_path(_folder(path) / path.name, _folder(log))
     result = report.to_json() | {"source": archive.describe(report.source)}
     return {"source": result["source"], "files": files, "members": result["members"], "report": result}
 

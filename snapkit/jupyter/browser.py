@@ -17,6 +17,7 @@ from urllib.parse import quote
 import pandas as pd
 
 from snapkit._internal.display.html import GREEN, escaped
+from snapkit._internal.files import relative_path
 from snapkit._internal.schema.types import table_type
 from snapkit._internal.shortening import shorten
 from snapkit.archive import open_decrypted, read_meta
@@ -194,7 +195,7 @@ class Browser:
         else:
             page, _ = write_new(str(self.case.path.with_suffix("")), ".html", self.case.save)
         self._exports[case] = page, page.read_bytes()
-        link = f'<a href="{quote(os.path.relpath(page))}">Open {escaped(page.name)}</a>'
+        link = f'<a href="{quote(relative_path(page))}">Open {escaped(page.name)}</a>'
         data = {"text/html": link, "text/plain": str(page)}
         self.case_page.outputs = ({"output_type": "display_data", "data": data, "metadata": {}},)
         return f"Wrote {page}"

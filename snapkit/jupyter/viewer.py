@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import re
 from collections.abc import Sequence
 from pathlib import Path
@@ -16,7 +15,7 @@ from typing import Any
 
 from snapkit._internal.bundled import notebook_metadata
 from snapkit._internal.display.html import escaped, plain_line
-from snapkit._internal.files import atomic
+from snapkit._internal.files import atomic, relative_path
 from snapkit.archive import age_encryption
 from snapkit.checks import verify
 from snapkit.errors import SnapshotError
@@ -140,7 +139,7 @@ def write_notebook() -> Any:
 def _code(browser: Browser, names: Sequence[str], folder: Path) -> list[str]:
     """Return the code cells that reproduce a browser's view. For a damaged file, it shows the intact records."""
     absolute = repr(str(Path(names[0]).absolute()))
-    names = [os.path.relpath(name, folder) for name in names]  # the notebook is in this directory
+    names = [relative_path(name, folder) for name in names]  # the notebook is in this directory
     files = ", ".join(map(repr, names))
     if "*" in files:  # browse() would treat the name as a glob
         files = ", ".join(f"snapkit.open({name!r})" for name in names)

@@ -12,8 +12,8 @@ from dataclasses import replace
 from datetime import datetime
 from itertools import pairwise
 
-from snapkit._internal.files import with_slashes
 from snapkit._internal.display.text import listed
+from snapkit._internal.files import with_slashes
 from snapkit.archive.copy_marks import without_copies
 from snapkit.archive.path_shapes import has_date, series_of
 from snapkit.errors import SnapshotError
