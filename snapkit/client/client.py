@@ -298,7 +298,7 @@ class Client:
             return isinstance(error, NoLeaderError)
 
     def _save_to(self, target: str, overwrite: bool, mode: int | None, download: Callable[[IO[bytes]], Saved]) -> Saved:
-        is_url = "://" in target and not target.startswith("file://")
+        is_url = target.find("://") > 1 and not target.startswith("file://")  # `C://` is a drive.
         if mode is not None:
             require_file_mode(mode)
             if is_url or target == "-":

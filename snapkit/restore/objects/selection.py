@@ -130,7 +130,7 @@ def _outside_of_namespaces(snapshot: Snapshot) -> dict[tuple[str, ...], str]:
     for table in snapshot.tables.index:
         if table == "scheduler_config":
             reasons[table,] = (
-                "read it with `snapkit show FILE scheduler_config`, and set it with "
+                "it can't be recovered, so read it with `snapkit show FILE scheduler_config`, and set it with "
                 "`nomad operator scheduler set-config`"
             )
         elif table not in BY_TABLE:
