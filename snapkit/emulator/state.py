@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import IO, cast
 
 from snapkit import archive
-from snapkit._internal.files import closed_on_error, pread, read_errors
+from snapkit._internal.files import WINDOWS, closed_on_error, pread, read_errors
 from snapkit._internal.time_units import MILLISECOND
 from snapkit.analysis.access.authority import Authority
 from snapkit.archive import Source, age_encryption
@@ -203,7 +203,8 @@ def temporary_file(name: str, in_memory: bool) -> IO[bytes]:
     else:
         message = "An encrypted snapshot can be served on Linux only"
         raise SnapshotError(message, name, "decrypt it yourself, with age -d")
-    file.raw.name = name  # type: ignore[attr-defined]
+    named: Any = file if WINDOWS else file.raw  # type: ignore[attr-defined] # On Windows, a wrapper has the name.
+    named.name = name
     return file
 
 

@@ -51,6 +51,12 @@ def test_a_damaged_download_is_named_and_leaves_no_file(tmp_path, raw):
     assert contents(tmp_path) == {}
 
 
+def test_a_damaged_snapshot_is_not_served_and_is_named(folder):
+    Path("cut.snap").write_bytes(Path(MONDAY).read_bytes()[:5000])
+    with pytest.raises(SnapshotError, match=r"^cut\.snap: "):
+        snapkit.serve("cut.snap")
+
+
 def test_a_port_in_use_is_not_shared(served):
     port = int(served.address.rpartition(":")[2])
     with pytest.raises(SnapshotError, match="Can't listen"), snapkit.serve(MONDAY, port=port):
