@@ -80,7 +80,7 @@ define install
 $(PYTHON) -m venv $(VENV)
 $(PIP) --upgrade pip  # The pip that Python brings can need twice as long.
 $(PIP) --no-compile -e '.[$(EXTRAS)]'
-@$(BIN)/python -m compileall -qq -j 0 $(VENV)/lib || true  # pip would use one processor, and some files are templates
+@$(BIN)/python -W ignore -m compileall -qq -j 0 $(VENV)/lib || true  # pip would use one processor, and some files are templates
 @touch $@
 endef
 

@@ -251,9 +251,12 @@ def _recover_live(
     reveal: bool,
 ) -> None:
     from snapkit.client.client import Client
+    from snapkit.client.served import require_writable
     from snapkit.restore.recover import RecoverError, prepare_recovery, write_recovery
 
     client = Client.from_env()
+    if not dry_run:
+        require_writable(client)  # before the prompt
     if not dry_run and confirm is None and (json_ or not sys.stdin.isatty()):
         raise SnapshotError(
             "This writes to the cluster, and is not confirmed", "", f"Add --confirm {client.address}, or --dry-run"

@@ -17,7 +17,7 @@ from contextlib import closing
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
-from typing import IO, cast
+from typing import IO, Any, cast
 
 from snapkit import archive
 from snapkit._internal.files import WINDOWS, closed_on_error, pread, read_errors

@@ -6,6 +6,7 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import closing
+from difflib import unified_diff
 from pathlib import Path
 
 import duckdb
@@ -24,7 +25,9 @@ SNAPKIT = [sys.executable, "-m", "snapkit"]
 
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
 def test_the_commands_print_their_golden_files(story):
-    assert record(story).splitlines() == story.golden_file.read_text(encoding="utf-8").splitlines()
+    expected = story.golden_file.read_text(encoding="utf-8").splitlines()
+    changes = unified_diff(expected, record(story).splitlines(), n=0)
+    assert "\n".join(changes) == ""
 
 
 @pytest.mark.parametrize("week", ["backups", "backups\\", r"backups\*.snap", r".\back*\*.SNAP"])

@@ -172,7 +172,7 @@ def _variable_files(obj: ApiObject, variables: JobVariables, stem: Path) -> Iter
         counts[origin] += 1
         number = f"-{counts[origin]}" if counts[origin] > 1 else ""
         path = Path(f"{stem}-{origin}{number}.hcl")
-        comment = f"# The values that were submitted with {_SUBMITTED_WITH[origin]}: {shlex.quote(str(path))}"
+        comment = f"# The values that were submitted with {_SUBMITTED_WITH[origin]}: {shlex.quote(path.as_posix())}"
         yield ObjectFile(path, obj.table, obj.key, plain_line(comment)), content.encode()
 
 
@@ -182,12 +182,12 @@ def _submitted_files(obj: ApiObject, stem: Path, mask: Mask) -> Iterator[tuple[O
     variables = job_variables(obj.submission, {} if obj.needs_parsing else obj.body)
     words = [f"-namespace={obj.target[0]}"]
     for file, content in _variable_files(obj, variables, stem):
-        words.append(f"-var-file={file.path}")
+        words.append(f"-var-file={file.path.as_posix()}")
         yield file, content
     path = Path(f"{stem}.hcl")
     if str(path).startswith("-"):
         words.append("--")
-    arguments = shlex.join([*words, str(path)])
+    arguments = shlex.join([*words, path.as_posix()])
     # In a comment, quotes do not protect a line break.
     command = plain_line(f"# To compare the submitted job file with the registered job: nomad job plan {arguments}")
     notes = [*job_file_notes(obj, mask), *variables.notes]
@@ -208,7 +208,7 @@ def _files_of(obj: ApiObject, folder: Path, mask: Mask) -> Iterator[tuple[Object
 
     def new_file(suffix: str, content: str, command: str, *words: str, **flags: Any) -> tuple[ObjectFile, bytes]:
         path = folder / f"{stem}.{suffix}"
-        line = nomad_command(command, *words, str(path), **flags)
+        line = nomad_command(command, *words, path.as_posix(), **flags)
         return ObjectFile(path, obj.table, obj.key, line, obj.notes), content.encode()
 
     match obj.table:
@@ -224,7 +224,7 @@ def _files_of(obj: ApiObject, folder: Path, mask: Mask) -> Iterator[tuple[Object
                 yield from _submitted_files(obj, folder / f"{stem}.submitted", mask)
         case "variables":
             file, content = new_file("var.json", body, "var put")
-            yield replace(file, command=nomad_command("var put -in json", f"@{file.path}")), content
+            yield replace(file, command=nomad_command("var put -in json", f"@{file.path.as_posix()}")), content
         case "acl_policies":
             names = {"namespace": "Namespace", "job": "JobID", "group": "Group", "task": "Task"}
             job = obj.body.get("JobACL") or {}
@@ -238,5 +238,5 @@ def _files_of(obj: ApiObject, folder: Path, mask: Mask) -> Iterator[tuple[Object
         case table:
             kind = table.removeprefix("acl_").removesuffix("s").replace("_", "-")  # such as `auth-method`
             file, content = new_file(f"{kind}.json", body, "operator api")
-            command = f"{nomad_command('operator api', f'/v1/acl/{kind}')} < {shlex.quote(str(file.path))}"
+            command = f"{nomad_command('operator api', f'/v1/acl/{kind}')} < {shlex.quote(file.path.as_posix())}"
             yield replace(file, command=command), content
