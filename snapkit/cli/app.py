@@ -39,7 +39,10 @@ ORDER = {
 @contextmanager
 def _catch_signals() -> Iterator[None]:
     """Treat the first SIGTERM or SIGHUP like Ctrl-C, so that temporary files are cleaned up."""
-    hang_up = signal.SIGBREAK if sys.platform == "win32" else signal.SIGHUP
+    if sys.platform == "win32":
+        hang_up = signal.SIGBREAK
+    else:
+        hang_up = signal.SIGHUP
     caught = [each for each in (signal.SIGTERM, hang_up) if signal.getsignal(each) is signal.SIG_DFL]
 
     def interrupt(number: int, frame: object) -> None:

@@ -284,9 +284,10 @@ def _bound_socket(host: str, port: int, uds: Path | None) -> Iterator[socket.soc
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         # asyncio sets TCP_NODELAY only if the protocol is given. Without it, responses take 40 ms longer.
         listener = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
-        # On Windows, SO_REUSEADDR would share the port with another program, such as Nomad.
-        option = socket.SO_EXCLUSIVEADDRUSE if sys.platform == "win32" else socket.SO_REUSEADDR
-        listener.setsockopt(socket.SOL_SOCKET, option, 1)
+        if sys.platform == "win32":  # There, SO_REUSEADDR would share the port with another program, such as Nomad.
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_EXCLUSIVEADDRUSE, 1)
+        else:
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     with closed_on_error(listener):
         try:
             listener.bind(address)

@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Callable
+from contextlib import chdir
 from pathlib import Path
 from unittest import mock
 
@@ -22,8 +23,8 @@ def names(folder: Path) -> list[str]:
 
 
 def bound(path: Path) -> None:
-    with socket.socket(socket.AF_UNIX) as made:
-        made.bind(str(path))
+    with socket.socket(socket.AF_UNIX) as made, chdir(path.parent):  # The whole path is too long for macOS.
+        made.bind(path.name)
 
 
 MAKE: dict[str, Callable[[Path], object]] = {

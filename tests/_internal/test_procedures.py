@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import sys
 from pathlib import Path
 
 import pytest
@@ -45,6 +46,7 @@ def test_the_line_goes_on_if_there_is_no_process_to_kill(procedure: Procedure, v
 
 
 @pytest.mark.parametrize("procedure", [REJOIN, PROCEDURES["start_empty_server"], INSTALL_DIRECTORY])
+@pytest.mark.skipif(sys.platform != "linux", reason="the commands need GNU coreutils")
 def test_a_second_incident_keeps_the_directory_of_the_first(procedure: Procedure, tmp_path: Path) -> None:
     (tmp_path / "new").mkdir()
     (tmp_path / "server").mkdir()

@@ -8,6 +8,7 @@ import multiprocessing
 import os
 import shutil
 import stat
+import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
@@ -146,6 +147,7 @@ def test_a_file_that_changed_after_the_check_is_refused(log: Path, snap: Path) -
     assert not log.exists()
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="macOS refuses such a name")
 def test_a_file_name_that_is_not_utf8_works(log: Path, snap: Path, tmp_path: Path) -> None:
     odd = tmp_path / os.fsdecode(b"gr\xfcn\x1b.snap")
     snap.rename(odd)

@@ -7,6 +7,7 @@ import http.client
 import io
 import json
 import socket
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -100,6 +101,7 @@ def test_a_used_port_is_an_error(serve: Callable[..., ServedCluster]) -> None:
         serve(FRIDAY, port=int(first.address.rpartition(":")[2]))
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="the path is too long for macOS")
 def test_a_used_path_of_a_unix_socket_is_an_error(tmp_path: Path, serve: Callable[..., ServedCluster]) -> None:
     path = tmp_path / "nomad.sock"
     path.touch()

@@ -106,6 +106,7 @@ def test_fewer_than_one_worker_is_refused(count: int, tmp_path: Path) -> None:
         redact(FRIDAY, tmp_path / "a.snap", workers=count)
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="needs sched_getaffinity()")
 def test_the_number_of_processes_depends_on_the_size_and_the_cores(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
