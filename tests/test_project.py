@@ -68,6 +68,11 @@ def test_no_dtype_is_named_as_only_pandas_3_understands_it():
     assert [path for path, text in sources.items() if 'dtype="str"' in text or 'astype("str")' in text] == []
 
 
+def test_no_code_asks_for_a_file_as_python_3_14_would_hide_a_missing_permission():
+    paths = [path for path in (ROOT / "snapkit").rglob("*.py") if "game_day" not in path.parts]  # It owns its files.
+    assert [path for path in paths if re.search(r"\.(exists|is_dir|is_file)\(\)", path.read_text("utf-8"))] == []
+
+
 def test_the_wheel_contains_notebooks_data_and_types(wheel: zipfile.ZipFile) -> None:
     names = set(wheel.namelist())
     assert {"snapkit/py.typed", "snapkit/cli/app.py", "snapkit/_internal/schema/nomad_types.json"} <= names

@@ -10,6 +10,7 @@ import shutil
 from pathlib import Path
 from typing import Any
 
+from snapkit._internal.files import path_exists, path_is_dir
 from snapkit.errors import SourceError
 
 IN_LAB = Path("notebooks", "training")  # the directory of the course
@@ -26,7 +27,7 @@ def shared(name: str) -> Path:
     """Return snapkit's `notebooks`, `data` or `docs` directory, from a checkout or an installed wheel."""
     package = Path(__file__).parents[1]
     for directory in (INSTALLED / name, package.parent / name):
-        if directory.is_dir():
+        if path_is_dir(directory):
             return directory
     raise SourceError(f"{name}/ is missing", str(package.parent), "Reinstall snapkit.")
 
@@ -42,11 +43,15 @@ def copy_shared(folder: Path, course_link: str = "") -> None:
         source = shared(name)
         for file in sorted(source.rglob(pattern)):
             # `folder` itself can be in `data`.
-            if file.is_dir() or ".ipynb_checkpoints" in file.parts or folder.absolute() in file.parents:
+            if path_is_dir(file) or ".ipynb_checkpoints" in file.parts or folder.absolute() in file.parents:
                 continue
             relative = name / file.relative_to(source)
             target = folder / relative
-            if target.exists() or (course_link and relative.is_relative_to(IN_LAB)) or relative.as_posix() == ANSWERS:
+            if (
+                path_exists(target)
+                or (course_link and relative.is_relative_to(IN_LAB))
+                or relative.as_posix() == ANSWERS
+            ):
                 continue
             target.parent.mkdir(parents=True, exist_ok=True)
             if file.suffix in (".ipynb", ".md"):

@@ -25,6 +25,7 @@ from snapkit.errors import SnapshotError, SourceError, TargetExistsError
 WINDOWS = sys.platform == "win32"
 Closable = TypeVar("Closable", bound=Any)  # has a method close()
 _FULL = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}
+_ABSENT = {errno.ENOENT, errno.ENOTDIR, errno.EBADF, errno.ELOOP}
 #: Advice for a file that already exists.
 HOW_TO_REPLACE = "Use another path, or replace the file with --overwrite (in Python: overwrite=True)."
 USE_WSL = "On Windows, use WSL."
@@ -116,6 +117,35 @@ def may_be_shared(path: Path) -> bool:
         return False
     profile = os.environ.get("USERPROFILE")
     return not profile or not path.resolve().is_relative_to(Path(profile).resolve())
+
+
+# -- what is at a path
+# From Python 3.14 on, the methods of `Path` return False for each error. A Raft log that the user may not read would
+# then count as missing. These functions raise the error.
+
+
+def path_exists(path: str | os.PathLike[str]) -> bool:
+    return _mode(path) is not None
+
+
+def path_is_dir(path: str | os.PathLike[str]) -> bool:
+    return stat.S_ISDIR(_mode(path) or 0)
+
+
+def path_is_file(path: str | os.PathLike[str]) -> bool:
+    return stat.S_ISREG(_mode(path) or 0)
+
+
+def _mode(path: str | os.PathLike[str]) -> int | None:
+    """Return the type and the permissions of what a path leads to. None if there is nothing."""
+    try:
+        return Path(path).stat().st_mode
+    except ValueError:  # No file can have this name.
+        return None
+    except OSError as error:
+        if error.errno in _ABSENT or (WINDOWS and error.errno == errno.EINVAL):  # a name with `*`, or a URL
+            return None
+        raise
 
 
 # -- reading and writing
@@ -302,7 +332,7 @@ def _delete_abandoned(directory: Path) -> None:
         return
     for path in directory.glob(".snapkit-*.tmp"):
         with suppress(OSError):
-            is_folder = path.is_dir()
+            is_folder = path_is_dir(path)
             access = os.O_RDONLY if is_folder else os.O_RDWR  # NFS only locks files that are open for writing
             handle = os.open(path, access | _NO_LINKS | RAW)
             try:

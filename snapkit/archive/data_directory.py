@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from snapkit._internal.files import open_regular, read_errors
+from snapkit._internal.files import open_regular, path_is_dir, path_is_file, read_errors
 from snapkit._internal.raftlog.entries import RAFT_DB, WAL
 from snapkit.archive.model import DEFAULT_LIMITS, Limits, ReadOptions
 from snapkit.archive.raft_snapshots import PEERS_INFO, read_copy, read_copy_meta
@@ -64,14 +64,16 @@ class DataDirectory:
         """The WAL and the raft.db, if they exist and are not empty."""
         wal, bolt = self.raft / WAL, self.raft / RAFT_DB
         with read_errors(self.raft, "directory"):
-            is_empty = bolt.is_file() and bolt.stat().st_size == 0
+            is_empty = path_is_file(bolt) and bolt.stat().st_size == 0
             present = {wal: any(wal.glob("*.wal")), bolt: os.path.lexists(bolt) and not is_empty}
         return [path for path, is_present in present.items() if is_present]
 
     def saved_states(self, limits: Limits = DEFAULT_LIMITS) -> list[SavedState]:
         """Check the finished states against their checksums. Return them in the order in which a server tries them."""
         with read_errors(self.raft, "directory"):
-            folders = [path for path in (self.raft / "snapshots").glob("*") if path.is_dir() and path.suffix != ".tmp"]
+            folders = [
+                path for path in (self.raft / "snapshots").glob("*") if path_is_dir(path) and path.suffix != ".tmp"
+            ]
         states = [_saved_state(folder, ReadOptions(None, limits)) for folder in folders]
         return sorted(states, key=lambda state: (state.meta.get("Term", 0), state.index, state.path), reverse=True)
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from itertools import takewhile
 from pathlib import Path
 
-from snapkit._internal.files import with_slashes
+from snapkit._internal.files import path_is_dir, with_slashes
 
 
 def matching_paths(pattern: str) -> list[str]:
@@ -40,7 +40,7 @@ def _subfolders(folder: str, part: str) -> list[str]:
         return list(_tree(folder))
     if not glob.has_magic(part):
         return [f"{folder}{part}/"]
-    return [f"{path}/" for path in _children(folder, part) if Path(path).is_dir()]
+    return [f"{path}/" for path in _children(folder, part) if path_is_dir(path)]
 
 
 def _children(folder: str, part: str) -> list[str]:
@@ -68,7 +68,7 @@ def _entries(folder: str, *, with_hidden: bool = False) -> list[os.DirEntry[str]
 def _tree(root: str) -> Iterator[str]:
     """Yield a directory and all directories below it, each once, and by its own name if it also has a symlink."""
     top = Path(root or ".")
-    if not top.is_dir():
+    if not path_is_dir(top):
         return
     seen = {_inode(parent) for parent in top.resolve().parents}  # a link to a parent is a loop too
     folders = deque([root])
@@ -85,7 +85,7 @@ def _tree(root: str) -> Iterator[str]:
                 continue
             if entry.is_dir(follow_symlinks=False):
                 folders.append(f"{folder}{entry.name}/")
-            elif entry.is_symlink() and Path(entry.path).is_dir():
+            elif entry.is_symlink() and path_is_dir(entry.path):
                 links.append(f"{folder}{entry.name}/")
 
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO, Any, Literal
 
-from snapkit._internal.files import open_regular, with_slashes
+from snapkit._internal.files import open_regular, path_is_dir, with_slashes
 from snapkit._internal.schema.codec import parse_time
 from snapkit._internal.time_units import SECOND
 from snapkit.archive.age_encryption import Identity
@@ -225,7 +225,7 @@ def _list_local(source: str, access: BackupAccess, *, recursive: bool) -> list[L
     """
     advice = "Check the path and permissions"
     try:
-        if Path(source).is_dir():
+        if path_is_dir(source):
             pattern = Path(glob.escape(source), "**/*" if recursive else "*")
             return [_in_directory(file) for file in _matching_files(str(pattern), access)]
         if os.path.lexists(source) or not glob.has_magic(source):
@@ -243,7 +243,7 @@ def _list_local(source: str, access: BackupAccess, *, recursive: bool) -> list[L
 def _matching_files(pattern: str, access: BackupAccess) -> list[Location]:
     locations = []
     for path in matching_paths(pattern):
-        if not Path(path).is_dir():
+        if not path_is_dir(path):
             try:
                 locations.append(_local_location(path, access))
             except OSError:  # a broken link, which raises a SourceError when it is read

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from snapkit._internal.files import path_exists
 from snapkit._internal.raftlog.entries import RAFT_DB, find_log, index_range
 from snapkit._internal.raftlog.other_directories import SOURCE_ADVICE, describe_directory
 from snapkit.archive.model import (
@@ -98,7 +99,7 @@ def _no_snapshot(folder: Path, unfinished: list[Path]) -> SourceError:
     advice = f"Specify a directory with {META} and {STATE}."
     with suppress(SnapshotError):
         advice = f"The whole state is in {find_log(folder)}. To extract it, run `snapkit rebuild {folder} OUT.snap`"
-    if (folder / STATE).exists():
+    if path_exists(folder / STATE):
         advice = f"Without {META}, specify the file: {folder / STATE}"
     if any(folder.glob("*.snap")) or any(folder.glob("*/*.snap")):
         return directory_error(str(folder))

@@ -15,7 +15,7 @@ from typing import Any
 
 import fastcrc
 
-from snapkit._internal.files import open_regular
+from snapkit._internal.files import open_regular, path_exists
 from snapkit.archive.model import (
     META,
     STATE,
@@ -81,19 +81,19 @@ def read_copy(copy: Path, options: ReadOptions) -> Archive:
 def copies(folder: Path) -> dict[int, Path]:
     """Return the finished states that a server stores in a directory, by index: 155 for `2-155-1797490449000`."""
     matches = [(re.fullmatch(r"\d+-(\d+)-\d+", path.name), path) for path in folder.glob("*")]
-    finished = [each for each in matches if (each[1] / META).exists() and (each[1] / STATE).exists()]
+    finished = [each for each in matches if path_exists(each[1] / META) and path_exists(each[1] / STATE)]
     return {int(match[1]): path for match, path in finished if match}
 
 
 def newest_copy(folder: Path) -> tuple[Path | None, list[Path]]:
     """Return the newest finished snapshot in a server's directory or one above it, if any, and the unfinished ones."""
-    if (folder / META).exists() and (folder / STATE).exists():
+    if path_exists(folder / META) and path_exists(folder / STATE):
         return folder, []
     copies: list[Path] = []
     for level in ("*", "snapshots/*", "raft/snapshots/*", "server/raft/snapshots/*"):
-        copies += (path for path in folder.glob(level) if (path / META).exists())
+        copies += (path for path in folder.glob(level) if path_exists(path / META))
     unfinished = sorted(path for path in copies if path.suffix == ".tmp")
-    finished = [path for path in copies if path.suffix != ".tmp" and (path / STATE).exists()]
+    finished = [path for path in copies if path.suffix != ".tmp" and path_exists(path / STATE)]
     return max(finished, key=_term_and_index, default=None), unfinished
 
 

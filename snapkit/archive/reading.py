@@ -16,6 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any
 
+from snapkit._internal.files import path_exists, path_is_dir
 from snapkit.archive.age_encryption import Identity
 from snapkit.archive.checksums import checksum_errors
 from snapkit.archive.model import (
@@ -73,7 +74,7 @@ def read(
     name = describe(source)
     options = ReadOptions(sink, limits, progress, survey)
     try:
-        if isinstance(source, str | os.PathLike) and Path(source).is_dir():
+        if isinstance(source, str | os.PathLike) and path_is_dir(source):
             return read_raft_directory(Path(source), options)
         encrypted = False
         layers: list[str] = []
@@ -127,9 +128,9 @@ def _advice(name: str) -> str:
     path = Path(name)
     others: list[str] = []
     with suppress(OSError, ValueError):
-        if path.is_symlink() and not path.exists():
+        if path.is_symlink() and not path_exists(path):
             return f"It is a link to {path.readlink()}, which does not exist."
-        if not path.exists():
+        if not path_exists(path):
             others = [each.name for each in path.parent.glob("*.snap*")]
     return did_you_mean(path.name, others) or "Check the path and its permissions."
 

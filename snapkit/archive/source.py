@@ -11,7 +11,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import IO, Self, cast
 
-from snapkit._internal.files import read_errors
+from snapkit._internal.files import path_is_dir, path_is_file, read_errors
 from snapkit.archive import age_encryption, unwrapping
 from snapkit.archive.age_encryption import Identity
 from snapkit.archive.model import BLOCK, CHUNK, DEFAULT_LIMITS, Limits, Progress, Source
@@ -106,7 +106,7 @@ def _size(source: Source) -> int | None:
     """Return the size of bytes or a file. None for other sources."""
     if isinstance(source, bytes | bytearray | memoryview):
         return len(source)
-    if isinstance(source, str | os.PathLike) and Path(source).is_file():
+    if isinstance(source, str | os.PathLike) and path_is_file(source):
         return Path(source).stat().st_size
     return None
 
@@ -186,7 +186,7 @@ class RereadableSource:
     @cached_property
     def sha256(self) -> str:
         """The SHA-256 of its bytes in hex. Empty for a directory."""
-        if isinstance(self._source, str | os.PathLike) and self._copy is None and Path(self._source).is_dir():
+        if isinstance(self._source, str | os.PathLike) and self._copy is None and path_is_dir(self._source):
             return ""
         with self.open() as file, self._errors():
             return hashlib.file_digest(cast("io.BufferedIOBase", file), "sha256").hexdigest()

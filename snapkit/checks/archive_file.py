@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from snapkit._internal.bundled import INSTALLED
+from snapkit._internal.files import path_is_file
 from snapkit.archive import created_milliseconds
 from snapkit.archive.copy_marks import describe_copy
 from snapkit.checks.check_input import CheckInput
@@ -55,7 +56,7 @@ def digest(subject: CheckInput) -> Iterator[PlaceAndMessage]:
 
 @check("archive.mode")
 def mode(subject: CheckInput) -> Iterator[PlaceAndMessage]:
-    if isinstance(subject.path, Path) and subject.path.is_file() and not subject.archive.encrypted:
+    if isinstance(subject.path, Path) and path_is_file(subject.path) and not subject.archive.encrypted:
         bits = subject.path.stat().st_mode & 0o777
         # A group is the way to share backups. The secrets in the installed samples protect nothing.
         if bits & 0o007 and not subject.path.resolve().is_relative_to(INSTALLED):

@@ -19,6 +19,7 @@ from typing import NamedTuple
 from snapkit._internal.display.dates import format_iso
 from snapkit._internal.display.server_status import RaftPeer, ServerStatus, Starts
 from snapkit._internal.display.text import listed
+from snapkit._internal.files import path_exists, path_is_dir
 from snapkit._internal.procedures import INSTALL_PEERS, START_EMPTY_SERVER
 from snapkit._internal.raftlog.continuity import continuity, is_jump
 from snapkit._internal.raftlog.entries import RAFT_DB
@@ -154,7 +155,7 @@ class DirectoryCheck:
         if len(self._logs) > 1:
             message = f"There is a {RAFT_DB} too, which was not checked. With the WAL backend, Nomad refuses to start"
             self._report("directory.unchecked", path, message, "unknown")
-        elif path.is_dir() and self._target.version and self._target.version < WAL_SINCE:
+        elif path_is_dir(path) and self._target.version and self._target.version < WAL_SINCE:
             self._report("directory.release", path, f"Nomad {self._target.name} ignores a WAL", "unknown")
         for message, effect, last in log.damage:
             is_needed = last is None or last > self._start
@@ -249,7 +250,7 @@ class DirectoryCheck:
         advice = "Write the server's ID to server/node-id. `snapkit verify DIR --all` lists the IDs of the peers."
         if text is not None:
             self._report("directory.file", path, "The file does not contain a UUID", "no", advice)
-        elif not path.exists():  # often only this copy of the directory lacks it
+        elif not path_exists(path):  # often only this copy of the directory lacks it
             message = "The file is missing. With a new ID, the server is not a member of its cluster"
             self._report("directory.file", path, message, "unknown", advice, "note")
         return ""
@@ -287,7 +288,7 @@ class DirectoryCheck:
         text = self._read(path)
         if text is None:
             return []
-        if not path.with_name(PEERS_INFO).exists():
+        if not path_exists(path.with_name(PEERS_INFO)):
             message = f"Nomad deletes this file without reading it, because {PEERS_INFO} is missing"
             self._report("directory.file", path, message, "yes", f"Create an empty {PEERS_INFO} beside it.", "warning")
             return []

@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from snapkit import archive
+from snapkit._internal.files import path_exists
 from snapkit._internal.progress import phase
 from snapkit.archive.data_directory import DataDirectory
 from snapkit.checks.check_input import CheckInput
@@ -30,7 +31,9 @@ def verify_directory(path: Path, directory: DataDirectory, options: VerifyOption
     check = DirectoryCheck(directory, options.target, options.limits, options.max_findings)
     report = Report(archive.describe(path), (), options.target.name, levels=())
     checked: dict[Path, CheckedState] = {}
-    if any((state.path / archive.META).exists() and (state.path / archive.STATE).exists() for state in check.states):
+    if any(
+        path_exists(state.path / archive.META) and path_exists(state.path / archive.STATE) for state in check.states
+    ):
         keystore = options.keystore or usable_keystore(directory)
         newest = _check_state(path, replace(options, keystore=keystore, against=None))
         newest_path = archive.find_raft_snapshot(path)[0]

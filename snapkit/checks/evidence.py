@@ -23,7 +23,7 @@ from snapkit import archive
 from snapkit._compat import with_old_arguments
 from snapkit._internal.display.dates import format_iso
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.files import read_errors, relative_path
+from snapkit._internal.files import path_exists, path_is_dir, path_is_file, read_errors, relative_path
 from snapkit._internal.formats import EVIDENCE
 from snapkit._internal.hash_chain import (
     SHA256,
@@ -121,7 +121,7 @@ def record(
         "arguments": {str(name): _argument(value) for name, value in arguments.items()},
         "sources": [_source(report, target) for report in reports],
     }
-    if Path(path).is_dir() and not target.exists():
+    if path_is_dir(path) and not path_exists(target):
         evidence_folder.copy_entries(Path(path), target)
     with ChainWriter(target, EVIDENCE, timeout=TIMEOUT, keep_copy=True) as log:
         log.append(entry)
@@ -132,7 +132,7 @@ def record(
 def log_of(path: str | os.PathLike[str]) -> Path:
     """Return the evidence file: the path itself, or the log in it if it is a directory."""
     path = Path(path)
-    if path.is_dir():
+    if path_is_dir(path):
         return path / LOG
     return path
 
@@ -143,7 +143,7 @@ def _folder(path: Path) -> Path:
 
 def refuse_folder_of(source: Path, target: Path) -> None:
     """Raise SnapshotError if `target` would be in the directory of a snapshot, which may be evidence itself."""
-    if not source.exists():  # a URL, a live cluster or bytes in memory
+    if not path_exists(source):  # a URL, a live cluster or bytes in memory
         return
     folder, snapshot = _folder(target), source.resolve()
     if folder == snapshot.parent or folder.is_relative_to(snapshot):
@@ -191,13 +191,13 @@ def _source(report: Report, log: Path) -> dict[str, Any]:
 
 def _describe_files(path: Path, report: Report) -> list[dict[str, Any]]:
     """Return the files of a source. Raise SourceError if their content changed after verification."""
-    if path.is_dir():
+    if path_is_dir(path):
         copy, _ = archive.find_raft_snapshot(path)
         meta, state = (describe_file(copy / name) for name in (archive.META, archive.STATE))
         if any(member.name == archive.STATE and member.sha256 != state["sha256"] for member in report.members):
             raise _changed(report.source)
         return [meta, state, *_describe_log(path)]
-    if not path.is_file():
+    if not path_is_file(path):
         return []
     file = describe_file(path)
     _require_same_members(path, report)
@@ -210,8 +210,8 @@ def _describe_log(path: Path) -> Iterator[dict[str, Any]]:
     """Yield the files of the Raft log in a data directory, except those that a server writes while they are hashed."""
     directory = find_data_directory(path)
     for log in directory.logs if directory else ():
-        for file in sorted(log.iterdir()) if log.is_dir() else [log]:
-            if file.is_file() and not file.is_symlink():
+        for file in sorted(log.iterdir()) if path_is_dir(log) else [log]:
+            if path_is_file(file) and not file.is_symlink():
                 with suppress(SourceError, FileNotFoundError):
                     yield describe_file(file)
 
@@ -286,7 +286,7 @@ def check(
         advice = "Use the 64 hex digits that `snapkit verify --evidence` printed."
         raise SnapshotError("The anchor is not a SHA-256.", "", advice)
     log = log_of(path)
-    if path.is_dir() and not log.exists():  # evidence of the first release
+    if path_is_dir(path) and not path_exists(log):  # evidence of the first release
         place, head_file = path, path / evidence_folder.HEAD
         chain, newest = evidence_folder.read_entries(path), evidence_folder.newest_entry(path)
     else:
@@ -385,7 +385,7 @@ def _check_file(entries: Mapping[int, _RecordedFile], folder: Path) -> Iterator[
             message = f"The file was replaced and verified again between entry {older} and entry {number}."
             yield EvidenceProblem("file-replaced", "warning", path, message)
     try:
-        if not location.is_file():
+        if not path_is_file(location):
             yield EvidenceProblem("file-missing", "error", path, f"The file is missing. Entry {number} recorded it.")
             return
         with location.open("rb") as opened:

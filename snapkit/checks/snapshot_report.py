@@ -9,7 +9,7 @@ from itertools import islice
 from pathlib import Path
 
 from snapkit import archive
-from snapkit._internal.files import WINDOWS
+from snapkit._internal.files import WINDOWS, path_is_file
 from snapkit.archive import Source
 from snapkit.checks.check_input import CheckInput
 from snapkit.checks.decoding import Decoding
@@ -126,7 +126,7 @@ def _sha256(source: Source, path: Path | None) -> bytes | None:
     """Return the SHA-256 of a file or bytes, or None for a source that can't be read twice."""
     if isinstance(source, bytes | bytearray | memoryview):
         return hashlib.sha256(source).digest()
-    if path is not None and path.is_file():
+    if path is not None and path_is_file(path):
         with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").digest()
     return None

@@ -5,13 +5,13 @@ from __future__ import annotations
 import shlex
 from contextlib import ExitStack
 from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
 from snapkit._internal.display.html import page, plain_line
 from snapkit._internal.display.text import counted
+from snapkit._internal.files import path_is_file
 from snapkit._internal.memory import gc_paused
 from snapkit._internal.schema.types import BY_TABLE, table_name
 from snapkit.cli.app import app
@@ -262,4 +262,4 @@ def history(
 
 def _may_be_file(argument: str) -> bool:
     """Whether an argument is meant as a snapshot, and not as the key of an object."""
-    return Path(argument).is_file() or any(part in argument.lower() for part in (".snap", "*", "://"))
+    return path_is_file(argument) or any(part in argument.lower() for part in (".snap", "*", "://"))

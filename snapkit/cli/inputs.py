@@ -12,6 +12,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from snapkit._internal.files import path_exists, path_is_dir
 from snapkit.cli.output import note, note_warnings
 from snapkit.errors import ArchiveError, RecordError, SnapshotError, as_sentence, suggest
 
@@ -123,7 +124,7 @@ def require_free(overwrite: bool, *outputs: Path | None, inputs: Iterable[str | 
         refuse_existing(path, overwrite)
     if len(set(paths)) < len(paths):
         raise SnapshotError("Two outputs have the same path.", str(paths[0]), "Use different paths.")
-    if existing := [path for path in paths if path.exists()]:
+    if existing := [path for path in paths if path_exists(path)]:
         files = [file for name in inputs if name for file in _local_files(str(name))]
         for path in existing:
             if any(path.samefile(file) for file in files):
@@ -138,8 +139,8 @@ def _local_files(name: str) -> list[Path]:
     paths = [Path(name)]
     with suppress(OSError):  # reading the input reports it
         paths += map(Path, matching_paths(name))
-    paths += [backup for path in paths if path.is_dir() for backup in backups_in(path, with_copies=True)]
-    return [path for path in paths if path.exists()]
+    paths += [backup for path in paths if path_is_dir(path) for backup in backups_in(path, with_copies=True)]
+    return [path for path in paths if path_exists(path)]
 
 
 def matching(patterns: list[str], identity: str | None = None) -> list[str]:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from snapkit._internal.display.dates import format_for_file_name, format_time
+from snapkit._internal.files import path_exists, path_is_file
 from snapkit._internal.progress import phase
 from snapkit.cli.app import app
 from snapkit.cli.inputs import require_free, source_of
@@ -149,7 +150,7 @@ def restore(
             dialog.prompted()
 
     if earlier_journal is not None:
-        if not earlier_journal.is_file():
+        if not path_is_file(earlier_journal):
             raise SnapshotError(
                 "There is no such journal", str(earlier_journal), "Use the path that the restore printed"
             ).with_directory()
@@ -306,7 +307,7 @@ def _advise_after_interrupt(journal: Path, keys: list[str]) -> Iterator[None]:
     try:
         yield
     except KeyboardInterrupt:
-        if journal.exists():
+        if path_exists(journal):
             resume = shlex.join(["snapkit", "restore", "--resume", str(journal), *keys])
             rollback = shlex.join(["snapkit", "restore", "--rollback", str(journal)])
             if sys.stderr.isatty():

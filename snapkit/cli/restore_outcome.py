@@ -6,11 +6,11 @@ import shlex
 import sys
 from collections.abc import Iterator
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import typer
 
+from snapkit._internal.files import path_exists
 from snapkit.cli.output import echo, print_json, width
 from snapkit.errors import SnapshotError
 from snapkit.findings import by_kind
@@ -51,7 +51,7 @@ def _outcome_lines(outcome: Outcome) -> Iterator[str]:
     if outcome.needs_token_after:
         yield f"Your token no longer works. Swap the two tokens: {SWAP_TOKENS}"
     yield f"Journal: {outcome.journal}. The SHA-256 of its last line is {outcome.head}."
-    if outcome.safety and Path(outcome.safety).exists():
+    if outcome.safety and path_exists(outcome.safety):
         yield f"The state before the restore: {outcome.safety}"
     if outcome.can_roll_back:  # without --confirm, so that the prompt names the data that it deletes
         yield f"To roll back the restore: snapkit restore --rollback {shlex.quote(outcome.journal)}"

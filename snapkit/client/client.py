@@ -27,6 +27,7 @@ from snapkit._internal.display.dates import format_for_file_name
 from snapkit._internal.files import (
     closed_on_error,
     may_be_shared,
+    path_is_dir,
     publish,
     refuse_existing,
     require_file_mode,
@@ -311,7 +312,7 @@ class Client:
         if with_slashes(target).endswith("/"):
             with translate_write_errors(str(local)):
                 local.mkdir(parents=True, exist_ok=True)
-        is_directory = local.is_dir()
+        is_directory = path_is_dir(local)
         if not is_directory:
             refuse_existing(local, overwrite)
         # In a directory, the file gets its name later, from the metadata of the snapshot.
@@ -463,7 +464,7 @@ class Client:
             RestoreUnclearError: The response was inconclusive, and the cluster does not yet have the archive's state.
         """
         name = archive.describe(src)
-        if isinstance(src, str | os.PathLike) and Path(src).is_dir():
+        if isinstance(src, str | os.PathLike) and path_is_dir(src):
             directory, _ = archive.find_raft_snapshot(Path(src))
             message = "This is a Raft snapshot directory, and servers restore only archives."
             raise NotAnArchiveError(message, name, how_to_archive(str(directory)))

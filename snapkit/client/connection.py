@@ -29,7 +29,7 @@ from urllib3 import HTTPConnectionPool, HTTPSConnectionPool
 from urllib3 import exceptions as urllib3_errors
 from urllib3.connection import HTTPConnection, HTTPSConnection
 
-from snapkit._internal.files import USE_WSL, WINDOWS, refuse_windows
+from snapkit._internal.files import USE_WSL, WINDOWS, path_is_dir, path_is_file, refuse_windows
 from snapkit._internal.remedies import remedy
 from snapkit.client.cluster_errors import (
     SNAPSHOT_NOT_YET,
@@ -190,13 +190,13 @@ def _file_reason(error: OSError, default: str) -> str:
 def _load_ca_directory(context: ssl.SSLContext, directory: Path) -> None:
     """Load all certificates below a directory, as Go does. OpenSSL itself only reads files whose names are hashes."""
     for path in sorted(directory.rglob("*")):
-        if path.is_file():
+        if path_is_file(path):
             try:
                 context.load_verify_locations(path)
             except ssl.SSLError:
                 log.debug("%s is not a certificate", path)
     if not context.cert_store_stats()["x509"]:
-        raise OSError(None, "no certificate in it" if directory.is_dir() else "no such directory")
+        raise OSError(None, "no certificate in it" if path_is_dir(directory) else "no such directory")
 
 
 @contextmanager

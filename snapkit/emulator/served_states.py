@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 from snapkit import archive
 from snapkit._internal.display.dates import format_iso, format_time
-from snapkit._internal.files import temporary_folder
+from snapkit._internal.files import path_is_dir, temporary_folder
 from snapkit._internal.frozen_states import Save, outdated_paths
 from snapkit._internal.raftlog.entries import OutsideLogError, find_log
 from snapkit._internal.time_units import EPOCH
@@ -205,7 +205,7 @@ class Days:
 
 def log_of(source: Source) -> Path | None:
     """Return the Raft log in a server's data directory; None for any other source."""
-    if not isinstance(source, str | os.PathLike) or not Path(source).is_dir():
+    if not isinstance(source, str | os.PathLike) or not path_is_dir(source):
         return None
     try:
         return find_log(Path(source))
@@ -236,7 +236,7 @@ def _time_and_index(source: Source, identity: age_encryption.Identity | None) ->
         message = "A stream can be read only once"
         raise SnapshotError(message, archive.describe(source), "save it as a file, or serve it alone")
     try:
-        if isinstance(source, str | os.PathLike) and Path(source).is_dir():
+        if isinstance(source, str | os.PathLike) and path_is_dir(source):
             with open_snapshot(source) as snapshot:
                 return snapshot.meta.taken, snapshot.meta.index
         with archive.open_decrypted(source, identity) as stream:

@@ -16,11 +16,10 @@ from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
 from datetime import datetime
-from pathlib import Path
 from typing import IO, Any, cast
 
 from snapkit import archive
-from snapkit._internal.files import WINDOWS, closed_on_error, pread, read_errors
+from snapkit._internal.files import WINDOWS, closed_on_error, path_is_dir, pread, read_errors
 from snapkit._internal.time_units import MILLISECOND
 from snapkit.analysis.access.authority import Authority
 from snapkit.archive import Source, age_encryption
@@ -154,7 +153,7 @@ def running_allocations(snapshot: Snapshot) -> frozenset[str]:
 
 def open_source(source: Source, identity: age_encryption.Identity | None, now: datetime | None) -> ServedState:
     """Copy a source to a temporary file, and return its state."""
-    if isinstance(source, str | os.PathLike) and Path(source).is_dir():
+    if isinstance(source, str | os.PathLike) and path_is_dir(source):
         with open_snapshot(source) as snapshot:
             return ServedState(_to_archive(snapshot, in_memory=False), now, in_memory=False)
     file, in_memory = _decrypt(source, identity)

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, Self
 from urllib.parse import urlsplit
 
+from snapkit._internal.files import path_is_dir, path_is_file
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.isolated_server import IsolatedServer
@@ -147,7 +148,7 @@ def _blocked_notice(prefix: str) -> str:
 
 def _loader(source: str | os.PathLike[str] | None, stack: ExitStack) -> tuple[Callable[[str], bytes], str]:
     """Return a function that reads a file of the UI, and the name of its source for messages."""
-    if source is not None and Path(source).is_dir():
+    if source is not None and path_is_dir(source):
         return partial(_read_file, Path(source).resolve()), str(Path(source).resolve())
     if source is not None and os.fspath(source).startswith(("http://", "https://")):
         return partial(_fetch, Client(os.fspath(source))), os.fspath(source)  # the files need no token
@@ -158,7 +159,7 @@ def _loader(source: str | os.PathLike[str] | None, stack: ExitStack) -> tuple[Ca
 
 def _read_file(directory: Path, name: str) -> bytes:
     path = (directory / name).resolve()
-    if path.is_relative_to(directory) and path.is_file():
+    if path.is_relative_to(directory) and path_is_file(path):
         return path.read_bytes()
     return b""
 

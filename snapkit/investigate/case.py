@@ -20,7 +20,7 @@ from snapkit import archive
 from snapkit._internal.display.dates import format_iso, format_time
 from snapkit._internal.display.html import page, plain_line, render
 from snapkit._internal.display.text import counted
-from snapkit._internal.files import atomic
+from snapkit._internal.files import atomic, path_exists, path_is_dir, path_is_file
 from snapkit._internal.formats import CASE
 from snapkit._internal.hash_chain import Chain, ChainWriter, read_chain, whoami
 from snapkit._internal.parameters import normalize_arguments
@@ -103,7 +103,7 @@ class Case:
 
     @property
     def _chain(self) -> Chain:
-        if not self.path.exists():
+        if not path_exists(self.path):
             return Chain([], [], [], None)  # no entries, and no error
         chain = read_chain(self.path, CASE)
         if chain.error is not None:
@@ -142,7 +142,7 @@ class Case:
         """
         for snapshot in mark.snapshots:
             refuse_folder_of(Path(snapshot.source), self.path)
-        if not mark.snapshots and not self.path.exists():  # a note has no snapshot, but the directory may
+        if not mark.snapshots and not path_exists(self.path):  # a note has no snapshot, but the directory may
             for evidence in backups_in(self.path.absolute().parent, with_copies=True):
                 refuse_folder_of(evidence, self.path)
         files = [_describe(snapshot) for snapshot in mark.snapshots]
@@ -216,7 +216,7 @@ def mark_object(snapshot: Snapshot, table: str, key: Sequence[str], position: in
 def source_code(snapshot: Snapshot) -> str:
     """Return the source of a snapshot as a Python literal. A path is made absolute, so that it works anywhere."""
     source = snapshot.meta.source
-    if Path(source).exists():
+    if path_exists(source):
         source = str(Path(source).absolute())
     return repr(source)
 
@@ -267,12 +267,12 @@ def _describe(snapshot: Examined) -> _File:
     """Return the fields of a snapshot for an entry."""
     path, id = Path(snapshot.source), snapshot.id
     file = {"path": "", "sha256": ""}
-    if path.exists():  # otherwise it is a URL, a live cluster or bytes in memory
+    if path_exists(path):  # otherwise it is a URL, a live cluster or bytes in memory
         with suppress(SnapshotError):  # a damaged or encrypted file is identified only by its hash
             id = archive.read(path, survey=True).meta.get("ID", "")  # survey tolerates minor damage
         if snapshot.id not in ("", id):
             raise SnapshotError("The file changed since it was opened.", snapshot.source, "Open it again.")
-        file |= describe_file(archive.find_raft_snapshot(path)[0] / archive.STATE if path.is_dir() else path)
+        file |= describe_file(archive.find_raft_snapshot(path)[0] / archive.STATE if path_is_dir(path) else path)
     created = archive.created_time(id)
     taken = "unknown" if created is None else format_time(created)
     return _File(source=snapshot.source, id=id, taken=taken, path=file["path"], sha256=file["sha256"])
@@ -283,7 +283,7 @@ def _state(file: Mapping[str, Any]) -> str:
     path = Path(file["path"])
     if not file["path"]:
         return "not a file"
-    if not path.is_file():  # a case file from an untrusted source may name a device, which would be read forever
+    if not path_is_file(path):  # a case file from an untrusted source may name a device, which would be read forever
         return "missing"
     try:
         return "unchanged" if describe_file(path)["sha256"] == file["sha256"] else "ALTERED"

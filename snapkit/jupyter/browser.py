@@ -17,7 +17,7 @@ from urllib.parse import quote
 import pandas as pd
 
 from snapkit._internal.display.html import GREEN, escaped
-from snapkit._internal.files import relative_path
+from snapkit._internal.files import path_exists, path_is_file, relative_path
 from snapkit._internal.schema.types import table_type
 from snapkit._internal.shortening import shorten
 from snapkit.archive import open_decrypted, read_meta
@@ -190,7 +190,7 @@ class Browser:
         """Write the page of the case. It replaces only the previous export, and only if that is unmodified."""
         case = self.case.path.absolute()
         page, content = self._exports.get(case, (None, b""))
-        if page is not None and page.is_file() and page.read_bytes() == content:
+        if page is not None and path_is_file(page) and page.read_bytes() == content:
             self.case.save(page, overwrite=True)
         else:
             page, _ = write_new(str(self.case.path.with_suffix("")), ".html", self.case.save)
@@ -263,7 +263,7 @@ def by_index(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
 def neighbours(*snapshots: Snapshot) -> dict[Path, int]:
     """Return the other files in the directories of some snapshots, with their Raft indexes."""
     files = [Path(snapshot.meta.source) for snapshot in snapshots]
-    folders = sorted({file.parent for file in files if file.exists()})  # the source can also be a URL
+    folders = sorted({file.parent for file in files if path_exists(file)})  # the source can also be a URL
     return {path: raft_index(path) for folder in folders for path in backups_in(folder) if path not in files}
 
 

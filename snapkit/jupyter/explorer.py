@@ -20,6 +20,7 @@ import pandas as pd
 
 from snapkit._internal.display.html import AMBER, RED, escaped, plain_line, time_element
 from snapkit._internal.display.text import counted, listed, size_text
+from snapkit._internal.files import path_is_file
 from snapkit._internal.schema.types import TYPES, format_version_range, table_type
 from snapkit._internal.shortening import shorten
 from snapkit.analysis.health.cluster_health import ClusterHealth
@@ -84,7 +85,7 @@ class SnapshotBrowser(Browser):
         self.search_field.observe(self._search_for, "value")
         self.message = ipywidgets.HTML()
         controls = [self.back_button, self.forward_button, self.search_field]
-        if Path(self._snapshot.meta.source).is_file():
+        if path_is_file(self._snapshot.meta.source):
             controls += self._controls_of_file()
         self.tables = Grid(
             _list_tables(self._counts), on_select=self._choose_table, label="Tables", headings=(*GROUPS, FLAT)

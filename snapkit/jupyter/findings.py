@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import pandas as pd
@@ -12,6 +11,7 @@ import pandas as pd
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.html import COLOURS, escaped, label, plain_line, render
 from snapkit._internal.display.text import counted
+from snapkit._internal.files import path_is_file
 from snapkit._internal.shortening import shorten
 from snapkit.findings import SEVERITIES, Finding, Report, Severity, by_kind
 from snapkit.investigate.case import Examined, Mark
@@ -50,7 +50,7 @@ class ReportBrowser(Browser):
         if not self._all:
             rows = [prose("<p>No findings.</p>"), hide_static()]  # as a grid does
         head = [prose(_header(report))]
-        if not report.ok and Path(report.source).is_file() and not NOT_SALVAGED & {each.check for each in self._all}:
+        if not report.ok and path_is_file(report.source) and not NOT_SALVAGED & {each.check for each in self._all}:
             head.append(button("Salvage intact records", lambda: self.answer(self._salvaged)))
         self._lay_out(head, rows, {"Show the object": self._snapshot_at_object})
         self._update_rows()

@@ -14,6 +14,7 @@ from typing import Any
 
 from snapkit._compat import with_moved_names
 from snapkit._internal.bundled import IN_LAB, copy_shared, shared
+from snapkit._internal.files import path_exists, path_is_file
 from snapkit.errors import SnapshotError, how_to_install
 
 START = "00-start-here.ipynb"
@@ -41,7 +42,7 @@ def differing_runbooks(notebooks: Iterable[Path]) -> list[Path]:
     differing = []
     for path in sorted(notebooks):
         original = shared("notebooks") / "runbooks" / path.name
-        if path.parent.name == "runbooks" and original.is_file() and _fixed_cells(original) - _fixed_cells(path):
+        if path.parent.name == "runbooks" and path_is_file(original) and _fixed_cells(original) - _fixed_cells(path):
             differing.append(path)
     return differing
 
@@ -81,7 +82,7 @@ def lab_command(notebooks: Path, arguments: list[str]) -> list[str]:
     """Return the command that starts JupyterLab with a directory of notebooks."""
     require_lab(arguments)
     given = {_option(argument) for argument in arguments if argument.startswith("--")}
-    start = f"/{START}" if (notebooks / START).exists() else ""
+    start = f"/{START}" if path_exists(notebooks / START) else ""
     root = notebooks.parent.absolute()
     options = [
         f"--ServerApp.root_dir={root}",

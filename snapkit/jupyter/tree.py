@@ -10,7 +10,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import suppress
 from functools import cache, partial
 from itertools import islice
-from pathlib import Path
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -21,6 +20,7 @@ from snapkit._internal.display.dates import format_iso, format_iso_exact
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import size_text
 from snapkit._internal.display.theme import tone_of
+from snapkit._internal.files import path_is_file
 from snapkit._internal.schema.codec import go_duration
 from snapkit._internal.schema.types import ANY, BY_TABLE, TYPES, Type, fields, table_type
 from snapkit._internal.shortening import shorten, shorten_with_length
@@ -85,7 +85,7 @@ class RecordReader:
         self._summaries = Summaries(snapshot, reveal)
         #: The number of records in each table.
         self.counts = {str(name): int(count) for name, count in snapshot.tables["Count"].items()}
-        self._is_file = Path(snapshot.meta.source).is_file()
+        self._is_file = path_is_file(snapshot.meta.source)
         self._related_rows: dict[tuple[str, ...], pd.DataFrame] = {}  # by table and columns
         self._names: dict[str, dict[tuple[str, ...], str]] = {}  # by table and key
 

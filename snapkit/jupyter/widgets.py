@@ -16,6 +16,7 @@ from typing import Any
 
 from snapkit._internal.display.html import RED, escaped, without_math
 from snapkit._internal.display.theme import notebook_css
+from snapkit._internal.files import path_exists
 from snapkit._internal.shortening import shorten
 from snapkit.errors import SnapshotError, requires
 
@@ -125,7 +126,7 @@ def _widget_class(name: str) -> Any:
 def _read(name: str, suffix: str) -> str:
     """Return the code that all widgets share, and that of one widget."""
     files = [Path(__file__).with_name(f"{each}.{suffix}") for each in ("front", name)]
-    return "\n".join(file.read_text(encoding="utf-8") for file in files if file.exists())
+    return "\n".join(file.read_text(encoding="utf-8") for file in files if path_exists(file))
 
 
 def hide_static() -> Any:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from snapkit._compat.modules import with_moved_names
 from snapkit._internal.display.text import listed
-from snapkit._internal.files import read_errors
+from snapkit._internal.files import path_exists, read_errors
 from snapkit._internal.text_files import decode
 from snapkit.errors import SnapshotError
 from snapkit.restore.planning.lock_outs import INCIDENTS
@@ -22,7 +22,7 @@ SHORT_ID = 8  # characters, as the nomad command prints them
 
 def saved_secrets(file: Path) -> list[str]:
     """Return the secret in a token file, if there is one."""
-    if not file.exists():
+    if not path_exists(file):
         return []
     with read_errors(file, "file"), suppress(ValueError):
         secret = decode(file.read_bytes()).strip()

@@ -13,7 +13,7 @@ from typing import Any
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, listed
-from snapkit._internal.files import atomic
+from snapkit._internal.files import atomic, path_exists
 from snapkit._internal.manual import manual_page
 from snapkit._internal.model import acl
 from snapkit._internal.model.decoding import read
@@ -337,7 +337,7 @@ class LostToken(Runbook):
         todo = "" if self._incident.needs_lock_out else self._keep_token_task  # The lock-out replaces this token.
         if not self._incident.borrowed and not self._uses_leaked():
             text = "You have a management token, so none was created."
-            return self.ok(text, export_command, todo=todo) if self._token_file.exists() else self.ok(text)
+            return self.ok(text, export_command, todo=todo) if path_exists(self._token_file) else self.ok(text)
         refuse_other_cluster(self.work, self.cluster_id)
         self.require_confirmation(f'This creates the management token "{name}".')
         # The file is opened first, so that no token is created that can't be saved.
@@ -513,7 +513,7 @@ class LostToken(Runbook):
         return self.ok(text, evidence, outcome=outcome, todo=self._token_task())
 
     def _token_task(self) -> str:
-        return self._keep_token_task if self._token_file.exists() else ""
+        return self._keep_token_task if path_exists(self._token_file) else ""
 
     # -- 6. Check the lock-out
 

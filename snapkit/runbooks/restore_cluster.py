@@ -12,6 +12,7 @@ from typing import Any, cast
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.files import path_exists, path_is_dir
 from snapkit._internal.parameters import as_flag, as_list, as_text, expand_home, normalize_arguments
 from snapkit._internal.remedies import remedy
 from snapkit.archive import RereadableSource, age_encryption
@@ -117,7 +118,7 @@ class RestoreCluster(Runbook):
         if (journal := self.find_journal()) is None:
             return
         sources = upload_step.token_sources(self, journal)
-        if any("://" not in source and not Path(source).exists() for source in sources):  # The backup has moved.
+        if any("://" not in source and not path_exists(source) for source in sources):  # The backup has moved.
             with suppress(SnapshotError):
                 sources += [backup.source for backup in self._backups_of(journal) or self.list_backups()[:1]]
         yield from upload_step.secrets_in(self, sources)
@@ -442,8 +443,8 @@ def _require_writable(save_to: str) -> None:
     if save_to.lower().endswith((".snap", age_encryption.SUFFIX)):
         directory = directory.parent
     else:
-        directory = next(path for path in (directory, *directory.parents) if path.exists())
-    if not directory.is_dir() or not os.access(directory, os.W_OK):
+        directory = next(path for path in (directory, *directory.parents) if path_exists(path))
+    if not path_is_dir(directory) or not os.access(directory, os.W_OK):
         raise SourceError(
             "This is not a writable directory.", str(directory), "Check the parameter `save_to`."
         ).with_directory()

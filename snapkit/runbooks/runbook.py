@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
 from snapkit._internal.display.dates import format_date, format_time
 from snapkit._internal.display.text import counted, duration_text
-from snapkit._internal.files import WINDOWS, refuse_windows, temporary_folder
+from snapkit._internal.files import WINDOWS, path_exists, refuse_windows, temporary_folder
 from snapkit._internal.hash_chain import whoami
 from snapkit._internal.parameters import as_flag, as_number, as_path, as_text, expand_home, normalize_arguments
 from snapkit.archive import describe
@@ -233,7 +233,7 @@ class Runbook(StepRunner):
         self._check_keystore()
 
     def _check_keystore(self) -> None:
-        if self.keystore is not None and not self.keystore.exists():
+        if self.keystore is not None and not path_exists(self.keystore):
             advice = "Set `keystore` to a copy of the directory server/keystore."
             raise SourceError("The keystore does not exist.", str(self.keystore), advice).with_directory()
 

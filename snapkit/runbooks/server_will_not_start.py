@@ -16,7 +16,7 @@ from typing import Any
 from snapkit._internal.bundled import shared
 from snapkit._internal.display.server_status import RaftPeer, ServerStatus
 from snapkit._internal.display.text import counted
-from snapkit._internal.files import read_errors
+from snapkit._internal.files import path_exists, path_is_dir, read_errors
 from snapkit._internal.model.decoding import read
 from snapkit._internal.model.servers import Member
 from snapkit._internal.model.variables import Variable
@@ -117,7 +117,7 @@ class ServerWillNotStart(Runbook):
         """Also check `others`."""
         super().check_parameters(parameters)
         for other in [] if self.practice else as_list(parameters.get("others")):
-            if not as_path(other).is_dir():
+            if not path_is_dir(as_path(other)):
                 raise SnapshotError(
                     "There is no such directory.", other, "Correct the parameter `others`."
                 ).with_directory()
@@ -148,7 +148,7 @@ class ServerWillNotStart(Runbook):
     def _practice_directory(self) -> Path:
         """Return a copy of the sample server whose freelist is zeroed, as after a power failure."""
         server = self.work / "data" / "server"
-        if not server.exists():
+        if not path_exists(server):
             shutil.copytree(shared("data") / "who-did-it" / "server", server, copy_function=shutil.copyfile)
             status = verify(server).server
             assert status is not None
@@ -312,7 +312,7 @@ class ServerWillNotStart(Runbook):
         """
         if self._skipped:
             return self.ok(f"No rescue is needed, because {self._skipped}.")
-        if self._rescued.exists():
+        if path_exists(self._rescued):
             self._rescued.rename(self.new_file(self._rescued.name))
         base = None if self.practice else self.backup or None
         if self._comparison.backup is not None:
@@ -338,7 +338,7 @@ class ServerWillNotStart(Runbook):
 
     @property
     def _keystore(self) -> Path | None:
-        return self._directory.keystore if self._directory.keystore.is_dir() else None
+        return self._directory.keystore if path_is_dir(self._directory.keystore) else None
 
     @step("Prepare a new directory", after="Rescue the state")
     def prepare_directory(self) -> Verdict:
@@ -396,17 +396,17 @@ class ServerWillNotStart(Runbook):
         name = self._wait_for_vote()
         clear_cell()
         text = f"The cluster has a leader and {counted(len(self.client.jobs()), 'job')}."
-        if self._rescued.exists():
+        if path_exists(self._rescued):
             self._require_rescued_state(text)
             text += " It has the rescued state."
-        open_tasks = self._tasks_after_rescue() if self._rescued.exists() else []
+        open_tasks = self._tasks_after_rescue() if path_exists(self._rescued) else []
         if name:
             text += f" {name} is running, and is a voter."
         else:
             text += " This server was not checked, because its ID is unknown."
             open_tasks.append("Check that `nomad operator raft list-peers` lists this server as a voter.")
         follow_up = ""
-        if self._rescued.exists():
+        if path_exists(self._rescued):
             follow_up = "Save a backup now, and keep the damaged directory."
         elif len(self.status.peers) > 1:  # The others may have had a leader, which marks a silent node as down.
             follow_up = _CHECK_STICKY_JOBS

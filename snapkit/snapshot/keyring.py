@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.text import counted
+from snapkit._internal.files import path_is_dir
 from snapkit._internal.formats import BEFORE_KMS
 from snapkit._internal.remedies import remedy
 from snapkit._internal.schema.codec import Buffer, text_field, unpack
@@ -79,7 +80,7 @@ class Keyring:
 
     def _read_keystore(self, keystore: Path) -> None:
         others = [file for file in _files_in(keystore) if not file.name.endswith(SUFFIX)]
-        self._ignored = [file.name for file in others if not file.is_dir()]
+        self._ignored = [file.name for file in others if not path_is_dir(file)]
         for file in key_files(keystore):
             if file.parent == keystore:
                 key = key_in_file(file)

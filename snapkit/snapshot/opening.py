@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from snapkit import archive
-from snapkit._internal.files import closed_on_error
+from snapkit._internal.files import closed_on_error, path_is_file
 from snapkit._internal.parameters import check_arguments, normalize_arguments
 from snapkit._internal.progress import with_progress
 from snapkit._internal.schema.codec import Mask
@@ -117,7 +117,7 @@ def _open(
 def _has_state(source: Source) -> bool:
     """Whether the source is a directory with an accessible state.bin."""
     try:
-        return isinstance(source, str | os.PathLike) and (Path(source) / STATE).is_file()
+        return isinstance(source, str | os.PathLike) and path_is_file(Path(source) / STATE)
     except OSError:
         return False
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, TypeAlias, TypeGuard, overload
 
 from snapkit._internal.display.html import plain_line
+from snapkit._internal.files import path_is_dir
 from snapkit._internal.parameters import expand_home
 from snapkit.archive import Source
 from snapkit.archive.age_encryption import Identity
@@ -149,5 +150,5 @@ def _files_of(name: str, identity: Identity | None) -> list[str]:
 def _has_server_state(name: str) -> bool:
     """Whether `snapkit.open()` reads a directory as one snapshot."""
     with suppress(OSError, SnapshotError):
-        return Path(name).is_dir() and bool(find_raft_snapshot(Path(name)))
+        return path_is_dir(name) and bool(find_raft_snapshot(Path(name)))
     return False

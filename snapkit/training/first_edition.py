@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 import snapkit
+from snapkit._internal.files import path_is_dir
 from snapkit.training.answers import Solution, name, record_name
 from snapkit.training.exercises import PLANS, object_name, read_content
 from snapkit.training.learner import FILES, CourseFolder, ExerciseContent
@@ -103,7 +104,7 @@ def plans_of(course: CourseFolder) -> dict[int, ExerciseContent]:
     progress = course.progress()
     plans = dict(PLANS)
     for number, old in FIRST_EDITION.items():
-        has_old = old.key in progress or (course.folder / FILES / old.key).is_dir()
+        has_old = old.key in progress or path_is_dir(course.folder / FILES / old.key)
         if has_old and PLANS[number].key not in progress:
             plans[number] = old
     return plans

@@ -21,7 +21,7 @@ from snapkit._internal import formats
 from snapkit._internal.bundled import shared
 from snapkit._internal.display.dates import format_for_file_name
 from snapkit._internal.display.html import AMBER, GREEN, escaped, label
-from snapkit._internal.files import atomic, lock, temporary_folder
+from snapkit._internal.files import atomic, lock, path_exists, path_is_dir, path_is_file, temporary_folder
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.training.answers import Solution
 from snapkit.training.exercise_files import material
@@ -165,7 +165,7 @@ def _is_valid(entry: Any) -> bool:
 
 def is_copy(folder: Path) -> bool:
     """Whether a directory is a private copy of the course."""
-    return (folder / PROGRESS).is_file() and (folder / FILES).is_dir()
+    return path_is_file(folder / PROGRESS) and path_is_dir(folder / FILES)
 
 
 def here() -> CourseFolder:
@@ -188,7 +188,7 @@ def write_files(folder: Path, plan: ExerciseContent) -> Path:
     target = folder / FILES / plan.key
     target.mkdir(parents=True, exist_ok=True)
     for name, content in files_of(plan.number, plan.is_first_edition).items():
-        if not (target / name).exists():
+        if not path_exists(target / name):
             with atomic(target / name) as file:
                 file.write(content)
     return target

@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 
 from snapkit._internal.bundled import shared
-from snapkit._internal.files import atomic
+from snapkit._internal.files import atomic, path_exists
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.time_units import SECOND
 from snapkit.archive.writing import write_to
@@ -33,7 +33,7 @@ def write_month(folder: str | os.PathLike[str]) -> Path:
     folder.mkdir(exist_ok=True)
     for night in range(1, 31):
         path = folder / f"2026-11-{night:02d}.snap"
-        if night not in MISSING and not path.exists():
+        if night not in MISSING and not path_exists(path):
             content = _backup(night)
             with atomic(path) as file:
                 file.write(content[:20_000] if night in TRUNCATED else content)

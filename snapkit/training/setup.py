@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from snapkit._internal.bundled import IN_LAB, copy_shared, notebook_for_this_python, shared
-from snapkit._internal.files import atomic
+from snapkit._internal.files import atomic, path_exists
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.training.exercises import PLANS
 from snapkit.training.first_edition import FIRST_EDITION, plans_of
@@ -27,16 +27,16 @@ def prepare_training(folder: str | os.PathLike[str]) -> Path:
     try:
         folder.mkdir(parents=True, exist_ok=True)
         plans = plans_of(CourseFolder(folder)).values()
-        missing = [PLANS[plan.number].notebook for plan in plans if not (folder / plan.notebook).exists()]
+        missing = [PLANS[plan.number].notebook for plan in plans if not path_exists(folder / plan.notebook)]
         for name in (FIRST_PAGE, *missing, GAME_DAY):
-            if not (folder / name).exists():
+            if not path_exists(folder / name):
                 with atomic(folder / name) as file:
                     file.write(_original(folder / name))
         if not _is_in_lab(folder):
             copy_shared(folder / REFERENCE, course_link="../..")
         for plan in plans:
             write_files(folder, plan)
-        if not (folder / PROGRESS).exists():
+        if not path_exists(folder / PROGRESS):
             CourseFolder(folder).write({})
     except OSError as error:
         advice = "Choose a writable directory."
@@ -96,7 +96,7 @@ def _move_to_old(folder: Path, numbers: tuple[int, ...], with_other_pages: bool)
     if with_other_pages:
         names |= {FIRST_PAGE, GAME_DAY}
     paths = [folder / name for name in names if _is_changed(folder / name)]
-    paths += [folder / FILES / key for key in keys if (folder / FILES / key).exists()]
+    paths += [folder / FILES / key for key in keys if path_exists(folder / FILES / key)]
     begun = [key for key in keys if entries.get(key)]
     if not paths and not begun:
         return None
@@ -112,7 +112,7 @@ def _move_to_old(folder: Path, numbers: tuple[int, ...], with_other_pages: bool)
 
 
 def _is_changed(path: Path) -> bool:
-    if not path.exists():
+    if not path_exists(path):
         return False
-    has_original = (shared("notebooks") / "training" / path.name).exists()
+    has_original = path_exists(shared("notebooks") / "training" / path.name)
     return not has_original or path.read_bytes() != _original(path)

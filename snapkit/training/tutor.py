@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from snapkit._internal.display.html import BLUE, escaped, table
+from snapkit._internal.files import path_exists
 from snapkit.training.answers import NO_ANSWER, is_unanswered, written
 from snapkit.training.exercises import judge
 from snapkit.training.learner import CourseFolder, ExerciseContent, coloured, files_of, links_html, now, write_files
@@ -134,7 +135,7 @@ class Exercise:
         cells = [(escaped(letter), escaped(title), coloured(state)) for letter, title, state in self._states()]
         parts = [f"<p><b>Goal:</b> {escaped(self.plan.goal)} <b>Time:</b> about {self.plan.minutes} minutes.</p>"]
         given = files_of(self.plan.number, self.plan.is_first_edition)
-        if files := [name for name in given if (self.folder / name).exists()]:
+        if files := [name for name in given if path_exists(self.folder / name)]:
             parts.append(f"<p><b>Files</b> in <code>{self.variable}.folder</code>: {escaped(', '.join(files))}</p>")
         questions = table(cells, ["", "Question", "State"])  # the notebook asks them again below
         parts.append(f"<details><summary>Your answers so far</summary>{questions}</details>")

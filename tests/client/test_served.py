@@ -6,6 +6,7 @@ import pytest
 
 import snapkit
 from snapkit.client.served import is_served_snapshot
+from snapkit.emulator.server import Faults
 from tests.client.raw import http, reset
 from tests.conftest import DATA
 
@@ -16,7 +17,7 @@ def test_no_response_of_a_real_server_counts_as_served(raw, answer):
 
 
 def test_a_served_snapshot_says_so_without_a_token_or_a_leader():
-    with snapkit.serve(DATA / "nightly/outage/monday.snap", faults=snapkit.Faults(no_leader=True)) as cluster:
+    with snapkit.serve(DATA / "nightly/outage/monday.snap", faults=Faults(no_leader=True)) as cluster:
         assert is_served_snapshot(snapkit.Client(cluster.address))
 
 

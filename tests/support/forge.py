@@ -110,7 +110,9 @@ def members(content: bytes, meta: bytes | None = None) -> list[tuple[str, bytes]
 
 
 def gzipped(data: bytes) -> bytes:
-    return gzip.compress(data, 6, mtime=0)
+    """Compress with the header of zlib on Unix. From 3.13 on, Python's own is the same as Go's."""
+    packed = gzip.compress(data, 6, mtime=0)
+    return packed[:9] + b"\x03" + packed[10:]
 
 
 def archive(content: bytes, meta: bytes | None = None, before: bytes = b"") -> bytes:

@@ -17,7 +17,7 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key, load_pem_public_key
 
-from snapkit._internal.files import atomic, lock, open_regular, read_errors, refuse_windows
+from snapkit._internal.files import atomic, lock, open_regular, path_exists, path_is_dir, read_errors, refuse_windows
 from snapkit._internal.formats import EVIDENCE
 from snapkit._internal.hash_chain import GENESIS, as_written, canonical, digest, parse_canonical, parse_chain
 from snapkit.checks import evidence, evidence_folder
@@ -39,7 +39,7 @@ def newest(folder: StrPath) -> EvidenceEntry:
 def _entries(path: Path) -> dict[int, bytes]:
     """Return the lines of the evidence by number, up to the first one that was altered."""
     log = evidence.log_of(path)
-    if path.is_dir() and not log.exists():
+    if path_is_dir(path) and not path_exists(log):
         data = evidence_folder.as_log(path)
     else:
         with read_errors(log), open_regular(log, follow_links=True) as file:

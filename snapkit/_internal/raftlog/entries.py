@@ -17,7 +17,7 @@ from typing import Any, TypeAlias
 
 import msgpack
 
-from snapkit._internal.files import open_regular, read_errors
+from snapkit._internal.files import open_regular, path_exists, path_is_dir, path_is_file, read_errors
 from snapkit._internal.raftlog import wal
 from snapkit._internal.raftlog.bolt_log import BoltLog, StoredEntry
 from snapkit._internal.raftlog.boltdb import BoltFile, read_bucket, read_consistently, write_buckets
@@ -102,7 +102,7 @@ class LogScan:
     def entries(self, log: Path) -> Iterator[Entry]:
         """Yield the intact entries of a raft.db or a WAL in order. A running server can make a log look damaged."""
         with read_errors(log, "log"):
-            if log.is_dir():
+            if path_is_dir(log):
                 yield from self.of_wal(self.segments_of(log), None)
                 return
             with open_regular(log) as file:
@@ -163,18 +163,18 @@ class LogScan:
 def find_log(source: Path) -> Path:
     """Return the raft.db or the directory with the WAL. `source`: one of them, a file of a WAL, or a data directory."""
     with read_errors(source, "directory"):
-        if source.suffix == ".snap" and source.is_file():
+        if source.suffix == ".snap" and path_is_file(source):
             advice = "Specify the data directory of a Nomad server, such as /var/lib/nomad."
             raise SourceError("A snapshot has no Raft log.", str(source), advice)
-        if source.is_file():
+        if path_is_file(source):
             if source.suffix == ".wal" or source.name == wal.METADATA:
                 return source.parent
             return source
         for folder in (source, source / "raft", source / "server" / "raft"):
             for log in (folder, folder / WAL, folder / RAFT_DB):
-                if log.is_file() or any(log.glob("*.wal")):
+                if path_is_file(log) or any(log.glob("*.wal")):
                     return log
-        if not source.exists():
+        if not path_exists(source):
             raise SourceError(
                 "There is no such file or directory.", str(source), "Specify a Nomad server's data directory."
             ).with_directory()
@@ -190,7 +190,7 @@ def read_entries(source: Path, *, recovered: bool = False) -> Entries:
     `recovered`: also return deleted entries that are still in the file.
     """
     path = find_log(source)
-    read = _read_wal if path.is_dir() else _read_boltdb
+    read = _read_wal if path_is_dir(path) else _read_boltdb
     with read_errors(path, "log"):
         entries, deleted, scan = read(path, recovered)
     if recovered:
@@ -203,7 +203,7 @@ def read_entries(source: Path, *, recovered: bool = False) -> Entries:
 
 def index_range(log: Path) -> tuple[int, int]:
     """Return the first and the last index of a raft.db or a WAL without reading all of it; (0, 0) for an empty log."""
-    if log.is_dir():
+    if path_is_dir(log):
         segments = wal.segments(log)
         for segment in reversed(segments):
             if entries := wal.read_segment(segment).entries:
@@ -308,7 +308,7 @@ def _read_wal(folder: Path, recovered: bool) -> tuple[_ByIndex, _ByIndex, LogSca
 def version_of(log: Path) -> list[tuple[str, int]]:
     """Return a value that changes when a server writes to a raft.db or a WAL."""
     times = []
-    for path in sorted(log.glob("*")) if log.is_dir() else [log]:
+    for path in sorted(log.glob("*")) if path_is_dir(log) else [log]:
         with suppress(OSError):  # the server has just deleted it
             times.append((path.name, path.stat().st_mtime_ns))
     return times

@@ -18,7 +18,7 @@ from typing import Any, BinaryIO, NamedTuple
 
 import fastcrc
 
-from snapkit._internal.files import open_regular, read_errors
+from snapkit._internal.files import open_regular, path_exists, read_errors
 from snapkit._internal.raftlog.boltdb import BoltFile, read_bucket, read_consistently
 from snapkit.errors import ArchiveError
 
@@ -45,7 +45,7 @@ class Segment(NamedTuple):
 
 def segments(folder: Path) -> list[Segment]:
     """Return the segments that wal-meta.db lists, ordered by ID. Without that file, return all in the directory."""
-    if not (folder / METADATA).exists():
+    if not path_exists(folder / METADATA):
         return unlisted(folder, ())
     pairs = dict(read_bucket(folder / METADATA, b"wal-meta"))
     try:
@@ -62,7 +62,7 @@ def metadata_damage(folder: Path) -> str:
     def check(file: BoltFile) -> str:
         return "A meta page or the freelist is damaged." if len(file.metas) == 1 or file.free is None else ""
 
-    if not (folder / METADATA).exists():
+    if not path_exists(folder / METADATA):
         return "The file is missing. Without it, Nomad deletes all segments."
     return read_consistently(folder / METADATA, check)
 

@@ -12,7 +12,7 @@ import pandas as pd
 
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.text import key_text
-from snapkit._internal.files import open_regular, read_errors
+from snapkit._internal.files import open_regular, path_exists, path_is_dir, path_is_file, read_errors
 from snapkit._internal.raftlog.boltdb import BoltFile
 from snapkit._internal.raftlog.entries import Entry, LogScan
 from snapkit._internal.raftlog.requests import RequestType, fields_of, request_type_of
@@ -83,7 +83,7 @@ def disk_usage(directory: DataDirectory) -> DiskUsage:
         parts.update(_unused(log, parts.total()))
     unfinished = sum(map(_size, states.glob("*.tmp")))
     parts.update({"snapshots": _size(states) - unfinished, "unfinished snapshots": unfinished})
-    is_complete = directory.raft.name == "raft" and (directory.server / "node-id").exists()
+    is_complete = directory.raft.name == "raft" and path_exists(directory.server / "node-id")
     parts["other files"] = _size(directory.server if is_complete else directory.raft) - parts.total()
     rows = [(part, size, size / parts.total(), REMEDIES[part]) for part, size in parts.most_common() if size > 0]
     by_part = typed_frame({"Part": "str", "Bytes": "Int64", "Share": "Float64", "Remedy": "str"}, rows)
@@ -107,7 +107,7 @@ def _writes(entry: Entry, request: RequestType | None) -> list[ObjectWrite]:
 def _unused(log: Path, in_entries: int) -> dict[str, int]:
     """Return the bytes of a log that are not in entries."""
     rest = _size(log) - in_entries
-    if log.is_dir():
+    if path_is_dir(log):
         return {"log: preallocated or deleted": rest}
     with read_errors(log), open_regular(log) as stream:
         file = BoltFile(stream)
@@ -127,6 +127,6 @@ def _size(path: Path) -> int:
     total = 0
     for each in [path, *path.rglob("*")]:
         with suppress(OSError):  # a running server has just deleted it
-            if each.is_file() and not each.is_symlink():
+            if path_is_file(each) and not each.is_symlink():
                 total += each.stat().st_size
     return total

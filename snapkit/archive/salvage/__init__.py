@@ -14,6 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from snapkit._internal.files import path_exists, path_is_dir
 from snapkit._internal.schema.codec import is_map
 from snapkit.archive import unwrapping
 from snapkit.archive.model import (
@@ -93,9 +94,9 @@ def _salvage(damaged: DamagedState, sink: Sink, reason: str, limits: Limits, sus
 
 def _find_state(source: RereadableSource, limits: Limits, stack: ExitStack) -> DamagedState:
     """Return the state of a damaged directory, state.bin or archive. It can be used until the stack closes."""
-    if source.path and Path(source.path).is_dir():
+    if source.path and path_is_dir(source.path):
         copy = Path(source.path)
-        if not (copy / STATE).exists():
+        if not path_exists(copy / STATE):
             copy, _ = find_raft_snapshot(copy)
         state = stack.enter_context(RereadableSource(copy / STATE, limits).view())
         return from_state("raft directory", str(copy), state, _meta_of(copy, limits))

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
+from snapkit._internal.files import path_is_dir
 from snapkit._internal.formats import BEFORE_KEY_ID, BEFORE_KMS
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import MORE_FINDINGS, Finding
@@ -19,7 +20,7 @@ KEY_CHECKS = (VARIABLE_KEY, "refs.identity-key")  # the `place` of their finding
 
 def keys_in(keystore: str | os.PathLike[str]) -> frozenset[str]:
     """Return the IDs of the intact root keys in a directory tree. Keys that need a KMS are not decrypted."""
-    if not Path(keystore).is_dir():
+    if not path_is_dir(keystore):
         advice = "Specify a directory with copies of server/keystore."
         raise SourceError("The keystore is not a directory.", os.fspath(keystore), advice).with_directory()
     key_ids = set()

@@ -18,7 +18,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from snapkit._internal.files import atomic, lock, temporary_folder
+from snapkit._internal.files import atomic, lock, path_exists, temporary_folder
 from snapkit._internal.formats import STORE, STORE_KEY_CHECK
 from snapkit.errors import SourceError, TargetExistsError, requires
 from snapkit.investigate.fleet import store_migration
@@ -100,7 +100,7 @@ class Store:
         with requires("A fleet command", "duckdb"):
             from duckdb import CatalogException, FatalException, IOException, SerializationException
         with _interruptible(), connect() as connection, ExitStack() as cleanup:
-            if not self.path.exists():
+            if not path_exists(self.path):
                 create(connection, self._key_check)
                 yield connection
                 return
@@ -120,7 +120,7 @@ class Store:
 
     def load(self) -> StoreMetadata:
         """Return the backup metadata in the store."""
-        if not self.path.exists():
+        if not path_exists(self.path):
             return StoreMetadata({}, {}, {})
         with suppress(StoreError), self.reader() as connection:
             return load(connection)
@@ -150,7 +150,7 @@ class Store:
             self._work_directory() as directory,
             closing(Writer(self.path, directory / FILE, self._key_check)) as writer,
         ):
-            was_converted = not self.path.exists() and store_migration.convert(self.folder, writer, self.mask)
+            was_converted = not path_exists(self.path) and store_migration.convert(self.folder, writer, self.mask)
             try:
                 yield writer
             except BaseException:

@@ -32,6 +32,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from snapkit._internal.files import path_exists
 from snapkit._internal.schema.credentials import Mask
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.findings import Finding
@@ -86,12 +87,12 @@ def remove(directory: Path) -> None:
 
 def convert(directory: Path, writer: Writer, mask: Mask) -> bool:
     """Import the Parquet files of an old store. Return False if there are none, or if they can't be read."""
-    if not (directory / CATALOG).exists():
+    if not path_exists(directory / CATALOG):
         return False
     try:
         backups = _backups(pq.read_table(directory / CATALOG))
         writer.known.backups.update({backup.path: backup for backup in backups})
-        if (directory / RECORDS / "snapshots.json").exists():
+        if path_exists(directory / RECORDS / "snapshots.json"):
             _add_snapshots(directory / RECORDS, backups, writer, mask)
     except (pa.ArrowException, OSError, KeyError, TypeError, ValueError):  # such as a damaged or missing file
         return False  # backups whose records are not in the new store are read again

@@ -25,7 +25,7 @@ from typing import NamedTuple
 import numpy as np
 import pyarrow as pa
 
-from snapkit._internal.files import sync_file
+from snapkit._internal.files import path_exists, sync_file
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.investigate.fleet.backup import Backup
 from snapkit.investigate.fleet.backup_reader import Reading
@@ -74,14 +74,14 @@ class Writer:
 
     def open(self) -> None:
         """Copy the file and connect to the copy."""
-        if self._path.exists():
+        if path_exists(self._path):
             shutil.copyfile(self._path, self._copy)
         self.connection = connect()
         attach(self.connection, self._copy, f"STORAGE_VERSION 'v1.2.0', ROW_GROUP_SIZE {ROW_GROUP_SIZE}")
         self.connection.execute("SET force_compression = 'zstd'")  # a ninth of the size, and quicker
         self.connection.execute(f"SET memory_limit = '{MEMORY_LIMIT}'")
         self._copy.chmod(0o600)
-        if self._path.exists():
+        if path_exists(self._path):
             self.connection.execute(SEARCH_PATH)
             update(self.connection)
         else:

@@ -17,7 +17,7 @@ from typing import Any
 
 from snapkit._compat import rule_words
 from snapkit._internal.display.text import capitalized, key_text
-from snapkit._internal.files import open_regular
+from snapkit._internal.files import open_regular, path_is_file
 from snapkit._internal.manual import manual_page
 from snapkit._internal.parameters import as_path
 from snapkit._internal.text_files import decode
@@ -177,7 +177,7 @@ def load_rules(folder: str | Path | None = None) -> list[Rule]:
     if folder is None:
         return list(_built_in_rules())
     folder = as_path(folder)
-    if folder.is_file():
+    if path_is_file(folder):
         name = _FILE_NAME.fullmatch(folder.name)
         return [_rule(name[1] if name else folder.stem, folder.name, _content(folder))]
     paths = [folder / path.name for path in folder.absolute().iterdir()]  # An OSError then says where snapkit looked.

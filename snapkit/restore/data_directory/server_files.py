@@ -11,7 +11,7 @@ from typing import Any
 import fastcrc
 
 from snapkit._internal.display.server_status import RaftPeer
-from snapkit._internal.files import open_regular
+from snapkit._internal.files import open_regular, path_exists
 from snapkit._internal.raftlog.boltdb import write_buckets
 from snapkit._internal.raftlog.entries import RAFT_DB, WAL
 from snapkit.archive import META, STATE, created_milliseconds
@@ -43,7 +43,7 @@ def write_server_directory(snapshot: Snapshot, directory: Path, server: RaftPeer
     """
     raft = directory / "raft"
     directory.mkdir(mode=0o700)
-    has_wal = (old.raft / WAL).exists()
+    has_wal = path_exists(old.raft / WAL)
     # Nomad creates a WAL itself, and then counts terms from 1. It would prefer a state with a higher term to all later
     # ones.
     term = 1 if has_wal else snapshot.meta.term or 1
@@ -58,7 +58,7 @@ def write_server_directory(snapshot: Snapshot, directory: Path, server: RaftPeer
     (directory / "keystore").mkdir(mode=0o700)
     for file in old.keystore.glob(f"*{SUFFIX}"):
         _copy_secret(file, directory / "keystore")
-    if (old.server / GOSSIP_KEYS).exists():
+    if path_exists(old.server / GOSSIP_KEYS):
         _copy_secret(old.server / GOSSIP_KEYS, directory)
 
 

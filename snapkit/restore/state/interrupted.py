@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import listed
+from snapkit._internal.files import path_is_file
 from snapkit.client.client import Client
 from snapkit.client.typed_reads import list_allocations
 from snapkit.errors import SnapshotError
@@ -81,7 +82,7 @@ def was_prompted(journal: Path) -> bool:
 def _earlier_restores(journal: Path) -> Iterator[EarlierRestore]:
     for path in {journal, *journal.parent.glob("*.jsonl")}:
         with suppress(SnapshotError, OSError):  # not a journal
-            entries = newest_restore(read(path)) if path.is_file() else ()
+            entries = newest_restore(read(path)) if path_is_file(path) else ()
             uploads = [entry for entry in entries if entry.step in (JournalStep.UPLOAD, JournalStep.ROLLBACK_UPLOAD)]
             state = state_of(entries)
             if uploads and state not in CHANGED_NOTHING:

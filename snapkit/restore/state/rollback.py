@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from snapkit._internal.display.text import counted, listed
+from snapkit._internal.files import path_exists
 from snapkit._internal.remedies import remedy
 from snapkit.archive import RereadableSource
 from snapkit.client.client import Client
@@ -102,7 +103,7 @@ def describe_result(session: RestoreSession, checked: CheckResult) -> str:
     saved = journal.last(JournalStep.ROLLBACK_SAVE, "begun")
     newest = journal.last(JournalStep.ROLLBACK_SAVE)
     is_saved = newest is not None and newest.event == "done"  # a file that failed verification would not restore
-    if saved is not None and is_saved and Path(saved.details["path"]).exists():
+    if saved is not None and is_saved and path_exists(saved.details["path"]):
         message += f" Changes since the restore are saved in {saved.details['path']}."
     return message
 

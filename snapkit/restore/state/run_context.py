@@ -7,11 +7,11 @@ import shlex
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any, cast
 
 import msgspec
 
+from snapkit._internal.files import path_exists
 from snapkit._internal.hash_chain import ChainError
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
@@ -118,7 +118,7 @@ class RestoreRun:
         server_error = ""
         if status == "restored" and upload is not None and upload.event == "failed":
             server_error = str(upload.details["words"])
-        is_saved = bool(self.safety) and Path(self.safety).exists()
+        is_saved = bool(self.safety) and path_exists(self.safety)
         return Outcome(
             status,
             end.details["message"],

@@ -11,12 +11,12 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from functools import cached_property
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias
 
 from snapkit._compat.library import with_old_attributes
 from snapkit._compat.modules import with_moved_names
 from snapkit._internal.display.html import plain_line
+from snapkit._internal.files import path_exists
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy, resuming_with
 from snapkit.archive import RereadableSource
@@ -225,7 +225,7 @@ class RestoreSession:
     @property
     def states(self) -> Mapping[StateOrigin, Snapshot]:
         """The snapshot to be `sent`, and the state that was saved `before` the upload, if that file exists."""
-        if not self.saved.path or not Path(self.saved.path).exists():
+        if not self.saved.path or not path_exists(self.saved.path):
             return {"sent": self.sent}
         version = self.saved.details.get("sha256", "")
         if version not in self._saves:

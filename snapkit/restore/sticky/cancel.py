@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from snapkit._internal.files import path_exists
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.restore.journal import CHANGED_NOTHING, moved_with, newest_restore, read, state_of
 from snapkit.restore.planning.plan import Plan
@@ -17,7 +18,7 @@ CANCEL_ADVICE = "An `exec` task can't restart while its sticky disk is saved. If
 def cancel_command(journal: Path, plan: Plan | None = None) -> str:
     """Return the command that undoes a save if no upload has followed it, or "". Without `plan`: for a rollback."""
     with suppress(SnapshotError, OSError):  # The caller is about to report another error.
-        entries = newest_restore(read(journal)) if journal.exists() else ()
+        entries = newest_restore(read(journal)) if path_exists(journal) else ()
         state = state_of(entries)
         if plan is not None and state in CHANGED_NOTHING:
             script = StickyScript.of_restore(plan, journal)

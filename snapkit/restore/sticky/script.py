@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from snapkit._internal.display.shell import shell_line
-from snapkit._internal.files import open_regular
+from snapkit._internal.files import open_regular, path_exists
 from snapkit._internal.manual import manual_page
 from snapkit.archive import RereadableSource
 from snapkit.errors import SnapshotError
@@ -89,7 +89,7 @@ class StickyScript:
             for path in directory.glob("*.disks.txt"):
                 with suppress(SnapshotError, OSError), open_regular(path) as file:
                     if _is_own(path) and text.encode(errors="replace") in file.read(MAX_SIZE):
-                        has_list = (directory / self._list_name).exists()
+                        has_list = path_exists(directory / self._list_name)
                         found.append((has_list, path.stat().st_mtime_ns, path))
         return max(found)[-1] if found else None
 
@@ -121,14 +121,14 @@ class StickyScript:
             return
         file = self._file_with(self._list_name) or self.write() or Path(PASTED_FILE)
         for path in {file.with_name(self._list_name), *self.lists()}:
-            if not path.exists() or sorted(read_list(path)) != wanted:
+            if not path_exists(path) or sorted(read_list(path)) != wanted:
                 write_list(path, wanted)
 
     def retire(self) -> None:
         """Rename the lists, so that the next restore of this snapshot does not take them for its own."""
         for path in self.lists():
             done = path.with_name(f"{path.name}.done")
-            earlier = read_list(done) if done.exists() else []
+            earlier = read_list(done) if path_exists(done) else []
             write_list(done, merged(read_list(path), earlier))
             path.unlink()
 

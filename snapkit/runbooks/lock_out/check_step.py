@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from snapkit._compat.modules import with_moved_names
 from snapkit._internal.display.text import counted, listed
+from snapkit._internal.files import path_exists
 from snapkit.analysis.access.rotation import rotate_key_command
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.client.client import Client
@@ -160,7 +161,7 @@ def shell_setup(address: str, tls: Mapping[str, str], token_file: Path, *, pract
     inherited = {name: environment[name] for name in _INHERITED_VARIABLES if environment.get(name)}
     variables = {"NOMAD_ADDR": address, **inherited, **tls}
     words = [f"{name}={shlex.quote(value)}" for name, value in variables.items()]
-    if token_file.exists():
+    if path_exists(token_file):
         words.append(f'NOMAD_TOKEN="$(cat {shlex.quote(str(token_file))})"')
     return Code(f"export {' '.join(words)}")
 

@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from snapkit._internal.display.dates import format_time
-from snapkit._internal.files import atomic, read_errors
+from snapkit._internal.files import atomic, path_exists, read_errors
 from snapkit._internal.model.acl import Token
 from snapkit._internal.model.decoding import nanoseconds
 from snapkit._internal.time_units import SECOND
@@ -68,7 +68,7 @@ class LockOutProcedure:
         self.client = client
         self._work = work
         self._record = record
-        self._is_first = not (work / RECORD_FILE).exists()
+        self._is_first = not path_exists(work / RECORD_FILE)
         self._known = {token.AccessorID for token in seen}
         self._on_write = on_write
         self._accessor = ""

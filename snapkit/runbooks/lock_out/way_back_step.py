@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from snapkit._compat.modules import with_moved_names
 from snapkit._internal.display.incident_picture import capitalized
+from snapkit._internal.files import path_exists
 from snapkit.runbooks.lock_out.incident import Incident
 from snapkit.runbooks.lock_out.removed import TOKENS
 from snapkit.runbooks.lock_out.steps import WAY_BACK
@@ -60,7 +61,7 @@ def follow_ups(incident: Incident, plan: WayBack, work: Path) -> list[str]:
     """Return the tasks that don't keep the incident open."""
     tasks = [_OTHER_LOCK_OUT] if plan.follows_another_lock_out else []
     tokens_file = work / NEW_TOKENS_FILE
-    if tokens_file.exists():
+    if path_exists(tokens_file):
         task = f"Give the new tokens in `{tokens_file}` to their owners, and delete the file."
         if not incident.may_store_secrets:
             task += " Put none of them into a variable or a job yet."

@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.files import atomic, read_errors
+from snapkit._internal.files import atomic, path_exists, read_errors
 from snapkit._internal.model.acl import Token
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ServerError
@@ -83,7 +83,7 @@ class WayBackWriter:
         self._record = replace(self._record, new_tokens=(*self._record.new_tokens, token.AccessorID))
         path = self._work / NEW_TOKENS_FILE
         with read_errors(path):
-            content = path.read_bytes() if path.exists() else _HEADER
+            content = path.read_bytes() if path_exists(path) else _HEADER
         if token.AccessorID.encode() in content:
             return
         cells = (token.SecretID, token.AccessorID, token.Name, item.version.grant)

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from snapkit._internal.files import atomic, lock, open_regular, read_errors
+from snapkit._internal.files import atomic, lock, open_regular, path_exists, read_errors
 from snapkit._internal.formats import LOCK_OUT
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.restore.planning.lock_outs import RECORD_FILE
@@ -43,7 +43,7 @@ def read_record(work: Path, cluster_id: str) -> LockOutRecord | None:
     """Return the record of this cluster's lock-out, if one has begun."""
     path = work / RECORD_FILE
     with read_errors(path):
-        if not path.exists():
+        if not path_exists(path):
             return None
         with open_regular(path) as file:
             content = file.read()
@@ -70,7 +70,7 @@ def read_record(work: Path, cluster_id: str) -> LockOutRecord | None:
 
 def refuse_other_cluster(work: Path, cluster_id: str) -> None:
     """Raise an error if the token file may have another cluster's only token. A tunnel can give both one address."""
-    if read_record(work, cluster_id) is None and (work / RECORD_FILE).exists():
+    if read_record(work, cluster_id) is None and path_exists(work / RECORD_FILE):
         message = "The work directory has the lock-out of another cluster, and may have its only token."
         raise SnapshotError(message, str(work), "Set `work` to another directory, and run all cells again.")
 
