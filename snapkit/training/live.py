@@ -206,6 +206,7 @@ class FaultyCluster(ServedCluster):
             super().swap(file)
             return
         # The caller closes its file because of the error, but the new state needs it. So the state gets its own handle.
+        file.flush()
         copy: Any = os.fdopen(os.dup(file.fileno()), "w+b")
         copy.raw.name = file.name  # for messages
         with closed_on_error(copy):
