@@ -12,6 +12,9 @@ from pathlib import Path
 
 from snapkit._internal.files import path_is_dir, with_slashes
 
+#: These directories belong to the file system. Users can't read them, or they have deleted files.
+_SYSTEM_FOLDERS = ("lost+found", "$recycle.bin", "system volume information")
+
 
 def matching_paths(pattern: str) -> list[str]:
     """Return the paths that match a pattern, sorted. `**` is any number of directories. Wildcards skip hidden files.
@@ -26,7 +29,7 @@ def matching_paths(pattern: str) -> list[str]:
     for part in parents:
         folders = [path for folder in folders for path in _subfolders(folder, part)]
         if glob.has_magic(part):
-            folders = [folder for folder in folders if not folder.endswith("lost+found/")]
+            folders = [folder for folder in folders if Path(folder).name.lower() not in _SYSTEM_FOLDERS]
     if last == "**":
         folders = [path for folder in folders for path in _tree(folder)]
         last = "*"
@@ -81,7 +84,7 @@ def _tree(root: str) -> Iterator[str]:
         seen.add(inode)
         yield folder
         for entry in _entries(folder):
-            if entry.name == "lost+found":  # belongs to the file system, and only root can read it
+            if entry.name.lower() in _SYSTEM_FOLDERS:
                 continue
             if entry.is_dir(follow_symlinks=False):
                 folders.append(f"{folder}{entry.name}/")
@@ -89,6 +92,8 @@ def _tree(root: str) -> Iterator[str]:
                 links.append(f"{folder}{entry.name}/")
 
 
-def _inode(folder: Path) -> tuple[int, int]:
+def _inode(folder: Path) -> tuple[int, int] | Path:
     stat = folder.stat()
+    if not stat.st_ino:  # Some network drives on Windows have no such numbers.
+        return folder.resolve()
     return stat.st_dev, stat.st_ino

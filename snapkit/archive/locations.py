@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO, Any, Literal
 
-from snapkit._internal.files import open_regular, path_is_dir, with_slashes
+from snapkit._internal.files import WINDOWS, open_regular, path_is_dir, with_slashes
 from snapkit._internal.schema.codec import parse_time
 from snapkit._internal.time_units import SECOND
 from snapkit.archive.age_encryption import Identity
@@ -189,12 +189,14 @@ def covers(sources: Sequence[str], path: str) -> bool:
 
     if "://" in path:
         path = _remote_path(path)  # earlier releases stored the alias of a single file
+    flags = re.IGNORECASE if WINDOWS and "://" not in path else re.NOFLAG
     for source in sources:
         absolute = _remote_path(source) if "://" in source else _absolute(source)
-        if re.match(glob_translate(absolute), path):
-            return True
-        if re.match(glob_translate(f"{absolute.rstrip('/')}/**/*"), path):
-            return True
+        for pattern in (absolute, glob.escape(absolute)):  # A directory can have the name `prod [old]`.
+            if re.match(glob_translate(pattern), path, flags):
+                return True
+            if re.match(glob_translate(f"{pattern.rstrip('/')}/**/*"), path, flags):
+                return True
     return False
 
 

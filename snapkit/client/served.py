@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from snapkit._internal.files import WINDOWS
 from snapkit.client.client import READ_TIMEOUT, Client
 
 
@@ -12,4 +13,5 @@ def is_served_snapshot(client: Client) -> bool:
 
 def require_writable(client: Client) -> None:
     """Refuse a real cluster on Windows. Each write checks this too, but a procedure asks before it begins."""
-    client._connection.require_writable(client._timeouts(READ_TIMEOUT))
+    if WINDOWS:
+        client._connection.require_writable(client._timeouts(READ_TIMEOUT))

@@ -18,7 +18,7 @@ import pytest
 import snapkit
 from snapkit.archive.backup_search import find_backups
 from snapkit.archive.copy_marks import without_copies
-from snapkit.archive.locations import BackupAccess, Location
+from snapkit.archive.locations import BackupAccess, Location, covers, list_files
 from snapkit.archive.sniffing import HEAD, sniff
 from snapkit.investigate.fleet.check import check
 from snapkit.runbooks.backups import newest_first
@@ -168,3 +168,17 @@ def test_a_copy_counts_only_if_neither_its_directory_nor_its_cluster_has_an_orig
     original = SimpleNamespace(path="/prod/1.snap", cluster_id=HERE, copy="")
     copy = SimpleNamespace(path=path, cluster_id=cluster_id, copy="redacted copy")
     assert without_copies([original, copy]) == ([original, copy] if counts else [original])
+
+
+@pytest.mark.parametrize("source", ["drive", "drive/*/*/*.snap"])
+def test_a_backup_in_the_recycle_bin_is_not_listed(tmp_path, source):
+    for directory in ("prod/2026", "$RECYCLE.BIN/S-1-5-21"):
+        (tmp_path / "drive" / directory).mkdir(parents=True)
+        (tmp_path / "drive" / directory / "a.snap").touch()
+    files = list_files([f"{tmp_path}/{source}"], BackupAccess(b""))
+    assert [file.path for file in files] == [f"{tmp_path}/drive/prod/2026/a.snap"]
+
+
+def test_a_directory_with_brackets_covers_its_deleted_files(tmp_path):
+    assert covers([f"{tmp_path}/prod [old]"], f"{tmp_path}/prod [old]/eu/a.snap")
+    assert not covers([f"{tmp_path}/prod [old]"], f"{tmp_path}/prod/a.snap")

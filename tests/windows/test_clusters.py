@@ -6,7 +6,7 @@ import pytest
 
 import snapkit
 from snapkit.client import connection
-from snapkit.errors import SnapshotError
+from snapkit.errors import SnapshotError, TargetExistsError
 from tests.cli import failed, run
 from tests.client.raw import contents, digest, http, large
 from tests.conftest import DATA
@@ -71,6 +71,14 @@ def test_a_served_snapshot_is_restored_and_rolled_back(served):
     assert snapkit.rollback_restore(client, "a.jsonl", **options).status == "rolled back"
 
 
+def test_a_restore_that_fails_before_its_upload_leaves_no_journal(served):
+    client = snapkit.Client.from_env()
+    plan = snapkit.plan_restore(client, MONDAY)
+    with pytest.raises(TargetExistsError):
+        snapkit.apply_restore(client, plan, MONDAY, journal="a.jsonl", confirm=plan.confirmation, safety=MONDAY)
+    assert not Path("a.jsonl").exists()
+
+
 def test_a_real_cluster_can_be_asked(real):
     assert snapkit.plan_restore(real, MONDAY).confirmation
     assert run("recover", MONDAY, "jobs/default/blog", "--overwrite", "--dry-run").status == 0
@@ -105,6 +113,7 @@ CALLS = {
     "delete": lambda client: client.delete("/v1/job/blog/plan"),
     "upload": lambda client: client.restore(MONDAY),
     "restore": _apply,
+    "wizard": lambda client: snapkit.RestoreWizard(client, MONDAY),
     "rollback": lambda client: snapkit.rollback_restore(client, "journal.jsonl"),
     "recover": lambda client: snapkit.recover(client, MONDAY, "jobs/default/blog", overwrite=True),
     "prune": lambda _: snapkit.check_backups("backups", keep={"last": 1}, prune=True),

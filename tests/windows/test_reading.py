@@ -60,6 +60,18 @@ def test_a_backup_in_keep_is_protected_and_its_cluster_has_a_name(folder):
     assert [cluster.name for cluster in result.clusters] == ["backups"]
 
 
+def test_deleted_backups_are_noticed_in_another_letter_case(folder):
+    shutil.copytree("backups", r"Fleet\prod")
+    shutil.copytree(DATA / "nightly" / "intrusion", r"Fleet\edge")
+    options = ["--store", "store", "--max-age", "9999d"]
+    assert run("fleet", "check", "Fleet", *options).status == 0
+    assert run("fleet", "check", "FLEET", *options).status == 0
+    shutil.rmtree(r"Fleet\edge")
+    ran = run("fleet", "check", "fleet", *options, "--json")
+    assert ran.status == 1
+    assert {problem["cluster"] for problem in json.loads(ran.out)["problems"]} == {"edge"}
+
+
 def test_a_snapshot_is_read_from_a_pipe(folder):
     done = subprocess.run([*SNAPKIT, "verify", "-"], input=Path(FRIDAY).read_bytes(), capture_output=True, check=False)
     assert (done.returncode, done.stderr) == (0, b"")

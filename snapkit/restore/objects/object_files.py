@@ -93,7 +93,7 @@ def write_files(
     identity: Identity | None = None,
     **options: Unpack[ObjectOptions],
 ) -> list[ObjectFile]:
-    """Write objects of a snapshot to files for the `nomad` command. **They contain secrets.** Only you can read them.
+    """Write objects of a snapshot to files for the `nomad` command. **They contain secrets**, so their mode is 0600.
 
     Args:
         src: The snapshot, or a server's data directory. See `recover()`.
