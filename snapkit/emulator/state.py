@@ -200,7 +200,7 @@ def temporary_file(name: str, in_memory: bool) -> IO[bytes]:
     elif hasattr(os, "memfd_create"):
         file = os.fdopen(os.memfd_create("snapkit-serve"), "w+b")
     else:
-        message = "An encrypted snapshot can be served on Linux only"
+        message = "Serving an encrypted snapshot needs Linux, and a build of Python that has os.memfd_create()"
         raise SnapshotError(message, name, "decrypt it yourself, with age -d")
     named: Any = file if WINDOWS else file.raw  # type: ignore[attr-defined] # On Windows, a wrapper has the name.
     named.name = name

@@ -408,7 +408,8 @@ def _when(events: pd.DataFrame) -> pd.Series[Any]:
 
     The end of a range omits a year or date that equals the start's: `2026-11-23 22:00:05 to 22:00:10`.
     """
-    earliest, latest = (events[name].to_numpy("datetime64[us]") for name in ("TimeEarliest", "TimeLatest"))
+    bounds = (events[name].dt.as_unit("us") for name in ("TimeEarliest", "TimeLatest"))  # numpy's cast can overflow
+    earliest, latest = (times.to_numpy("datetime64[us]") for times in bounds)
 
     def formatted(moments: Any, unit: str) -> pd.Series[Any]:
         moments = moments.astype(f"datetime64[{unit}]")

@@ -98,6 +98,7 @@ def is_normalized(function):
 #: Functions with flags or paths that only snapkit calls.
 INTERNAL = {
     "Recovery.__init__",
+    "SnapshotError.with_directory",
     "Browser.tell",
     "Browser.use_case",
     "Changes.__init__",

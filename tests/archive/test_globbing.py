@@ -65,7 +65,7 @@ def test_a_deep_tree_ends_in_a_result_or_one_error(depth, status, tmp_path, monk
         done = run("verify", "b")
     finally:
         subprocess.run(["rm", "-rf", "b"], check=True)  # shutil.rmtree is recursive
-    assert (done.status, len(done.err) < 300) == (status, True)
+    assert (done.status, len(done.err.replace(str(tmp_path), "")) < 300) == (status, True)
 
 
 @pytest.mark.parametrize(("name", "data"), [("a.snap.gpg", GNUPG), ("a.snap.age", AGE)], ids=["gpg", "age"])
