@@ -387,7 +387,9 @@ def replace_file(temporary: Path, path: Path) -> None:
     try:
         temporary.replace(path)
     except OSError as error:
-        if WINDOWS and isinstance(error, PermissionError):
+        if not WINDOWS:
+            raise
+        if isinstance(error, PermissionError):
             advice = "If another program has this file open, close it there."
             raise SourceError(f"The file can't be replaced ({error.strerror}).", str(path), advice) from error
         raise _unwritable(error, path) from error
