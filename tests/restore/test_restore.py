@@ -1316,6 +1316,7 @@ def test_two_dead_servers_of_three_are_named(tmp_path: Path) -> None:
         secret = secret_of(FRIDAY)
         planned = plan(first, FRIDAY, token_after=secret)
         assert planned.errors() == []
+        until(first.members)  # The server checks the token itself. A follower gets it only while there is a leader.
         for server in running[1:]:
             server.process.kill()
             server.process.wait()
