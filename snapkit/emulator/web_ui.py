@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, Self
 from urllib.parse import urlsplit
 
-from snapkit._internal.files import path_is_dir, path_is_file, refuse_windows
+from snapkit._internal.files import WINDOWS, path_is_dir, path_is_file
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.isolated_server import IsolatedServer
@@ -152,7 +152,9 @@ def _loader(source: str | os.PathLike[str] | None, stack: ExitStack) -> tuple[Ca
         return partial(_read_file, Path(source).resolve()), str(Path(source).resolve())
     if source is not None and os.fspath(source).startswith(("http://", "https://")):
         return partial(_fetch, Client(os.fspath(source))), os.fspath(source)  # the files need no token
-    refuse_windows("Taking the web UI from a Nomad binary, and not from an agent or a directory (--ui-from),")
+    if WINDOWS:
+        advice = "Set --ui-from or SNAPKIT_WEB_UI to the address of a Nomad agent or to a directory, or use WSL."
+        raise SnapshotError("On Windows, snapkit does not start Nomad to load its web UI.", "", advice)
     server = stack.enter_context(IsolatedServer(source))
     server.wait_for(lambda: _fetch(server.client, "index.html"))
     return partial(_fetch, server.client), server.binary

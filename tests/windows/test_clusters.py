@@ -57,6 +57,10 @@ def test_a_damaged_snapshot_is_not_served_and_is_named(folder):
         snapkit.serve("cut.snap")
 
 
+def test_the_web_ui_names_its_sources_that_need_no_nomad(folder):
+    assert "--ui-from" in failed(run("serve", MONDAY, "--ui", "--port", "0"))
+
+
 def test_a_port_in_use_is_not_shared(served):
     port = int(served.address.rpartition(":")[2])
     with pytest.raises(SnapshotError, match="Can't listen"), snapkit.serve(MONDAY, port=port):
