@@ -10,13 +10,16 @@ import pytest
 
 from tests.conftest import DATA
 
+#: Add a new release at the end. An unchanged notebook then keeps its name in `RESULTS` and in the IDs of the tests.
+RELEASES = ["4979528b", "943e0e47", "ab110b6b", "bfa7edd3", "c201ed13", "d3273888", "18f047f9"]
+FILES = {file.stem.removeprefix("notebooks-"): file for file in Path(__file__).parent.glob("notebooks-*.json")}
+
 
 def released_notebooks():
     """Return the cells of each notebook by `COMMIT/NAME`. One that several releases have unchanged occurs once."""
     notebooks = {}
-    for file in sorted(Path(__file__).parent.glob("notebooks-*.json")):
-        release = file.stem.removeprefix("notebooks-")
-        for name, cells in json.loads(file.read_bytes()).items():
+    for release in RELEASES:
+        for name, cells in json.loads(FILES[release].read_bytes()).items():
             if cells not in notebooks.values():
                 notebooks[f"{release}/{name}"] = cells
     return notebooks
@@ -68,6 +71,7 @@ RESULTS = {
     "d3273888/05-forensics": {"len(focus.places) > 0": True},
     "d3273888/06-fleet": {"len(catalog.backups)": 3},
     "d3273888/07-who-did-it": {"len(log.writes) > 0": True},
+    "18f047f9/08-why-is-it-down": {"len(down) > 0 < len(was_down)": True, "answer.earlier_outages is not None": True},
 }
 PARAMETERS = {"06-fleet": {"backups": "../data/v2.0.5/[tw]*.snap"}}  # its sample takes long to write
 
@@ -94,6 +98,11 @@ def execute(name):
     for cell in others:
         exec(cell, values)
     return values
+
+
+def test_every_recorded_release_is_listed():
+    assert sorted(RELEASES) == sorted(FILES)
+    assert RESULTS.keys() <= NOTEBOOKS.keys()
 
 
 @pytest.mark.parametrize("name", NOTEBOOKS)
