@@ -95,7 +95,8 @@ def recover(
     """Recover individual objects into the cluster at NOMAD_ADDR.
 
     It shows the changes, and writes them after you confirm. --dry-run exits with 1 if something can't be recovered, or
-    needs --overwrite. Given a directory, it uses the latest snapshot that has all the objects.
+    needs --overwrite. Given a directory, it uses the cluster's latest snapshot that has all the objects, and
+    names those that have more.
     """
     words = list(objects or ())
     if from_log is not None:
@@ -110,10 +111,10 @@ def recover(
         message = "The option --to writes files, and does not contact a cluster"
         raise SnapshotError(message, "", "Remove --dry-run and --confirm")
     if from_log is None:
-        source = _last_with(file, requested, identity)
+        source = _last_with(file, requested, changed or (), identity, is_live=to is None or bool(changed))
     else:
         source = _from_log(from_log, requested, index)
-    with source as snapshot, warnings.catch_warnings():
+    with source as (snapshot, notes), warnings.catch_warnings():
         _warn_about_copy(snapshot)
         requested = [_with_full_key(snapshot, *one) for one in requested]
         omitted: list[Omitted] = []
@@ -136,32 +137,55 @@ def recover(
             _write_files(snapshot, requested, to, options | {"overwrite": overwrite}, json_)
             return
         options["overwrite"] = overwrite or bool(changed)  # --changed implies --overwrite
-        _recover_live(snapshot, [*requested, *omitted], options, dry_run, confirm, json_, reveal)
+        _recover_live(snapshot, [*requested, *omitted], options, dry_run, confirm, json_, reveal, notes)
 
 
 @contextmanager
-def _last_with(file: str, requested: list[tuple[str, ...]], identity: str | None) -> Iterator[Snapshot]:
-    """Open a snapshot. For a directory, use the latest one that has all the objects, or else the newest."""
-    from snapkit.archive.series_files import files_of, has_wildcards, newest_first
-    from snapkit.restore.objects.sources import open_first_with
+def _last_with(
+    file: str, requested: list[tuple[str, ...]], changed: Sequence[str], identity: str | None, *, is_live: bool
+) -> Iterator[tuple[Snapshot, list[str]]]:
+    """Open a snapshot. For a directory, use the live cluster's latest one that has all the objects, or else its newest.
 
-    files: list[str] = []
-    if requested and not has_wildcards(file):
-        files = files_of(file, identity, note)
+    Also yield the notes on the other backups, which are already printed.
+    """
+    from snapkit.archive.series_files import files_of, has_wildcards, newest_first
+
+    files = [] if has_wildcards(file) else files_of(file, identity, note)
     if len(files) < 2:
         with opened(files[0] if files else file, identity) as snapshot:
-            yield snapshot
+            yield snapshot, []
         return
-    files = newest_first(files, identity)
-    with open_first_with(files, requested, partial(opened, identity=identity)) as (snapshot, has_all):
+
+    from snapkit.client.client import Client
+    from snapkit.restore.objects.other_backups import search_other_backups
+    from snapkit.restore.objects.sources import open_first_with
+    from snapkit.runbooks.backups import ClusterBackups
+
+    backups = ClusterBackups(newest_first(files, identity), identity, Client.from_env() if is_live else None)
+    notes = []
+    if ignored := len(files) - len(backups.files):
+        notes.append(f"Ignored {counted(ignored, 'snapshot')} of another cluster. To use one, name that file.")
+        note(*notes)
+    with open_first_with(backups.files, requested, partial(opened, identity=identity)) as (chosen, snapshot, has_all):
         source = snapshot.meta.source
-        if not has_all:
-            note(f"{source} is the newest of {len(files)} snapshots in the directory.")
+        total = counted(len(backups.files), "snapshot")
+        if not has_all or not requested:
+            note(f"{source} is the newest of {total} in the directory.")
         elif len(requested) == 1:
-            note(f"{source} is the latest of {len(files)} snapshots that contains {'/'.join(requested[0])}.")
+            note(f"{source} is the latest of {total} that contains {'/'.join(requested[0])}.")
         else:
-            note(f"{source} is the latest of {len(files)} snapshots that contains all {len(requested)} objects.")
-        yield snapshot
+            note(f"{source} is the latest of {total} that contains all {len(requested)} objects.")
+        if backups.doubt:
+            notes.append(f"{backups.doubt} {source} may be of the wrong cluster, so name the file that you want.")
+            _warn(notes[-1])
+        newer, older = backups.around(chosen)
+        selectors = [*requested, *((table, "*") for table in changed)]
+        if len(selectors) == 1:  # The newer ones have no match.
+            newer = []
+        others = search_other_backups(snapshot, [*newer, *older], selectors, identity, position=len(newer))
+        found = others.notes("Only one backup is used. To recover from another, name that file.")
+        note(*found)
+        yield snapshot, [*notes, *found]
 
 
 def _warn_about_copy(snapshot: Snapshot) -> None:
@@ -174,7 +198,9 @@ def _warn_about_copy(snapshot: Snapshot) -> None:
 
 
 @contextmanager
-def _from_log(directory: Path, requested: list[tuple[str, ...]], index: int | None) -> Iterator[Snapshot]:
+def _from_log(
+    directory: Path, requested: list[tuple[str, ...]], index: int | None
+) -> Iterator[tuple[Snapshot, list[str]]]:
     """Open a state with the versions of the objects at a Raft index. Default: the last index."""
     from snapkit.analysis.log import open_log
     from snapkit.restore.objects.older_states import open_from_log
@@ -188,7 +214,7 @@ def _from_log(directory: Path, requested: list[tuple[str, ...]], index: int | No
         if index is None:
             index = log.last
         with open_from_log(log, requested, index) as snapshot:
-            yield snapshot
+            yield snapshot, []
 
 
 def _objects(words: list[str], need_full_keys: bool) -> list[tuple[str, ...]]:
@@ -249,6 +275,7 @@ def _recover_live(
     confirm: str | None,
     json_: bool,
     reveal: bool,
+    notes: Sequence[str],
 ) -> None:
     from snapkit.client.client import Client
     from snapkit.client.served import require_writable
@@ -266,7 +293,7 @@ def _recover_live(
     shown = ""
     if dry_run or confirm is None:
         planned = prepare_recovery(client, snapshot, requested, dry_run=True, **options)
-        _show(planned, json_, reveal)
+        _show(planned, json_, reveal, notes)
         _warn(planned.warning)
         shown = planned.warning
         if dry_run:
@@ -284,10 +311,10 @@ def _recover_live(
         write_recovery(client, snapshot, recovery)
     except RecoverError as error:
         if error.recovery is not None and _has_written(error.recovery):
-            _show(error.recovery, json_, reveal)  # the only chance to see the secrets of new tokens
+            _show(error.recovery, json_, reveal, notes)  # the only chance to see the secrets of new tokens
             _warn(error.recovery._lock_out_warning)
         raise
-    _show(recovery, json_, reveal)
+    _show(recovery, json_, reveal, notes)
     _warn(recovery._lock_out_warning)
 
 
@@ -326,7 +353,7 @@ def _require_confirmation(client: Client, typed: str) -> None:
     raise SnapshotError(f"The cluster is {client.address}, not {printable(typed)}. Nothing was sent", "", advice)
 
 
-def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
+def _show(recovery: Recovery, json_: bool, reveal: bool, notes: Sequence[str]) -> None:
     """Print a line for each object, the fields that change in live ones, and the items of variables."""
     from snapkit.restore.objects.selection import Omitted
     from snapkit.snapshot.export import records
@@ -335,7 +362,8 @@ def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
     if json_:
         summary = {"Address": recovery.address, "Source": recovery.source, "DryRun": recovery.dry_run}
         frames = {"Steps": steps, "Fields": fields, "Tokens": tokens.reset_index()}
-        print_json(summary | {name: list(records(frame)) for name, frame in frames.items()})
+        tables = {name: list(records(frame)) for name, frame in frames.items()}
+        print_json(summary | tables | {"Notes": list(notes)})
         return
     for step, planned in zip(steps.to_dict("records"), recovery._steps, strict=True):
         if step["Action"] == "omit" or (step["Action"] == "same" and len(steps) > MAX_LISTED):

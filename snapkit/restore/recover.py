@@ -34,7 +34,7 @@ from snapkit.client.cluster_errors import (
 from snapkit.client.served import require_writable
 from snapkit.diff.compare import compare
 from snapkit.errors import RecordError, SnapshotError, as_sentence
-from snapkit.restore.objects.api_objects import ApiObject, api_objects, parse_source
+from snapkit.restore.objects.api_objects import ApiObject, api_objects, as_job, parse_source
 from snapkit.restore.objects.api_shapes import checked_object
 from snapkit.restore.objects.comparison import differences, hidden_secrets
 from snapkit.restore.objects.job_notes import (
@@ -44,6 +44,7 @@ from snapkit.restore.objects.job_notes import (
     note_versions,
     note_volumes,
 )
+from snapkit.restore.objects.job_policies import note_policies
 from snapkit.restore.objects.live_objects import find_live, is_live, plan_job, write
 from snapkit.restore.objects.recovery_result import RecoverError, Recovery, SharedNote, Step
 from snapkit.restore.objects.revived_access import note_lock_out
@@ -146,6 +147,7 @@ def prepare_recovery(
     note_lost_tags(snapshot, steps)
     note_missing_sources(steps)
     note_role_tokens(client, snapshot, steps)
+    note_policies(client, snapshot, steps)
     note_variables(client, steps)
     note_volumes(client, steps)
     note_sticky_disks(client, steps)
@@ -252,12 +254,27 @@ def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool
 
 def _check_target(step: Step, target: Target) -> Step:
     """Return the step, blocked if the target would not store the object unchanged."""
+    if step.action == "skip":
+        step._add_notes(_other_kind(step))
     if step.action not in ("create", "update", "keep"):
         return step
-    if reason := target.blocking_reason(step.obj):
+    if reason := target.blocking_reason(step.obj) or _other_kind(step):
         return Step(step.obj, "blocked", step.live, step.live_index, step.fields, note=reason)
-    step._add_notes(*target.notes(step.obj))
+    step._add_notes(step.obj.rerun, *target.notes(step.obj))
     return step
+
+
+def _other_kind(step: Step) -> str:
+    """Return why Nomad would refuse to replace the live job, or "". Its plan does not check that."""
+    if step.obj.table != "jobs" or step.live is None:
+        return ""
+    live, saved = as_job(step.live).kind, as_job(step.obj.body).kind
+    if live == saved:
+        return ""
+    return (
+        f"Nomad can't change the live {live} into a {saved}. The live job must be purged first, "
+        "which stops it, and can lose the data on its sticky disks."
+    )
 
 
 def _omitted_step(omitted: Omitted) -> Step:

@@ -8,16 +8,20 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
+from functools import partial
 from typing import NamedTuple
 
 from snapkit._internal.frozen_states import frozen_states
 from snapkit._internal.parameters import expand_home
 from snapkit.archive import STATE, describe
 from snapkit.archive.age_encryption import Identity, IdentityError, IdentityMissingError
-from snapkit.archive.backup_search import Found, choose_backups
+from snapkit.archive.backup_search import Found, choose_backups, read_headers
 from snapkit.archive.locations import BackupAccess, Location
+from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ClusterError
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH
+from snapkit.restore.planning.preflight_inputs import live_server_ids
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids
 from snapkit.snapshot.lineages import Moment, lineages
@@ -82,6 +86,14 @@ def newest_first(
     return sorted(backups, key=lambda backup: (backup.time, backup.index or 0), reverse=True)
 
 
+def listed_files(files: Sequence[str], identity: Identity | None) -> list[ListedBackup]:
+    """Return the backups at some paths or URLs, in the same order."""
+    access = BackupAccess(os.urandom(32), identity)
+    locations = [Location(describe(file), describe(file), file, access) for file in files]
+    found = Found(locations, read_headers(locations), [])
+    return [_listed(location, found) for location in locations]
+
+
 def _listed(file: Location, found: Found) -> ListedBackup:
     header = found.headers[file.path]
     if isinstance(header.error, IdentityMissingError | IdentityError):
@@ -121,10 +133,10 @@ def _state_hash(backup: ListedBackup, identity: Identity | None) -> str:
 
 
 class _Content(NamedTuple):
-    """What the newest backup of some servers shows about their cluster."""
+    """What the backups of some servers show about their cluster."""
 
-    cluster_id: str
-    is_in_use: bool  # whether it has jobs or variables
+    cluster_id: str  # in the newest
+    is_in_use: bool  # whether one has jobs or variables
 
 
 class _Cluster(NamedTuple):
@@ -135,6 +147,35 @@ class _Cluster(NamedTuple):
     is_in_use: bool
 
 
+class ClusterBackups:
+    """Those of some files that may be backups of a cluster. Without a client, that cluster is unknown."""
+
+    def __init__(self, files: Sequence[str], identity: Identity | None, client: Client | None) -> None:
+        self._identity = identity
+        servers = frozenset[str]() if client is None else live_server_ids(client)
+        listed = listed_files(files, identity)
+        self._backups, self.doubt = _possible_backups(listed, identity, servers, partial(_live_id, client))
+        self.files = [backup.source for backup in self._backups]
+
+    def around(self, file: str) -> tuple[list[str], list[str]]:
+        """Return the files before one and those after it, as far as they are of the same cluster."""
+        position = self.files.index(file)
+        backups = self._backups
+        if self.doubt:
+            backups, _ = _possible_backups(backups, self._identity, backups[position].servers, lambda: "")
+        same = {backup.source for backup in backups}
+        before, after = self.files[:position], self.files[position + 1 :]
+        return [each for each in before if each in same], [each for each in after if each in same]
+
+
+def _live_id(client: Client | None) -> str:
+    """Return the cluster's ID, or "". Only a snapshot has it, and most tokens may not save one."""
+    if client is not None:
+        with suppress(ClusterError), client.snapshot() as live:
+            return live.meta.cluster_id or ""
+    return ""
+
+
 def filter_by_cluster(
     backups: list[ListedBackup], identity: Identity | None, live_id: str, live_servers: frozenset[str] = frozenset()
 ) -> list[ListedBackup]:
@@ -142,34 +183,52 @@ def filter_by_cluster(
 
     Backups whose cluster is unknown stay in the list, so that a damaged newest one is reported.
     """
+    candidates, doubt = _possible_backups(backups, identity, live_servers, lambda: live_id)
+    if doubt:
+        raise SnapshotError(doubt, "", "Set `backup` to one file, or to a pattern such as `/backups/prod-*`.")
+    return candidates
+
+
+def _possible_backups(
+    backups: list[ListedBackup],
+    identity: Identity | None,
+    live_servers: frozenset[str],
+    read_live_id: Callable[[], str],
+) -> tuple[list[ListedBackup], str]:
+    """Return the backups that may be of the live cluster. If they are of several, also sentences that name these."""
     if len({backup.servers for backup in backups if backup.servers}) < 2:
-        return backups
-    live = ClusterIdentity(live_id, servers=live_servers)
+        return backups, ""
+    live = ClusterIdentity(servers=live_servers)
     clusters = _clusters(backups, identity, live)
     # After a total loss, the backup job may already have saved the new, empty cluster.
     candidates = [cluster for cluster in clusters if cluster.is_in_use] or clusters
     # The servers decide, then the ID: the same servers have another ID after the restore of a foreign backup.
     candidates = [cluster for cluster in candidates if compare(cluster.identity, live) == "same"] or candidates
-    candidates = [cluster for cluster in candidates if cluster.identity.cluster_id == live_id] or candidates
+    if len(candidates) > 1:
+        live_id = read_live_id()
+        candidates = [cluster for cluster in candidates if cluster.identity.cluster_id == live_id] or candidates
+    doubt = ""
     if len(candidates) > 1:
         newest = [
             f"{cluster.backups[0].name} of cluster {cluster.identity.cluster_id[:CONFIRMATION_LENGTH]}"
             for cluster in candidates
         ]
-        message = f"The backups are from several clusters. The newest are: {'; '.join(sorted(newest))}."
-        raise SnapshotError(message, "", "Set `backup` to one file, or to a pattern such as `/backups/prod-*`.")
+        doubt = f"The backups are from several clusters. The newest are: {'; '.join(sorted(newest))}."
     others = {backup.source for cluster in clusters if cluster not in candidates for backup in cluster.backups}
-    return [backup for backup in backups if backup.source not in others]
+    return [backup for backup in backups if backup.source not in others], doubt
 
 
 def _clusters(backups: list[ListedBackup], identity: Identity | None, live: ClusterIdentity) -> list[_Cluster]:
     """Group backups by cluster. The live cluster counts as one more moment: its servers have not been replaced."""
-    contents: dict[frozenset[str], _Content] = {}  # only one backup of the same servers is opened
+    contents: dict[frozenset[str], _Content] = {}
     for backup in backups:
-        if backup.servers and backup.servers not in contents:
+        newer = contents.get(backup.servers)
+        # One backup of the same servers is enough, unless it is empty: an accident may have deleted everything.
+        if backup.servers and not (newer and newer.is_in_use):
             with suppress(SnapshotError), open_snapshot(backup.source, identity=identity) as snapshot:
+                cluster_id = newer.cluster_id if newer else snapshot.meta.cluster_id or "unknown"
                 is_in_use = bool(snapshot.records("jobs") or snapshot.records("variables"))
-                contents[backup.servers] = _Content(snapshot.meta.cluster_id or "unknown", is_in_use)
+                contents[backup.servers] = _Content(cluster_id, is_in_use)
     by_path = {backup.location.path: backup for backup in backups if backup.servers in contents}
     moments = [
         Moment(path, contents[each.servers].cluster_id, each.servers, _milliseconds(each.time), each.index or 0)

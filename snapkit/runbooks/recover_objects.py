@@ -5,7 +5,6 @@ from __future__ import annotations
 import warnings
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NoReturn
 
@@ -24,9 +23,10 @@ from snapkit.restore.clients.job_goals import Goals
 from snapkit.restore.clients.job_watch import JobWatch
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.running_jobs import Workloads
-from snapkit.restore.objects.selection import TABLES, TableAndKey, finished_jobs, is_pattern, matching, parse
+from snapkit.restore.objects.other_backups import OtherBackups, named_key, search_other_backups
+from snapkit.restore.objects.selection import TABLES, TableAndKey, finished_jobs, selected_in
 from snapkit.restore.objects.suspicious_jobs import SuspiciousJobWarning
-from snapkit.restore.planning.impact import Effect, effects
+from snapkit.restore.planning.impact import LAST_WRITE, Effect, effects
 from snapkit.restore.recover import RecoverError, Recovery, Step, recover
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.runbook import Runbook, step
@@ -36,11 +36,11 @@ from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.verdict import Code, Detail, Table, Verdict
 from snapkit.snapshot import Snapshot
 
-MAX_OLDER = 30  # backups that are searched for objects that the chosen one lacks
 #: Errors that stop a restore of the whole state, but leave each object readable.
 _ONLY_FOR_RESTORE = ("target.", "refs.", "state.event-sink", "state.missing-", "state.redacted")
 _NEW_IDS = ("acl_tokens", "acl_binding_rules")  # Nomad gives these a new ID when they are created
 _OVERWRITE = "To revert the skipped objects to the backup, set `overwrite = True`, and run all cells again."
+_NAME_A_FILE = "To recover from another backup, set `backup` to that file. If nothing else is needed, set it to `{}`."
 _ACTIONS = {
     "create": "comes back",
     "update": "changes",
@@ -63,7 +63,9 @@ class RecoverObjects(Runbook):
     _objects: Sequence[str] = ()
     _overwrite = False
     _deleted: Sequence[tuple[str, ...]] = ()  # the objects of the backup that the cluster lacks
-    _rewritten: Collection[tuple[str, ...]] = ()  # the jobs that were registered since the backup
+    _rewritten: Collection[tuple[str, ...]] = ()  # the objects that were written since the backup
+    _live: Collection[tuple[str, ...]] = ()  # the objects of the cluster, as `named_key()` returns them
+    _searches: dict[tuple[str, ...], tuple[OtherBackups, str]]  # the results of `_older_backups()`
     _doubts: Sequence[str] = ()  # the reasons why this may be the wrong backup
     _renamed: Collection[tuple[str, ...]] = ()  # written objects that got new IDs, so they still look missing
     _staged: Sequence[tuple[str, ...]] | None = None  # the objects that a practice run has deleted
@@ -94,13 +96,14 @@ class RecoverObjects(Runbook):
             objects: The objects that a practice run deletes first. Default: a job and a variable.
         """
         with self.open_backup() as backup:
-            selected = _selected(backup, as_list(objects))
+            selected = selected_in(backup, as_list(objects))
             if self.practice and self._staged is None:
                 self._staged = delete(self.served, selected or objects_to_delete(backup, self.keystore))
             finished = finished_jobs(backup)
             with self.client.snapshot() as live:
                 since_backup = list(_effects_by_name(backup, live))
-                self._rewritten = _registered_since(backup, live)
+                self._rewritten = _written_since(backup, live)
+                self._live = {named_key(live, (table, *key)) for table in TABLES for key in live.records(table)}
                 is_other_cluster = live.meta.cluster_id != backup.meta.cluster_id
         labels = {"goes away": "deleted", "changes": "changed"}
         changes = {(effect.table, *effect.key): effect for effect in since_backup if effect.happens in labels}
@@ -114,32 +117,38 @@ class RecoverObjects(Runbook):
             notes.append(
                 "The backup is from another cluster. If these are new servers, use the runbook restore-cluster."
             )
-        is_too_new = not changes.keys() & set(selected) if as_list(objects) else not counts["deleted"]
-        if is_too_new and (older := self._older_backup(as_list(objects))):
-            notes.append(older)
         self._deleted = sorted(key for key, effect in changes.items() if effect.happens == "goes away")
+        self._searches = {}
+        older, task = self._older_backups(as_list(objects))
+        about_older = "" if task else self._about(older)
+        if not as_list(objects) and not counts["deleted"] and older.further:
+            notes.append(about_older)
+            about_older = ""
         self._doubts = notes
         table = Table("Objects", ("Since the backup", "Object", "Name", "Fields"), rows)
-        if not counts["deleted"] and not notes:
+        if not counts["deleted"] and not (notes or task or about_older):
             advice = "If something is missing, it was deleted before this backup. Set `backup` to an older file."
             return self.ok(text, advice, table)
-        return self.ok(text, *notes, table, warn=notes)
+        return self.ok(text, *notes, about_older, table, warn=notes or task, todo=task)
 
-    def _older_backup(self, objects: Sequence[str]) -> str:
-        """Return advice that names the newest older backup with objects that the cluster lacks, or ""."""
-        older = [backup for backup in self.candidates() if backup.time < self.chosen.time]
-        if not older:
-            return ""
-        with self.client.snapshot() as live:
-            for backup in older[:MAX_OLDER]:
-                with suppress(SnapshotError), self.open_backup(backup) as snapshot:
-                    selected = _selected(snapshot, objects or ["*/*/*"])
-                    missing = [key_text(each) for each in selected if each[1:] not in live.records(each[0])]
-                    if missing:
-                        return (
-                            f"The newest backup that has {listed(missing, 5)} is `{backup.name}`. Set `backup` to it."
-                        )
-        return ""
+    def _older_backups(self, objects: Sequence[str]) -> tuple[OtherBackups, str]:
+        """Return what the older backups have of some objects, and the task that follows from that, or ""."""
+        if tuple(objects) in self._searches:
+            return self._searches[tuple(objects)]
+        files = [backup.source for backup in self.candidates() if backup.time < self.chosen.time]
+        with self.open_backup() as backup:
+            older = search_other_backups(backup, files, objects or ["*/*/*"], self.identity, self._live)
+            selected = set(selected_in(backup, objects))
+        # If nothing has happened to the objects since the backup, their accident was before it.
+        is_too_new = selected.isdisjoint([*self._deleted, *self._rewritten])
+        if not objects:
+            older.versions.clear()
+        task = self._about(older) if objects and (older.further or is_too_new) else ""
+        self._searches[tuple(objects)] = older, task
+        return older, task
+
+    def _about(self, older: OtherBackups) -> str:
+        return " ".join(older.notes(_NAME_A_FILE.format(self.chosen.name)))
 
     def _recover(self, objects: Sequence[TableAndKey], *, dry_run: bool) -> Recovery:
         with self.open_backup() as backup, warnings.catch_warnings():
@@ -156,10 +165,11 @@ class RecoverObjects(Runbook):
                 )
             except NotInSnapshotError as error:
                 problem = str(SnapshotError(error.message, error.place))
-                if older := self._older_backup(self._objects):
-                    pause(problem, older)
+                older, _ = self._older_backups(self._objects)
+                if older.further:
+                    pause(problem, self._about(older))
                 if_deleted = "If the name in `objects` is right, set `backup` to a file from before the deletion."
-                self.fail(str(error), if_deleted)
+                self.fail(str(error), if_deleted, older.gaps)
 
     @step("Plan", after="What is missing?")
     def plan(self, objects: str | Sequence[str] = (), overwrite: bool = False) -> Verdict:
@@ -256,7 +266,8 @@ class RecoverObjects(Runbook):
 
     def _recovered_earlier(self, dry_run: Recovery) -> list[Step]:
         """Return the jobs that an earlier run has taken back to the backup."""
-        return [each for each in dry_run._steps if each.action == "same" and each.obj.live_key in self._rewritten]
+        jobs = [each for each in dry_run._steps if each.obj.table == "jobs"]
+        return [each for each in jobs if each.action == "same" and each.obj.live_key in self._rewritten]
 
     def _deploy_again(self, dry_run: Recovery) -> list[str]:
         """Return the reminder for the jobs that this run, or an earlier one, takes back to the backup."""
@@ -310,6 +321,11 @@ class RecoverObjects(Runbook):
         tasks = [each._suspicion for each in dry_run._steps if each._suspicion]
         tasks += [_task(each, note) for each in dry_run._steps for note in each._tasks]
         tasks += [_task(each, note) for each in self._recovered_earlier(dry_run) for note in each.obj.todo]
+        older, task = self._older_backups(self._objects)
+        if task:
+            tasks.append(task)
+        elif older.gaps:
+            text += f" {older.gaps}"
         todo = f"Decide whether the changed objects should stay as they are. {_OVERWRITE}" if changed else ""
         return self.ok(text, warn=changed or hidden or tasks, outcome=text, todo=[*tasks, todo])
 
@@ -357,25 +373,20 @@ def _effects_by_name(backup: Snapshot, live: Snapshot) -> Iterator[Effect]:
             yield effect
 
 
-def _registered_since(backup: Snapshot, live: Snapshot) -> set[tuple[str, ...]]:
-    saved = last_writes(backup, "jobs", "JobModifyIndex")
-    current = last_writes(live, "jobs", "JobModifyIndex")
-    return {("jobs", *map(str, job)) for job, index in current.items() if index != saved.get(job)}
+def _written_since(backup: Snapshot, live: Snapshot) -> set[tuple[str, ...]]:
+    written = set()
+    for table in TABLES:
+        field = LAST_WRITE.get(table, "ModifyIndex")
+        saved = last_writes(backup, table, field)
+        current = last_writes(live, table, field)
+        written |= {(table, *map(str, key)) for key, index in current.items() if index != saved.get(key)}
+        if table == "acl_roles":  # A recovered role has a new ID.
+            written |= {(table, *key) for key in saved.keys() - current.keys()}
+    return written
 
 
 def _not_recovered(workloads: Workloads, jobs: Sequence[JobKey]) -> list[JobKey]:
     return [job for job in jobs if job not in workloads.counts or not workloads.counts[job].is_recovered]
-
-
-def _selected(backup: Snapshot, objects: Sequence[str]) -> list[tuple[str, ...]]:
-    """Return the objects of a backup that some names and patterns select."""
-    selected: list[tuple[str, ...]] = []
-    for selector in map(parse, objects):
-        with suppress(SnapshotError):  # the plan reports it
-            selected += (
-                matching(backup, selector) if is_pattern(backup, selector) else [(selector[0], *backup.find(*selector))]
-            )
-    return list(dict.fromkeys(selected))
 
 
 def _task(about: Step, note: str) -> str:

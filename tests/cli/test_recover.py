@@ -68,7 +68,7 @@ def test_a_dry_run_exits_with_1_if_a_live_object_differs(friday: ServedCluster) 
 
 def test_objects_are_written_after_confirmation(friday: ServedCluster) -> None:
     data = json.loads(output_of("recover", "--json", "--confirm", friday.address, THURSDAY, *LOST))
-    assert set(data) == {"Address", "Source", "DryRun", "Steps", "Fields", "Tokens"}
+    assert list(data) == ["Address", "Source", "DryRun", "Steps", "Fields", "Tokens", "Notes"]
     assert [(step["Table"], step["Action"], step["Result"]) for step in data["Steps"]] == [
         ("variables", "create", "written"), ("jobs", "create", "written"),
     ]  # fmt: skip
@@ -204,7 +204,7 @@ def test_a_terminal_gets_the_notes_apart_from_the_commands(tmp_path: Path, monke
 def test_a_folder_gives_the_last_snapshot_that_has_the_objects(tmp_path: Path) -> None:
     ran = run("recover", FRIDAY.parent, "jobs/payments/payments", "--to", tmp_path)
     assert ran.status == 0
-    assert ran.err == f"snapkit: note: {THURSDAY} is the latest of 5 snapshots that contains jobs/payments/payments.\n"
+    assert f"{THURSDAY} is the latest of 5 snapshots that contains jobs/payments/payments.\n" in ran.err
     assert (tmp_path / "payments_payments.job.json").is_file()
     ran = run("recover", FRIDAY.parent, "jobs/default/metrics-agent", "jobs/payments/payments", "--to", tmp_path / "2")
     assert "wednesday.snap is the latest of 5 snapshots that contains all 2 objects" in ran.err

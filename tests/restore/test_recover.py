@@ -386,9 +386,11 @@ def test_a_job_can_be_recovered_without_permission_to_read_its_dependencies(
 def outcome(client: Client, objects: list[tuple[str, ...]]) -> list[dict[str, Any]]:
     """Return the result for each object, without values that differ each time."""
     done = recover(client, FRIDAY, objects)
+    steps = done.steps
+    steps["Note"] = steps["Note"].str.replace(done.source, FRIDAY.name)
     return [
         {name: list(row[name]) if name == "Key" else row[name] for name in ("Table", "Key", "Action", "Result", "Note")}
-        for row in done.steps.to_dict("records")
+        for row in steps.to_dict("records")
     ]
 
 

@@ -17,6 +17,7 @@ from snapkit.runbooks.suggestion import objects_line
 from snapkit.runbooks.verdict import Code, StepFailedError
 from tests import cli
 from tests.conftest import path_of
+from tests.restore.accidents import ACCIDENTS, RELEASES, live
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
 from tests.restore.test_recover import ON_CALL
 from tests.runbooks.running import run_cells
@@ -205,4 +206,67 @@ def test_a_missing_variable_of_a_recovered_job_is_an_open_task(client):
     run.plan(["jobs/default/checkout"])
     run.recover()
     checked = run.check()
-    assert (checked.status, ["variables/default/shared/db" in task for task in checked.todo]) == ("warning", [True])
+    policy, variable = checked.todo
+    assert checked.status == "warning"
+    assert ("acl_policies/checkout-db" in policy, "variables/default/shared/db" in variable) == (True, True)
+
+
+def checked(client, backup, objects):
+    """Run the steps that need no client, and return the open tasks of the summary and its text."""
+    with client.snapshot() as state:
+        confirm = state.meta.cluster_id[:8]
+    run = snapkit.RecoverObjects(address=client.address, backup=backup, confirm=confirm, timeout=0)
+    run.connect(), run.choose_backup()
+    run.list_missing(objects)
+    run.plan(objects, overwrite=True)
+    run.recover(), run.check()
+    tasks = [task for verdict in run.verdicts.values() if verdict.status == "warning" for task in verdict.todo]
+    summary = run.finish()
+    assert set(tasks) <= set(summary.todo)
+    return " ".join(task for task in tasks if "deploy them again" not in task), summary.text
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("objects", "words", "file"),
+    [
+        (["*/shop/*", "acl_policies/shop-web"], "1.snap also has jobs/shop/api", "2.snap"),
+        (["*/blog/*"], "2.snap also has jobs/blog/site", "2.snap"),
+        (["variables/pay/nomad/jobs/till"], "1.snap has another version", "1.snap"),
+        (["acl_roles/devs"], "1.snap has another version", "3.snap"),
+    ],
+)
+def test_what_an_older_backup_has_is_a_task_until_a_file_is_named(operator, tmp_path, objects, words, file):
+    folder = shutil.copytree(ACCIDENTS, tmp_path / "backups")
+    if "*/shop/*" in objects:
+        (folder / "3.snap").unlink()
+    with live(ACCIDENTS / "3.snap") as client:
+        assert words in checked(client, folder, objects)[0]
+        assert checked(client, folder / file, objects)[0] == ""
+
+
+@pytest.mark.essential
+def test_a_plain_recovery_and_its_repetition_leave_no_task_despite_another_version(operator):
+    with live(ACCIDENTS / "3.snap") as client:
+        client.delete("/v1/var/nomad/jobs/till", namespace="pay")
+        for _ in range(2):
+            assert checked(client, ACCIDENTS, ["variables/pay/nomad/jobs/till"])[0] == ""
+
+
+def test_an_unreadable_older_backup_is_a_task_only_if_nothing_is_written(operator, tmp_path):
+    folder = shutil.copytree(ACCIDENTS, tmp_path / "backups")
+    (folder / "1.snap").write_bytes((ACCIDENTS / "1.snap").read_bytes()[:7000])
+    with live(ACCIDENTS / "3.snap") as client:
+        assert "1.snap could not be searched" in checked(client, folder, ["variables/pay/tls"])[0]
+        client.delete("/v1/var/tls", namespace="pay")
+        tasks, text = checked(client, folder, ["variables/pay/tls"])
+    assert (tasks, "1.snap could not be searched" in text) == ("", True)
+
+
+@pytest.mark.parametrize(
+    ("folder", "job", "words"), [(ACCIDENTS, "ops/zero", "count 0"), (RELEASES, "store/basket", "failed its")]
+)
+def test_a_job_that_did_not_work_in_the_backup_stays_a_task(operator, folder, job, words):
+    with live(folder / "3.snap") as client:
+        for _ in range(2):
+            assert words in checked(client, folder / "2.snap", [f"jobs/{job}"])[0]

@@ -214,6 +214,12 @@ class Job(msgspec.Struct, gc=False):
         return self.is_periodic or self.is_parameterized
 
     @property
+    def kind(self) -> str:
+        """What no update can change (validateJobUpdate), such as `periodic batch job`."""
+        traits = {"periodic": self.is_periodic, "parameterized": self.is_parameterized, "dispatched": self.Dispatched}
+        return " ".join([*filter(traits.get, traits), self.Type or "service", "job"])
+
+    @property
     def can_complete(self) -> bool:
         """Whether it can end without being stopped."""
         return self.is_batch and not self.is_parent

@@ -183,9 +183,16 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> NextStep | None:
     source = next(snapshot for snapshot in outage.series.snapshots if (snapshot.meta.index or 0) == seen.index)
     if _is_redacted(source):
         return _use_original(source, cause.action)
+    live, saved = outage.now.spec, seen.spec or outage.spec
+    if live is not None and live.kind != saved.kind:
+        return NextStep(
+            f"Register a corrected version of job {outage.name}, or recover the job from {seen.source}. "
+            f"Nomad can't change a {live.kind} into a {saved.kind}, so for a recovery the job must be purged first. "
+            "That stops it, and can lose the data on its sticky disks."
+        )
     doubt = _doubt(outage, seen.index, cause)
     if outage.now.spec is None:
-        doubt = doubt or missing_node(outage, seen.spec or outage.spec)
+        doubt = doubt or missing_node(outage, saved)
     if has_failed:
         doubt = f"Job {outage.name} did not fully work before it was purged, so a recovery may not repair it."
     if doubt:
@@ -197,7 +204,7 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> NextStep | None:
             f"Register a corrected version of job {outage.name}, or recover the job as it was before the purge. {_ASKS}"
         )
         return NextStep(text, _recover(source, path, "--overwrite"))
-    needs = _deleted_needs(outage, source, seen.spec or outage.spec)
+    needs = _deleted_needs(outage, source, saved)
     text = f"Unless job {outage.name} was purged on purpose, recover it from {seen.source}."
     if cause.action.action == Verb.COLLECTED or cause.action.is_unclear:
         text = f"If job {outage.name} is still needed, recover it from {seen.source}."

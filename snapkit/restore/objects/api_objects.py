@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, TypeAlias, Unpack
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import listed
-from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.decoding import NIL, decoded
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.parameters import check_arguments
 from snapkit._internal.remedies import remedy
@@ -36,6 +36,7 @@ from snapkit.restore.objects.selection import (
     parse,
     with_namespace,
 )
+from snapkit.restore.objects.working_versions import WorkingVersions
 from snapkit.restore.options import ObjectOptions
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.keyring import Keyring, keyring_of
@@ -80,6 +81,7 @@ class ApiObject:
     needs_parsing: bool = False
     lacks_source: bool = False  # whether it is a job whose job file the snapshot does not have
     todo: tuple[str, ...] = ()  # those of the notes that demand an action once the object is written
+    rerun: str = ""  # the note on a batch job that a write would run again
 
     @property
     def live_key(self) -> tuple[str, ...]:
@@ -143,11 +145,12 @@ def _convert(
     converted = []
     errors = {}
     keyring = None
+    working = WorkingVersions(snapshot)
     for table, *names in keys:
         key = tuple(names)
         try:
             if table == "jobs":
-                converted.append(_job(snapshot, key, options))
+                converted.append(_job(snapshot, key, working, options))
             elif table == "variables":
                 keyring = keyring or keyring_of(snapshot, options.get("keystore"))
                 converted.append(_variable(snapshot, key, keyring, options))
@@ -296,7 +299,7 @@ def _variable(snapshot: Snapshot, key: tuple[str, ...], keyring: Keyring, option
     return obj
 
 
-def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> ApiObject:
+def _job(snapshot: Snapshot, key: tuple[str, ...], working: WorkingVersions, options: ObjectOptions) -> ApiObject:
     job, origin, is_only_source = _find_job(snapshot, key)
     record = _validated("jobs", job)
     if record.get("ParentID") or record.get("Dispatched"):
@@ -329,8 +332,15 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> Ap
         if unknown:
             reason = "The snapshot does not show whether it was on before the job was stopped."
             notes.append(f"Autoscaling stays off for group {listed(unknown, most=5)}. {reason}")
-    elif record.get("Status") == "dead" and as_job(record).has_completed:  # The first test saves time.
-        notes.append("This batch job had finished, and will run again.")
+    rerun = ""
+    if not body.get("Stop"):
+        packed = snapshot.records("jobs").get(key, NIL)  # It is faster to decode than the JSON.
+        saved = decoded(packed, Job) or as_job(record)
+        count = working.count_note(saved)
+        deployment, demands_action = working.deployment_note(saved, is_renamed=target != key)
+        notes += filter(None, (count, deployment))
+        todo += filter(None, (count, deployment if demands_action else ""))
+        rerun = _rerun_note(saved)
     lacks_source = submission is None
     if submission is not None and target != key:
         submission = None
@@ -340,7 +350,15 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> Ap
         needs.append(("node_pools", str(pool)))
     obj = ApiObject("jobs", key, target, body, origin, tuple(needs), tuple(notes), submission, version=version)
     submitted_as = first_with_same_file(snapshot, key, record)
-    return replace(obj, submitted_as=submitted_as, lacks_source=lacks_source, todo=tuple(todo))
+    return replace(obj, submitted_as=submitted_as, lacks_source=lacks_source, todo=tuple(todo), rerun=rerun)
+
+
+def _rerun_note(job: Job) -> str:
+    if job.has_completed:
+        return "This batch job had finished, and will run again."
+    if job.can_complete and not job.Stop:  # A stopped job has its own note.
+        return "This batch job may have finished since the snapshot, and would then run a second time."
+    return ""
 
 
 def _renamed(body: Object, key: tuple[str, ...], target: tuple[str, ...], stopped: bool | None) -> Object:

@@ -111,7 +111,7 @@ def _created_jobs(steps: Sequence[Step]) -> list[Step]:
     return [step for step in steps if (step.obj.table, step.action) == ("jobs", "create")]
 
 
-def _jobs_to_run(steps: Sequence[Step]) -> list[Step]:
+def jobs_to_run(steps: Sequence[Step]) -> list[Step]:
     """Return the jobs that are written, and the unchanged ones that should run: they may have just been recovered."""
     jobs = []
     for step in steps:
@@ -121,7 +121,7 @@ def _jobs_to_run(steps: Sequence[Step]) -> list[Step]:
     return jobs
 
 
-def _note_lack(step: Step, *sentences: str) -> None:
+def note_lack(step: Step, *sentences: str) -> None:
     """Add a task for the runbook. Only a job that is written also gets it as a note."""
     if step.action == "same":
         step._tasks += (" ".join(sentences),)
@@ -134,11 +134,11 @@ def note_variables(client: Client, steps: Sequence[Step]) -> None:
     writes = [step for step in steps if step.action in ("create", "update")]
     recovered = {step.obj.target for step in writes if step.obj.table == "variables"}
     is_missing = cache(partial(lacks_variable, client))
-    for step in _jobs_to_run(steps):
+    for step in jobs_to_run(steps):
         required = _required_variables(step.obj)
         missing = [key for key in required if key not in recovered and is_missing(*key)]
         if missing:
-            _note_lack(step, f"The job's tasks will wait for {_names(missing)}, which the cluster lacks.")
+            note_lack(step, f"The job's tasks will wait for {_names(missing)}, which the cluster lacks.")
         old_name = step.obj.key[1]
         of_old_name = [key for key in required if f"{key[1]}/".startswith(f"nomad/jobs/{old_name}/")]
         if of_old_name and step.obj.target[1] != old_name and step.action != "same":
@@ -168,14 +168,14 @@ def note_volumes(client: Client, steps: Sequence[Step]) -> None:
         offered = read_offered()
         return offered is not None and lacks_host_volume(client, namespace, offered.get(name, ()))
 
-    for step in _jobs_to_run(steps):
+    for step in jobs_to_run(steps):
         missing = []
         for kind, name in _required_volumes(step.obj):
             if is_missing(step.obj.target[0], kind, name):
                 missing.append(f"the {_VOLUME_KINDS[kind]} {name}")
         if missing:
             problem = f"Nomad can't place the job without {listed(missing, MAX_LISTED)}, which the cluster lacks."
-            _note_lack(step, problem, "See `nomad volume register`.")
+            note_lack(step, problem, "See `nomad volume register`.")
 
 
 def _required_volumes(obj: ApiObject) -> list[tuple[str, str]]:

@@ -26,6 +26,7 @@ from snapkit.errors import SnapshotError, as_sentence
 from snapkit.restore.messages import nomad_command
 from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_to_send
 from snapkit.restore.objects.job_notes import NO_SOURCE, job_file_notes, lost_tag_notes
+from snapkit.restore.objects.job_policies import policy_file_notes
 from snapkit.restore.objects.job_variables import JobVariables, job_variables
 from snapkit.restore.objects.selection import TableAndKey
 from snapkit.restore.objects.sticky_jobs import STICKY_FILE_NOTE, is_sticky_job
@@ -116,8 +117,11 @@ def write_files(
         converted = api_objects(snapshot, objects, **options)
         recoverable = [obj for obj in converted if not obj.problem]
         tag_notes = lost_tag_notes(snapshot, recoverable)
+        policy_notes = policy_file_notes(snapshot, recoverable)
         files: list[tuple[ObjectFile, bytes]] = []
         for obj in recoverable:
+            warnings = filter(None, (obj.rerun, policy_notes.get(obj.live_key)))
+            obj = replace(obj, notes=(*obj.notes, *warnings))
             if obj.lacks_source:
                 obj = replace(obj, notes=(*obj.notes, _ONLY_JSON))
             if obj.live_key in tag_notes:

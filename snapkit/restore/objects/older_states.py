@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from snapkit import archive
+from snapkit._internal.files import path_exists
 from snapkit._internal.schema.codec import unpack
 from snapkit.analysis.log import Log
 from snapkit.archive import copies
@@ -25,6 +26,12 @@ def older_copies(snapshot: Snapshot) -> list[Path]:
     if source not in by_index.values():
         return []
     return [path for index, path in sorted(by_index.items(), reverse=True) if index < (snapshot.meta.index or 0)]
+
+
+def file_of(snapshot: Snapshot) -> str:
+    """Return the path or URL by which a command can open a snapshot. A state from a log or a stream has none: ""."""
+    source = snapshot.meta.source
+    return source if "://" in source or path_exists(source) else ""
 
 
 def open_from_log(log: Log, objects: Sequence[tuple[str, ...]], index: int) -> Snapshot:

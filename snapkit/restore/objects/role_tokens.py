@@ -9,6 +9,7 @@ from snapkit._internal.remedies import remedy
 from snapkit.client.client import Client
 from snapkit.restore.objects.api_objects import ApiObject
 from snapkit.restore.objects.live_objects import find_live
+from snapkit.restore.objects.older_states import file_of
 from snapkit.restore.objects.recovery_result import Step
 from snapkit.snapshot import Snapshot
 
@@ -31,7 +32,9 @@ def note_role_tokens(client: Client, snapshot: Snapshot, steps: Sequence[Step]) 
         if step.live is not None:
             problem = "The role has a new ID, so the tokens that had it lack its permissions."
             advice = "Recover"
-        step._add_task(problem, f"{advice} these tokens with {remedy('overwrite')}: {listed(tokens, MAX_LISTED)}.")
+        source = file_of(snapshot) or "the same state"  # A later backup can have a token without its role.
+        names = listed(tokens, MAX_LISTED)
+        step._add_task(problem, f"{advice} these tokens from {source} with {remedy('overwrite')}: {names}.")
 
 
 def _tokens_without(client: Client, snapshot: Snapshot, role: Step) -> Iterator[tuple[str, str]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import TypeAlias
@@ -92,6 +93,18 @@ def matching(snapshot: Snapshot, pattern: TableAndKey) -> list[tuple[str, ...]]:
     if matches:
         message += f". It matches {'/'.join(matches[0])!r:.80}, but {reasons[matches[0]]}"
     raise NotInSnapshotError(message, "", "`snapkit show FILE TABLE` lists the objects of a table")
+
+
+def selected_in(snapshot: Snapshot, objects: Iterable[TableAndKey]) -> list[tuple[str, ...]]:
+    """Return the objects of a snapshot that some names and patterns select. One that it lacks is no error."""
+    selected: list[tuple[str, ...]] = []
+    for selector in map(parse, objects):
+        with suppress(NotInSnapshotError):
+            if is_pattern(snapshot, selector):
+                selected += matching(snapshot, selector)
+            else:
+                selected.append((selector[0], *snapshot.find(*selector)))
+    return list(dict.fromkeys(selected))
 
 
 def omitted_by(snapshot: Snapshot, objects: Iterable[TableAndKey | Omitted]) -> list[Omitted]:

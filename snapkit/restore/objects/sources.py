@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 
 from snapkit._internal.display.html import plain_line
 from snapkit.archive.copy_marks import describe_copy, kind_of_copy
-from snapkit.errors import NotInSnapshotError
+from snapkit.errors import NotInSnapshotError, SnapshotError, as_sentence
 from snapkit.restore.objects.recovery_result import Step
 from snapkit.restore.objects.selection import is_pattern, matching
 from snapkit.snapshot import Snapshot
@@ -23,15 +23,20 @@ def open_first_with(
     files: Sequence[str],
     objects: Sequence[tuple[str, ...]],
     open_file: Callable[[str], AbstractContextManager[Snapshot]],
-) -> Iterator[tuple[Snapshot, bool]]:
+) -> Iterator[tuple[str, Snapshot, bool]]:
     """Open the first of some files that has all the objects, or else the very first. Also yield whether it has them."""
     for file in files:
-        with open_file(file) as snapshot:
+        with ExitStack() as stack:
+            try:
+                snapshot = stack.enter_context(open_file(file))
+            except SnapshotError as error:
+                error.advice = f"{as_sentence(error.advice)} To recover from an older backup, name that file.".strip()
+                raise
             if _has_objects(snapshot, objects):
-                yield snapshot, True
+                yield file, snapshot, True
                 return
     with open_file(files[0]) as snapshot:  # it may still have traces, such as a deleted job in an allocation
-        yield snapshot, False
+        yield files[0], snapshot, False
 
 
 def _has_objects(snapshot: Snapshot, objects: Iterable[tuple[str, ...]]) -> bool:

@@ -1,0 +1,142 @@
+"""Finds what the other backups of a directory have of the selected objects: further objects, and other versions.
+
+The chosen backup may be from after the accident. Nothing is written from the others, because an object may have been
+deleted or changed on purpose.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from snapkit._internal.display.text import counted, key_text, listed
+from snapkit._internal.model.acl import Role
+from snapkit._internal.model.decoding import decoded
+from snapkit._internal.progress import phase
+from snapkit.analysis.records.changed_fields import changes_of
+from snapkit.analysis.records.field_diff import certainly_equal
+from snapkit.archive import describe
+from snapkit.archive.age_encryption import Identity
+from snapkit.errors import SnapshotError
+from snapkit.restore.objects.selection import TABLES, TableAndKey, finished_jobs, selected_in
+from snapkit.snapshot import Snapshot, open_snapshot
+from snapkit.snapshot.keyring import VariableReader
+
+MAX_SEARCHED = 30  # backups
+MAX_DETAILED = 3  # sentences that name objects. One more names the remaining backups
+MAX_LISTED = 5
+
+
+class _Version(NamedTuple):
+    """An object as one backup has it."""
+
+    record: bytes
+    items: dict[str, str] | None  # those of a variable that can be decrypted
+
+
+@dataclass(slots=True)
+class OtherBackups:
+    """The result of a search. Objects are listed by the name of the newest backup that has them."""
+
+    further: dict[str, list[str]] = field(default_factory=dict)  # objects that the chosen backup lacks
+    versions: dict[str, list[str]] = field(default_factory=dict)  # objects in another version
+    unreadable: list[str] = field(default_factory=list)
+    not_searched: int = 0
+
+    @property
+    def gaps(self) -> str:
+        """The sentences about the backups whose content is unknown, or ""."""
+        sentences = []
+        if self.unreadable:
+            sentences.append(f"{listed(self.unreadable, MAX_LISTED)} could not be searched, and may have more.")
+        if self.not_searched:
+            rest = counted(self.not_searched, "backup")
+            sentences.append(f"The search ends after {MAX_SEARCHED} backups, so it left out {rest}.")
+        return " ".join(sentences)
+
+    def notes(self, advice: str) -> list[str]:
+        """Return the result in a few lines. Empty if all backups were read, and none has anything else."""
+        found = [(file, "also has", names) for file, names in self.further.items()]
+        found += [(file, "has another version of", names) for file, names in self.versions.items()]
+        notes = [f"{file} {verb} {listed(names, MAX_LISTED)}." for file, verb, names in found[:MAX_DETAILED]]
+        if remaining := list(dict.fromkeys(file for file, _, _ in found[MAX_DETAILED:])):
+            notes.append(f"Further objects or versions are in {listed(remaining, MAX_LISTED)}.")
+        if self.gaps:
+            notes.append(self.gaps)
+        return [*notes, advice] if notes else []
+
+
+def search_other_backups(
+    chosen: Snapshot,
+    files: Sequence[str],
+    objects: Sequence[TableAndKey],
+    identity: Identity | None,
+    live: Collection[tuple[str, ...]] = (),
+    position: int = 0,
+) -> OtherBackups:
+    """Compare the selected objects of a backup with those of others, which are opened one at a time.
+
+    Args:
+        chosen: The backup from which the objects are recovered.
+        files: The other backups of its cluster, the newest first.
+        objects: Names and patterns.
+        identity: The age identity that decrypts the backups.
+        live: The objects that are known to exist in the cluster, as `named_key()` returns them.
+        position: How many of the files are newer than the chosen backup. The search takes the nearest ones.
+    """
+    start = max(0, min(position - MAX_SEARCHED // 2, len(files) - MAX_SEARCHED))
+    searched = files[start : start + MAX_SEARCHED]
+    result = OtherBackups(not_searched=len(files) - len(searched))
+    if not searched:
+        return result
+    saved = _selected_versions(chosen, objects)
+    last_seen = dict(saved)
+    known = {*saved, *finished_jobs(chosen), *live}
+    with phase("Searching the other backups") as progress:
+        for done, file in enumerate(searched):
+            progress(done, len(searched))
+            try:
+                with open_snapshot(file, identity=identity) as backup:
+                    versions = _selected_versions(backup, objects)
+                changed = [key for key in versions if key in saved and _differ(key, versions[key], last_seen[key])]
+                different = [key for key in changed if _differ(key, versions[key], saved[key])]
+            except SnapshotError:
+                result.unreadable.append(describe(file))
+                continue
+            if further := versions.keys() - known:
+                result.further[describe(file)] = sorted(map(key_text, further))
+            if different:
+                result.versions[describe(file)] = sorted(map(key_text, different))
+            known |= further
+            last_seen |= {key: versions[key] for key in changed}
+    return result
+
+
+def named_key(snapshot: Snapshot, key: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the table and the key of an object, but the name of a role, which gets a new ID when it is recreated."""
+    if key[0] != "acl_roles":
+        return key
+    role = decoded(snapshot.records("acl_roles")[key[1:]], Role)
+    return key if role is None else ("acl_roles", role.Name)
+
+
+def _selected_versions(snapshot: Snapshot, objects: Sequence[TableAndKey]) -> dict[tuple[str, ...], _Version]:
+    selected = [key for key in selected_in(snapshot, objects) if key[0] in TABLES]
+    records = {table: snapshot.records(table) for table in {key[0] for key in selected}}
+    variables = VariableReader([snapshot])
+    versions = {}
+    for key in selected:
+        record = bytes(records[key[0]][key[1:]])
+        items = variables.items(record) if key[0] == "variables" else None
+        versions[named_key(snapshot, key)] = _Version(record, items)
+    return versions
+
+
+def _differ(key: tuple[str, ...], one: _Version, other: _Version) -> bool:
+    """Whether two versions differ in what users set. A variable that can't be decrypted differs after each write."""
+    if one.items is not None and other.items is not None:
+        return one.items != other.items
+    if certainly_equal(one.record, other.record):
+        return False
+    return key[0] == "variables" or bool(changes_of(key[0], one.record, other.record))

@@ -1,0 +1,156 @@
+"""`snapkit recover DIR` writes from one backup of the live cluster, and says what the others have."""
+
+import json
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+import snapkit
+from tests.cli import failed, output_of, run
+from tests.restore.accidents import ACCIDENTS, RELEASES, STAGING, live, night
+
+pytestmark = pytest.mark.essential
+
+
+def found(text):
+    """Return each file that a note names, with the verb and the objects."""
+    notes = re.findall(r"(\d+)\.snap (also has|has another version of) (.*)\.$", text, re.MULTILINE)
+    return [(int(number), verb.split()[0], names.split(", ")) for number, verb, names in notes]
+
+
+def preview(*arguments):
+    ran = run("recover", *arguments, "--dry-run", "--json")
+    assert ran.status == 0, ran
+    return json.loads(ran.out), ran.err
+
+
+def to_files(folder, *objects):
+    ran = run("recover", folder, *objects, "--to", folder / "out", "--overwrite")
+    assert ran.status == 0, ran
+    return ran.err
+
+
+@pytest.fixture
+def mixed(tmp_path):
+    folder = shutil.copytree(ACCIDENTS, tmp_path / "mixed")
+    shutil.copy(STAGING, folder / "staging.snap")
+    return folder
+
+
+def test_the_cluster_id_rules_out_the_newer_backup_of_another_cluster(mixed):
+    with live(ACCIDENTS / "3.snap"):
+        result, err = preview(mixed, "jobs/pay/bank", "variables/pay/nomad/jobs/bank")
+    assert Path(result["Source"]).name == "3.snap"
+    assert [step["Action"] for step in result["Steps"]] == ["same", "same"]
+    assert ("Ignored 1 snapshot" in err, "warning" in err, "staging.snap" in err) == (True, False, False)
+
+
+def test_the_servers_decide_even_if_the_accident_has_deleted_everything(tmp_path, monkeypatch):
+    night(tmp_path, 1, {"web": 50})
+    night(tmp_path, 2, {})
+    night(tmp_path, 3, {"web": 60}, "b", "2")
+    night(tmp_path, 4, {"web": 70}, "c", "1")
+    monkeypatch.setattr("snapkit.runbooks.backups.live_server_ids", lambda client: frozenset("a"))
+    with live(RELEASES / "3.snap"):
+        ran = run("recover", tmp_path, "jobs/shop/web", "--dry-run", "--json")
+    assert (Path(json.loads(ran.out)["Source"]).name, "warning" in ran.err) == ("1.snap", False)
+
+
+def test_an_unknown_cluster_gets_a_warning_that_names_the_clusters(mixed):
+    with snapkit.open(STAGING) as staging, snapkit.open(ACCIDENTS / "3.snap") as production:
+        ids = [staging.meta.cluster_id[:8], production.meta.cluster_id[:8]]
+    with live(RELEASES / "3.snap"):
+        result, err = preview(mixed, "*/pay/*")
+    for text in (err, to_files(mixed, "*/pay/*"), *result["Notes"]):
+        assert all(cluster_id in text for cluster_id in ids)
+        assert not found(text), "the other backups are of another cluster than the chosen one"
+    assert "snapkit: warning:" in err
+
+
+def test_a_token_that_may_not_identify_the_cluster_gets_the_warning(mixed, monkeypatch):
+    with live(ACCIDENTS / "3.snap") as client:
+        client.put("/v1/acl/policy/pay", {"Name": "pay", "Rules": 'namespace "pay" { policy = "write" }'})
+        token = client.put("/v1/acl/token", {"Type": "client", "Policies": ["pay"]}).value
+        monkeypatch.setenv("NOMAD_TOKEN", token["SecretID"])
+        assert "several clusters" in preview(mixed, "jobs/pay/bank", "--overwrite")[1]
+
+
+@pytest.mark.parametrize("source", [ACCIDENTS, STAGING])
+def test_the_backups_of_one_cluster_still_work_for_another(source):
+    with live(RELEASES / "3.snap"):
+        result, err = preview(source, "namespaces/pay")
+    assert (result["Steps"][0]["Action"], result["Notes"], "warning" in err) == ("create", [], False)
+
+
+@pytest.mark.parametrize(
+    ("objects", "expected"),
+    [
+        (["*/shop/*"], [(1, "also", ["jobs/shop/api"]), (1, "has", ["variables/shop/shared/db"])]),
+        (["*/blog/*"], [(2, "also", ["jobs/blog/site", "variables/blog/nomad/jobs/site"])]),
+        (["*/shop/api", "variables/shop/shared/db"], [(2, "has", ["variables/shop/shared/db"])]),
+        (["variables/pay/nomad/jobs/till"], [(1, "has", ["variables/pay/nomad/jobs/till"])]),
+        (["variables/pay/nomad/jobs/mail"], [(1, "has", ["variables/pay/nomad/jobs/mail"])]),
+        (["acl_policies/pay-read", "acl_roles/devs"], [(1, "has", ["acl_policies/pay-read", "acl_roles/devs"])]),
+        (["jobs/pay/bank", "variables/pay/nomad/jobs/bank"], []),
+    ],
+)
+def test_the_backups_with_more_or_another_version_are_named(objects, expected, tmp_path):
+    assert found(run("recover", ACCIDENTS, *objects, "--to", tmp_path).err) == expected
+
+
+@pytest.mark.parametrize("selection", [["jobs/store/*"], ["--changed", "jobs"]])
+def test_jobs_that_were_purged_before_the_newest_backup_are_named_and_not_written(selection):
+    with live(RELEASES / "3.snap") as client:
+        ran = run("recover", RELEASES, *selection, "--confirm", client.address)
+        assert client.find("/v1/job/basket", namespace="store") is None
+    purged = ["jobs/store/basket", "jobs/store/catalog", "jobs/store/payout"]
+    assert (ran.status, found(ran.err)[0]) == (0, (2, "also", purged))
+
+
+def test_json_has_the_notes_and_a_named_file_has_none():
+    with live(ACCIDENTS / "3.snap"):
+        assert found("\n".join(preview(ACCIDENTS, "*/blog/*")[0]["Notes"]))
+        assert preview(ACCIDENTS / "3.snap", "*/blog/*")[0]["Notes"] == []
+
+
+def test_each_version_is_named_once(tmp_path):
+    for number, priority in enumerate([10, 10, 30, 20, 20, 30], 1):
+        night(tmp_path, number, {"web": priority})
+    assert [number for number, _, _ in found(to_files(tmp_path, "jobs/shop/web"))] == [5, 2]
+
+
+def test_the_search_has_a_limit_and_a_few_lines(tmp_path):
+    for number in range(1, 35):
+        night(tmp_path, number, {"web": number, f"job{number}": 50})
+    err = to_files(tmp_path, "jobs/shop/*")
+    assert ("left out 3 backups" in err, "and 25 more" in err, len(err.splitlines())) == (True, True, 7)
+
+
+def test_the_search_reaches_the_backups_before_an_old_one(tmp_path):
+    night(tmp_path, 1, {"web": 10, "api": 10})
+    night(tmp_path, 2, {"web": 20, "api": 10})
+    for number in range(3, 40):
+        night(tmp_path, number, {})
+    assert found(to_files(tmp_path, "jobs/shop/web", "jobs/shop/api")) == [(1, "has", ["jobs/shop/web"])]
+
+
+def test_a_damaged_older_backup_is_named(tmp_path):
+    folder = shutil.copytree(ACCIDENTS, tmp_path / "cut")
+    (folder / "2.snap").write_bytes((ACCIDENTS / "2.snap").read_bytes()[:7000])
+    err = to_files(folder, "*/blog/*")
+    assert ("2.snap could not be searched" in err, found(err)[0][:2]) == (True, (1, "also"))
+
+
+def test_a_damaged_newest_backup_gets_the_advice_to_name_an_older_one(tmp_path):
+    folder = shutil.copytree(ACCIDENTS, tmp_path / "cut")
+    (folder / "3.snap").write_bytes((ACCIDENTS / "3.snap").read_bytes()[:7000])
+    assert "older backup" in failed(run("recover", folder, "jobs/blog/site", "--to", tmp_path / "out"))
+
+
+def test_the_advice_for_the_tokens_of_a_role_names_a_file_that_works():
+    with live(ACCIDENTS / "3.snap") as client:
+        text = output_of("recover", ACCIDENTS / "2.snap", "acl_roles/audit", "--confirm", client.address)
+        file, token = re.search(r"from (.+) with --overwrite: (\S+)\.", text).groups()
+        assert [step["Action"] for step in preview(file, token, "--overwrite")[0]["Steps"]] == ["update"]
