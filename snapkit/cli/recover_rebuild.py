@@ -157,7 +157,7 @@ def _last_with(
         return
 
     from snapkit.client.client import Client
-    from snapkit.restore.objects.other_backups import search_other_backups
+    from snapkit.restore.objects.other_backups import Repeats, search_other_backups
     from snapkit.restore.objects.sources import open_first_with
     from snapkit.runbooks.backups import ClusterBackups
 
@@ -166,7 +166,10 @@ def _last_with(
     if ignored := len(files) - len(backups.files):
         notes.append(f"Ignored {counted(ignored, 'snapshot')} of another cluster. To use one, name that file.")
         note(*notes)
-    with open_first_with(backups.files, requested, partial(opened, identity=identity)) as (chosen, snapshot, has_all):
+    selectors = [*requested, *((table, "*") for table in changed)]
+    repeats = Repeats(selectors)
+    open_file = partial(opened, identity=identity)
+    with open_first_with(backups.files, requested, open_file, repeats.see) as (chosen, snapshot, has_all):
         source = snapshot.meta.source
         total = counted(len(backups.files), "snapshot")
         if not has_all or not requested:
@@ -178,11 +181,8 @@ def _last_with(
         if backups.doubt:
             notes.append(f"{backups.doubt} {source} may be of the wrong cluster, so name the file that you want.")
             _warn(notes[-1])
-        newer, older = backups.around(chosen)
-        selectors = [*requested, *((table, "*") for table in changed)]
-        if len(selectors) == 1:  # The newer ones have no match.
-            newer = []
-        others = search_other_backups(snapshot, [*newer, *older], selectors, identity, position=len(newer))
+        rest = [each for each in backups.others(chosen) if each not in repeats.files]
+        others = search_other_backups(snapshot, rest, selectors, identity)
         found = others.notes("Only one backup is used. To recover from another, name that file.")
         note(*found)
         yield snapshot, [*notes, *found]

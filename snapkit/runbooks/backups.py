@@ -157,15 +157,13 @@ class ClusterBackups:
         self._backups, self.doubt = _possible_backups(listed, identity, servers, partial(_live_id, client))
         self.files = [backup.source for backup in self._backups]
 
-    def around(self, file: str) -> tuple[list[str], list[str]]:
-        """Return the files before one and those after it, as far as they are of the same cluster."""
-        position = self.files.index(file)
+    def others(self, file: str) -> list[str]:
+        """Return the other files of the same cluster as one."""
         backups = self._backups
         if self.doubt:
-            backups, _ = _possible_backups(backups, self._identity, backups[position].servers, lambda: "")
-        same = {backup.source for backup in backups}
-        before, after = self.files[:position], self.files[position + 1 :]
-        return [each for each in before if each in same], [each for each in after if each in same]
+            servers = backups[self.files.index(file)].servers
+            backups, _ = _possible_backups(backups, self._identity, servers, lambda: "")
+        return [backup.source for backup in backups if backup.source != file]
 
 
 def _live_id(client: Client | None) -> str:

@@ -132,8 +132,9 @@ def test_the_search_reaches_the_backups_before_an_old_one(tmp_path):
     night(tmp_path, 1, {"web": 10, "api": 10})
     night(tmp_path, 2, {"web": 20, "api": 10})
     for number in range(3, 40):
-        night(tmp_path, number, {})
-    assert found(to_files(tmp_path, "jobs/shop/web", "jobs/shop/api")) == [(1, "has", ["jobs/shop/web"])]
+        night(tmp_path, number, {"api": 30})
+    expected = [(39, "has", ["jobs/shop/api"]), (1, "has", ["jobs/shop/web"])]
+    assert found(to_files(tmp_path, "jobs/shop/web", "jobs/shop/api")) == expected
 
 
 def test_a_damaged_older_backup_is_named(tmp_path):

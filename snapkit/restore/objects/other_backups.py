@@ -7,6 +7,7 @@ deleted or changed on purpose.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -67,13 +68,28 @@ class OtherBackups:
         return [*notes, advice] if notes else []
 
 
+class Repeats:
+    """Of the backups that were opened to choose one, those that the search need not open again."""
+
+    def __init__(self, objects: Sequence[TableAndKey]) -> None:
+        self.files: set[str] = set()
+        self._objects = objects
+        self._last: dict[tuple[str, ...], _Version] = {}
+
+    def see(self, file: str, backup: Snapshot) -> None:
+        """Remember a backup if the previous one has each of its selected objects, in the same version."""
+        with suppress(SnapshotError):  # The search reports it.
+            last, self._last = self._last, _selected_versions(backup, self._objects)
+            if all(key in last and not _differ(key, version, last[key]) for key, version in self._last.items()):
+                self.files.add(file)
+
+
 def search_other_backups(
     chosen: Snapshot,
     files: Sequence[str],
     objects: Sequence[TableAndKey],
     identity: Identity | None,
     live: Collection[tuple[str, ...]] = (),
-    position: int = 0,
 ) -> OtherBackups:
     """Compare the selected objects of a backup with those of others, which are opened one at a time.
 
@@ -83,10 +99,8 @@ def search_other_backups(
         objects: Names and patterns.
         identity: The age identity that decrypts the backups.
         live: The objects that are known to exist in the cluster, as `named_key()` returns them.
-        position: How many of the files are newer than the chosen backup. The search takes the nearest ones.
     """
-    start = max(0, min(position - MAX_SEARCHED // 2, len(files) - MAX_SEARCHED))
-    searched = files[start : start + MAX_SEARCHED]
+    searched = files[:MAX_SEARCHED]
     result = OtherBackups(not_searched=len(files) - len(searched))
     if not searched:
         return result

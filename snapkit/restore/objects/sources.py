@@ -23,6 +23,7 @@ def open_first_with(
     files: Sequence[str],
     objects: Sequence[tuple[str, ...]],
     open_file: Callable[[str], AbstractContextManager[Snapshot]],
+    on_passed_over: Callable[[str, Snapshot], None],
 ) -> Iterator[tuple[str, Snapshot, bool]]:
     """Open the first of some files that has all the objects, or else the very first. Also yield whether it has them."""
     for file in files:
@@ -35,6 +36,7 @@ def open_first_with(
             if _has_objects(snapshot, objects):
                 yield file, snapshot, True
                 return
+            on_passed_over(file, snapshot)
     with open_file(files[0]) as snapshot:  # it may still have traces, such as a deleted job in an allocation
         yield files[0], snapshot, False
 
