@@ -1,6 +1,6 @@
 """Measures what users wait for at 11.5 and 115 MB of state, in CPU time against an earlier commit in the same run.
 
-    python -m bench.large                                # the main operations on the calm week, against d3273888
+    python -m bench.large                                # the main operations on the calm week, against 18f047f9
     python -m bench.large --week busy                    # on the worst case, with a month of backups
     python -m bench.large export diff --megabytes 16     # all with one of these words, at 1.6 and 16 MB
 
@@ -41,6 +41,7 @@ NOMAD = ROOT / ".nomad" / "1.11.3" / "bin" / "nomad"
 ALL_TABLES = "import sys, snapkit; snap = snapkit.open(sys.argv[1]); [snap[name] for name in snap.tables.index]"
 GENERATORS = {"calm": "bench.calm_week", "busy": "bench.month"}
 JOB = "shop/web-00001"
+TWO_JOBS = f"jobs/{JOB} jobs/payments-00001/payments-00001"  # Only the first four backups have the second.
 TABLE_SCRIPT = """
 import sys, time, snapkit
 snap = snapkit.open(sys.argv[1])
@@ -110,11 +111,12 @@ def finish(process: subprocess.Popen[str]) -> tuple[Usage, str]:
 
 
 def words(line: str, setup: Setup) -> list[str]:
-    """Split a command line. `{}` stands for the directory of the inputs, and patterns are expanded."""
+    """Split a command line. `{}` stands for the directory of the inputs, and patterns in it are expanded."""
     arguments = []
     for word in shlex.split(line):
+        is_pattern = "{}" in word and "*" in word
         word = word.replace("{}", str(setup.inputs))
-        arguments += sorted(glob.glob(word)) if "*" in word else [word]  # noqa: PTH207 - an absolute pattern
+        arguments += sorted(glob.glob(word)) if is_pattern else [word]  # noqa: PTH207 - an absolute pattern
     return arguments
 
 
@@ -211,6 +213,9 @@ MONTH: dict[str, Operation] = {
     "`triage`, 30 files": partial(command, "triage {}/month/*.snap"),
     "`timeline`, 30 files": partial(command, "timeline {}/month/*.snap"),
     "`why`, 30 files": partial(command, "why payments-00001 {}/month/*.snap"),
+    "`verify`, directory of 30 files": partial(command, "verify {}/month"),
+    "`recover` of two jobs, directory of 30 files": partial(command, f"recover {{}}/month {TWO_JOBS} --to out"),
+    "`recover` of a pattern, directory of 30 files": partial(command, "recover {}/month 'jobs/shop/*' --to out"),
 }
 #: These run only if they are named.
 OTHERS: dict[str, Operation] = {
@@ -222,6 +227,8 @@ OTHERS: dict[str, Operation] = {
     "`redact --check`": partial(command, f"redact --check {FRIDAY}"),
     "`fleet history` of two files": partial(command, f"fleet history {{}}/week/0[45].snap jobs {JOB}"),
     "`restore --plan`": restore_plan,
+    "`recover` of a job, named file": partial(command, f"recover {FRIDAY} jobs/{JOB} --to out"),
+    "`recover` of a pattern, named file": partial(command, f"recover {FRIDAY} 'jobs/shop/*' --to out"),
     "`history` of one job": partial(command, f"history jobs/{JOB} {THURSDAY} {FRIDAY}"),
     "`overview`": partial(command, f"overview {FRIDAY}"),
     "`report`": partial(command, f"report {FRIDAY} -o out.html"),
@@ -263,7 +270,7 @@ def lowest(operation: Operation, codes: list[Path], inputs: Path, rounds: int) -
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("words", nargs="*", help="Measure only the operations with one of these words.")
-    parser.add_argument("--against", default="d3273888", help="The commit to compare with.")
+    parser.add_argument("--against", default="18f047f9", help="The commit to compare with.")
     parser.add_argument("--megabytes", type=int, default=115, help="The larger size. The smaller one is a tenth.")
     parser.add_argument("--week", choices=GENERATORS, default="calm", help="The inputs.")
     parser.add_argument("--rounds", type=int, default=2)
