@@ -94,7 +94,7 @@ ACLS_DISABLED = "acls-disabled"
 CONNECT_TIMEOUT = 10.0  # seconds
 READ_TIMEOUT = 60.0
 STATE_TIMEOUT = 1800.0  # a server needs minutes to save or restore gigabytes of state
-CHUNK_TIMEOUT = 30.0  # between the chunks of a response body
+CHUNK_TIMEOUT = 30.0  # between the chunks of a body, in either direction
 
 _UNCLEAR_ADVICE = (
     "The state of the cluster may have been replaced, with its ACL tokens. Before you retry, save its current state "
@@ -155,7 +155,7 @@ class Client:
             skip_verify: Accept any certificate.
             http_auth: `user:password`, or a pair, for a proxy that needs basic authentication.
             timeout: The connect and read timeout in seconds. Default: 10 to connect, 60 for the response headers
-                (1,800 for a save or restore), and 30 between chunks of the body.
+                (1,800 for a save or restore), and 30 between chunks of a body that is sent or received.
 
         Raises:
             ClusterError: The address or the token can't be used.

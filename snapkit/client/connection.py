@@ -75,7 +75,7 @@ PathOrNone: TypeAlias = str | os.PathLike[str] | None
 
 
 class Timeouts(NamedTuple):
-    """The seconds to wait for the connection, for the response headers, and then for each chunk of the body."""
+    """The seconds to wait for the connection, for the response headers, and for each chunk of either body."""
 
     connection: float
     response: float
@@ -293,7 +293,7 @@ class Connection:
             try:
                 yield response
             except (requests.RequestException, urllib3_errors.HTTPError) as error:
-                raise self._connection_error(error, timeout.connection, timeout.chunk) from error
+                raise self._connection_error(error, timeout, timeout.chunk) from error
 
     def require_writable(self, timeout: Timeouts) -> None:
         """On Windows, raise an error unless the server is a served snapshot."""
@@ -320,7 +320,7 @@ class Connection:
                 seconds = (timeout.connection, timeout.response)
                 response = adapter.send(request.prepare(), stream=True, timeout=seconds)
             except (requests.RequestException, urllib3_errors.HTTPError) as error:
-                raise self._connection_error(error, timeout.connection, timeout.response) from error
+                raise self._connection_error(error, timeout, timeout.response) from error
             with response:
                 if not 200 <= response.status_code < 300 and response.status_code not in accept:
                     raise self._http_error(response, f"{request.method} {request.url.removeprefix(self.endpoint.url)}")
@@ -380,8 +380,8 @@ class Connection:
             return RedirectError(message, address, advice, status, body)
         return response_error(status, body, self._to_one_line(response.reason or ""), request, address)
 
-    def _connection_error(self, error: Exception, connect_timeout: float, read_timeout: float) -> ClusterError:
-        """Return the error for a failed connection, based on its causes and the two timeouts."""
+    def _connection_error(self, error: Exception, timeout: Timeouts, read_timeout: float) -> ClusterError:
+        """Return the error for a failed connection, based on its causes. `read_timeout` is that of the last read."""
         address, causes = self.endpoint.shown, list(_causes(error))
         certificate_advice = f"Try again. If that does not help, check the certificate in {remedy('client_cert')}."
         reason = next((e.strerror for e in causes if isinstance(e, OSError) and e.strerror), "")
@@ -401,13 +401,16 @@ class Connection:
         if isinstance(cause := find(ssl.SSLError), ssl.SSLError):
             return _tls_error(cause, address)
         if find(urllib3_errors.ConnectTimeoutError):
-            message = f"The connection timed out after {connect_timeout:g} seconds."
+            message = f"The connection timed out after {timeout.connection:g} seconds."
             advice = f"Check {remedy('address')}, and whether a firewall blocks the connection."
             return ClusterTimeoutError(message, address, _proxy_advice(self.endpoint) or advice)
         if find(urllib3_errors.ReadTimeoutError, requests.ReadTimeout):
             return ClusterTimeoutError(
                 f"The server did not respond for {read_timeout:g} seconds.", address, "Try again."
             )
+        if find(TimeoutError):  # urllib3 reports this as an aborted connection.
+            message = f"The request timed out: the server accepted no data for {timeout.chunk:g} seconds."
+            return ClusterTimeoutError(message, address, "Try again.")
         if find(urllib3_errors.ProtocolError):
             message = "The server closed the connection."
             if reason:
@@ -442,7 +445,8 @@ class _Adapter(HTTPAdapter):
 class _HttpConnection(HTTPConnection):
     """A connection to a TCP port or a Unix socket.
 
-    It has a separate timeout for the response body, because only the wait for the headers is long.
+    It has its own timeout for both bodies. urllib3 would send with that for connecting, and read with that for the
+    headers.
     """
 
     def __init__(self, *args: Any, chunk_timeout: float, socket_path: str, **kwargs: Any) -> None:
@@ -463,6 +467,13 @@ class _HttpConnection(HTTPConnection):
             raise urllib3_errors.NewConnectionError(self, str(error)) from error
         self.sock = sock
 
+    def send(self, data: Any) -> None:
+        if self.sock is None:
+            self.connect()
+        assert self.sock is not None
+        self.sock.settimeout(self._chunk_timeout)
+        super().send(data)
+
     def getresponse(self) -> Any:
         sock = self.sock
         response = super().getresponse()
@@ -473,7 +484,10 @@ class _HttpConnection(HTTPConnection):
 
 class _HttpsConnection(_HttpConnection, HTTPSConnection):
     def connect(self) -> None:
-        super().connect()
+        try:
+            super().connect()
+        except TimeoutError as error:  # urllib3 would report the handshake as a response that has timed out.
+            raise urllib3_errors.ConnectTimeoutError(self, str(error)) from error
         self.is_verified = True  # also with skip_verify, so that urllib3 does not warn on each request
 
 
