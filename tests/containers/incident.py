@@ -6,6 +6,7 @@ from tests.containers.cluster import until
 from tests.containers.on_call import OnCall, steps_in
 from tests.containers.terminal import Terminal
 from tests.containers.world import tasks_on
+from tests.support.shells import pause
 
 PATIENCE = 120  # seconds in which a fault may still go away by itself
 START_TIME = 10  # seconds that a slow rolling restart gives a node to start its pending allocations
@@ -95,6 +96,8 @@ class Incident:
     # What the operator may use.
 
     def time_passes(self):
+        self.witness.visit()
+        pause()
         self.witness.visit()
 
     def restart_agent(self, name, signal):

@@ -16,7 +16,8 @@ import pytest
 
 import snapkit
 from tests.cli import run
-from tests.support.agents import agent, binary, servers, until, wait_for_key
+from tests.support.agents import agent, binary, servers, until, wait_for_key, wait_for_leader
+from tests.support.shells import pause
 
 #: The clients collect as by default, but regardless of this machine's disk. `full` is always above its limit.
 LIMITS = {"one": 100, "two": 100, "full": 0.0001}
@@ -30,7 +31,8 @@ def sticky_site(folder, monkeypatch, *names, **settings):
     """Start a server and these clients, with further settings. `folder` becomes the current directory."""
     common = {"enable_debug": True, "acl": {"enabled": False}}
     with ExitStack() as stack:
-        (server,) = stack.enter_context(servers(folder, 1, **common))
+        # The clients notice a new server at their next heartbeat.
+        (server,) = stack.enter_context(servers(folder, 1, server={"min_heartbeat_ttl": "2s"}, **common))
         wait_for_key(server.address, "")
         nodes = {}
         for name in names:
@@ -47,24 +49,29 @@ def sticky_site(folder, monkeypatch, *names, **settings):
         monkeypatch.setenv("NOMAD_ADDR", server.address)
         monkeypatch.setenv("DATA_DIR", ".")
         monkeypatch.chdir(folder)
-        site = StickySite(snapkit.Client(server.address), nodes)
+        site = StickySite(server, nodes)
         until(lambda: sum(node["Status"] == "ready" for node in site.client.nodes()) == len(names))
         yield site
 
 
 class StickySite:
-    def __init__(self, client, nodes):
-        self.client = client
+    def __init__(self, server, nodes):
+        self.server = server
+        self.client = snapkit.Client(server.address)
         self.nodes = nodes
 
-    def release(self, number, **jobs):
-        """Run a release of each job on its node."""
+    def release(self, number, *, system_port=None, **jobs):
+        """Run a release of each job on its node: a service, or a system job with this static port."""
         for name, node in jobs.items():
             task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/sh", "args": ["-c", WRITER]}}
             task |= {"Env": {"RELEASE": str(number)}, "Resources": {"CPU": 20, "MemoryMB": 32}}
             group = {"Name": "g", "Tasks": [task], "EphemeralDisk": {"Sticky": True}, "Update": {"MaxParallel": 0}}
             group["Constraints"] = [{"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": node}]
-            self.client.put("/v1/jobs", {"Job": {"ID": name, "Datacenters": ["dc1"], "TaskGroups": [group]}})
+            job = {"ID": name, "Datacenters": ["dc1"], "TaskGroups": [group]}
+            if system_port:
+                job["Type"] = "system"
+                group["Networks"] = [{"ReservedPorts": [system_port]}]
+            self.client.put("/v1/jobs", {"Job": job})
         until(lambda: all(self.rows(name).endswith(str(number)) for name in jobs))
 
     def start_canary(self, name, number):
@@ -118,6 +125,15 @@ class StickySite:
         self.nodes[name].stop(graceful=graceful)
         self.nodes[name].start()
 
+    def lose_server(self):
+        """Replace the server with an empty one, and wait until the clients have registered with it."""
+        self.server.stop()
+        shutil.rmtree(self.server.data)
+        self.server.start()
+        wait_for_leader(self.server.address)
+        wait_for_key(self.server.address, "")
+        until(lambda: [node["Status"] for node in self.client.nodes()] == ["ready"] * len(self.nodes))
+
     @property
     def confirmation(self):
         with snapkit.open("night.snap") as backup:
@@ -140,9 +156,12 @@ def rows_in(directory):
 
 
 def script(verb, screen, status=0):
-    """Run the call of the script that a screen shows, and return its output."""
+    """Run the call of the script that a screen shows, at a person's pace, and return its output."""
     command = re.search(rf"bash \S+ {verb}[\w ]*", screen)
     assert command, screen
+    if verb == "put-back":  # It follows an upload.
+        pause()
     done = subprocess.run(command[0].split(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
     assert done.returncode == status, done.stdout
+    pause()
     return done.stdout

@@ -1,6 +1,7 @@
 """Ways to lose a sticky disk, on real Nomad. Each ends with the data in place, a refusal, or the path of a copy."""
 
 import json
+import os
 import re
 from pathlib import Path
 
@@ -11,7 +12,9 @@ from tests.cli import run
 from tests.restore.sticky_site import RESUME, needs_clients, rows_in, script, sticky_site
 from tests.restore.terminal import at_terminal
 from tests.support.agents import installed, until
-from tests.support.shells import paste
+from tests.support.ports import free_port
+from tests.support.reports import wait_for_last_reports
+from tests.support.shells import paste, pause
 
 pytestmark = [pytest.mark.nomad, needs_clients]
 
@@ -145,6 +148,7 @@ def test_on_a_client_above_its_limit_the_allocation_starts_in_place_even_after_a
         restored = site.current("db")["ID"]
         steps = json.loads(run(*RESUME, "--restart-lost", "--json").out)["NextSteps"]
         assert [step["RestartNodes"] for step in steps if step["RestartNodes"]] == [["full"]]
+        pause()
         site.restart_agent("full", graceful=False)
         site.wait_for_rows(db=f"{rows}1")
         assert (run(*RESUME, "--restart-lost").status, site.current("db")["ID"]) == (0, restored)
@@ -159,6 +163,31 @@ def test_the_disk_that_a_move_without_migrate_has_left_behind_is_named_and_kept(
         aside = re.search(r"WARNING: .* on one, in (\S+)", finish(site.apply()))[1]
         assert rows_in(aside) == "1"
         site.wait_for_rows(db="21")
+
+
+@pytest.mark.parametrize("release", ["1.9.7", "1.11.3"])  # Only the former reports an allocation as it collects it.
+def test_a_sticky_system_job_keeps_its_data_between_slow_steps(tmp_path, monkeypatch, release):
+    monkeypatch.setenv("NOMAD_BIN", installed(release))
+    one_address = [{"ipv4": {"cidr": "127.0.0.1/32"}}]  # Otherwise, the replacement gets its port at ::1.
+    with sticky_site(tmp_path, monkeypatch, "one", host_network=one_address) as site:
+        site.release(1, agent="one", system_port={"Label": "p", "Value": free_port(), "HostNetwork": "ipv4"})
+        site.client.save("night.snap")
+        site.client.delete("/v1/job/agent")
+        until(lambda: {stub["ClientStatus"] for stub in site.client.get("/v1/allocations").value} == {"complete"})
+        wait_for_last_reports(site.client, tmp_path)
+        run("restore", "night.snap", "--plan", "-o", "plan.json")
+        steps = json.loads(site.apply("--restart-lost", "--json").out)["NextSteps"]
+        assert any("/gc?" in step["Command"] for step in steps), steps
+
+        on_node = os.environ | {"DATA_DIR": str(site.nodes["one"].data), "SAVE_DIR": str(tmp_path)}
+        for step in steps[:-1]:
+            if step["RestartNodes"]:
+                site.restart_agent("one")
+            elif step["Command"]:
+                paste(step["Command"], env=on_node, check=True)
+            pause()
+        assert run(*RESUME, "--restart-lost").status == 0
+        site.wait_for_rows(agent="11")
 
 
 def test_a_restore_that_version_0_9_0_has_planned_is_finished_with_its_tar_file(site, tmp_path, monkeypatch):
@@ -177,6 +206,8 @@ def test_a_restore_that_version_0_9_0_has_planned_is_finished_with_its_tar_file(
     status, screen = at_terminal(["restore", "night.snap", "--apply", "plan.json"], [f"{site.confirmation}\n"], {})
     assert (status, "nothing was sent" in screen, "tar commands" in screen) == (1, True, True), screen
     unpack, _ = json.loads(site.apply("--accept", "preflight.data-lost", "--json").out)["NextSteps"]
+    pause()
     paste(unpack["Command"], check=True)
+    pause()
     assert run(*RESUME, "--restart-lost").status == 0
     site.wait_for_rows(db="121")

@@ -17,6 +17,7 @@ from snapkit import Client, PracticeCluster
 from tests.runbooks.running import RUNBOOKS, plain_commands, shell
 from tests.support.agents import bootstrap, installed, servers, until, wait_for_key
 from tests.support.ports import closed_address, free_port
+from tests.support.shells import pause
 
 NAMES = sorted(path.stem for path in RUNBOOKS.glob("*.ipynb"))
 #: These commands contact no cluster.
@@ -121,7 +122,8 @@ def test_a_total_loss_is_restored_with_the_printed_commands_alone(tmp_path: Path
         variables["NOMAD_TOKEN"] = cluster.token
 
         def paste(block: str) -> str:
-            """Run commands as in one shell."""
+            """Run commands as in one shell, at a person's pace."""
+            pause()
             output = shell(f'{block.strip()} &&\nprintf %s "$NOMAD_TOKEN" > token', tmp_path, nomad, **variables)
             variables["NOMAD_TOKEN"] = (tmp_path / "token").read_text()
             return output
@@ -137,11 +139,13 @@ def test_a_total_loss_is_restored_with_the_printed_commands_alone(tmp_path: Path
         system = [" ".join(dead) + "\n" for dead in dead_allocs if dead[2] == "system"]
         (tmp_path / "no-processes.txt").write_text("".join(system))
         paste(stop_dead_allocations)
+        pause()
         cluster.restart_clients()
         until(lambda: "no response" not in paste(respond))
         *replace, evaluate = steps.pop("Restart jobs")
         for block in replace:
             paste(block)
+        pause()
         cluster.restart_clients()
         paste(evaluate)
         situation = cluster.check(timeout=120)

@@ -10,6 +10,7 @@ import os
 import re
 import shutil
 import subprocess
+import time
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -27,6 +28,13 @@ _NOISE = re.compile(r"^(bash: cannot set terminal process group .*|bash: no job 
 STRICTEST = "zsh" if shutil.which("zsh") else "bash"
 #: Runs a test with the argument `shell` once for each shell.
 each_shell = pytest.mark.parametrize("shell", list(_OPTIONS))
+#: The seconds that a person needs between two steps. They are enough for Nomad to place and start an allocation.
+PAUSE = 4
+
+
+def pause() -> None:
+    """Give Nomad the time to act between two printed steps. No result may depend on this, but a fault can need it."""
+    time.sleep(PAUSE)
 
 
 def paste(

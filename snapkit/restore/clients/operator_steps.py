@@ -71,7 +71,7 @@ def operator_steps(
     steps: list[OperatorStep] = []
     for stopped in read_dead_allocations(client, blocking):
         if not stopped.is_disposable:
-            steps += _collect_with_copy(stopped)
+            steps += _collect_with_copy(client, stopped)
 
     full = {dead.node for dead in left if dead.sign == "silent" or not accepts_allocations(client, dead.node)}
     names = {allocation.node: allocation.node_name for allocation in (*left, *in_place, *workloads.leftovers)}
@@ -185,16 +185,33 @@ def _open_nodes(client: Client, left: Sequence[Allocation], restarted: Collectio
             yield OperatorStep(text, job=dead.job)
 
 
-def _collect_with_copy(dead: DeadAllocation) -> Iterator[OperatorStep]:
-    """Have a client forget a stopped allocation, but keep its data where the client finds it after a restart."""
+def _collect_with_copy(client: Client, dead: DeadAllocation) -> Iterator[OperatorStep]:
+    """Have a client forget a stopped allocation, but keep its data where the client finds it after a restart.
+
+    Up to Nomad 1.9, the client reports the allocation as it collects it, and Nomad starts the replacement at once. So
+    the node is ineligible until the data is back. One that was ineligible before stays so.
+    """
     allocation = dead.allocation
     node = allocation.node_name
     text = f"On {node}, save the data of {key_text(allocation.job)}. {SET_DIRECTORIES}"
     yield OperatorStep(text, save_disk_command(allocation.id), node=node, job=allocation.job)
-    text = "If that has worked, delete the directory of the stopped allocation, with its logs."
-    yield OperatorStep(text, _collect_command(allocation))
+
+    is_cordoned = any(allocation.node == each.ID and each.is_cordoned for each in list_nodes(client))
+    action = "delete the directory of the stopped allocation, with its logs"
+    command = _collect_command(allocation)
+    rest = "the next step before any `--resume`, which does not repeat it"
+    if not is_cordoned:
+        action = f"make {node} ineligible, and {action}"
+        command = f"{nomad_command('node eligibility', allocation.node, disable=True)} && {command}"
+        rest = "the next two steps before any `--resume`, which does not repeat them"
+    risk = f"If {node} becomes eligible before its data is back, the job starts empty."
+    yield OperatorStep(f"If that has worked, {action}. Do {rest}. {risk}", command)
+
     text = f"On {node}, put the data back. Keep the copy until the job has it."
     yield OperatorStep(text, put_disk_command(allocation.id, allocation.id), node=node)
+    if not is_cordoned:
+        enable = nomad_command("node eligibility", allocation.node, enable=True)
+        yield OperatorStep(f"If that has worked, make {node} eligible again.", enable)
 
 
 def _unfinished_deployment(client: Client, job: JobKey) -> UnfinishedDeployment | None:

@@ -38,7 +38,7 @@ from tests.runbooks.lock_out.responder import (
 )
 from tests.runbooks.running import plain_commands, run_cells
 from tests.support.agents import binary, bootstrap, servers, until, wait_for_key
-from tests.support.shells import paste
+from tests.support.shells import PAUSE, paste
 
 pytestmark = [pytest.mark.nomad, pytest.mark.usefixtures("operator")]
 PATIENCE = 120
@@ -252,7 +252,8 @@ def test_the_plain_commands_lock_out(site):
     names = {"POLICY": "anonymous", "NAMESPACE": "default", "JOB": "scaler", "JOB_POLICY": "scaler"}
     keys = site.keys(site.ann)
     blocks = [replace_tokens, *close_ways, replace_tokens, rotate, remove_keys]
-    done = paste("\n".join(blocks), env=site.environment(site.ann) | names | {"RULES": "reduced.hcl"}, check=True)
+    slowly = f"\nsleep {PAUSE}\n".join(blocks)
+    done = paste(slowly, env=site.environment(site.ann) | names | {"RULES": "reduced.hcl"}, check=True)
     assert READS_NODES in done.stdout
     site.assert_only_way_in(last_incident_secret())
     assert site.keys(last_incident_secret()) == keys + 1
