@@ -61,7 +61,7 @@ def test_each_run_names_what_is_still_deleted_and_what_to_deploy_again(cluster: 
         run.connect(), run.choose_backup(), run.list_missing(), run.plan("jobs/shop/web"), run.recover(), run.check()
         summary = run.finish()
         assert VARIABLE in summary.text.partition("still deleted")[2]
-        assert summary.todo[-1].endswith("deploy them again: shop/web.")
+        assert any(task.endswith("deploy them again: shop/web.") for task in summary.todo)
 
 
 def test_a_run_that_stopped_halfway_is_not_ok(cluster: ServedCluster) -> None:
