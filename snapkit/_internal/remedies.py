@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from pathlib import Path
@@ -19,7 +19,9 @@ FrontEnd: TypeAlias = Literal["python", "command", "runbook", "wizard"]
 REMEDIES: dict[str, dict[str, str]] = tomllib.loads(Path(__file__).with_suffix(".toml").read_text(encoding="utf-8"))
 
 _front_end: ContextVar[FrontEnd] = ContextVar("front_end", default="python")
-_resume_command: ContextVar[str] = ContextVar("resume_command", default="snapkit restore --resume JOURNAL")
+_resume_command: ContextVar[Callable[[], str]] = ContextVar(
+    "resume_command", default=lambda: "snapkit restore --resume JOURNAL"
+)
 
 
 @contextmanager
@@ -33,8 +35,8 @@ def advice_for(front_end: FrontEnd) -> Iterator[None]:
 
 
 @contextmanager
-def resuming_with(command: str) -> Iterator[None]:
-    """Have the advice in this block resume a restore with this command, which names its journal."""
+def resuming_with(command: Callable[[], str]) -> Iterator[None]:
+    """Have the advice in this block resume a restore with this command, whose options can change meanwhile."""
     previous = _resume_command.set(command)
     try:
         yield
@@ -46,7 +48,8 @@ def remedy(name: str, /, **values: object) -> str:
     """Return the spelling of a remedy, with the values in its placeholders. The values stay text."""
     spellings = REMEDIES[name]
     spelling = spellings.get(_front_end.get(), spellings["command"])
-    return spelling.format(resume_command=_resume_command.get(), **values)
+    resume_command = _resume_command.get()
+    return spelling.format(resume_command=resume_command(), **values)
 
 
 def with_remedies(template: str) -> str:

@@ -140,12 +140,14 @@ def restore(
     }
     accepted = list(accept or ())
     keys = _key_options(identity, keystore)
+    for_resume = [*keys, "--raise-index"] if raise_index else keys
 
     is_interactive = confirm is None and file != "-" and sys.stdin.isatty() and sys.stderr.isatty()
     new_journal = journal or Path(f"restore-{format_for_file_name(datetime.now(UTC))}.jsonl")
     earlier_journal = rollback or resume_
     if file is not None and earlier_journal is None and sys.stderr.isatty():
-        earlier_journal = _journal_to_continue(client, file, new_journal, keys, may_ask=is_interactive and not plan_)
+        may_ask = is_interactive and not plan_
+        earlier_journal = _journal_to_continue(client, file, new_journal, for_resume, may_ask=may_ask)
         if earlier_journal is not None:
             dialog.prompted()
 
@@ -185,7 +187,7 @@ def restore(
         if confirm is None:
             confirm = prompt_for_restore(client, planned, request, new_journal, is_saved=apply_ is not None)
             dialog.prompted()
-        with _advise_after_interrupt(new_journal, keys), _exit_on_preflight_error(), phase("Restoring"):
+        with _advise_after_interrupt(new_journal, for_resume), _exit_on_preflight_error(), phase("Restoring"):
             outcome = apply_restore(
                 client,
                 planned,
@@ -200,7 +202,7 @@ def restore(
     show_outcome(outcome, json_)
 
 
-def _journal_to_continue(client: Client, file: str, journal: Path, keys: list[str], *, may_ask: bool) -> Path | None:
+def _journal_to_continue(client: Client, file: str, journal: Path, options: list[str], *, may_ask: bool) -> Path | None:
     """Name the cluster's unfinished restore, if it has one. Return its journal if the operator continues it."""
     from snapkit.archive import RereadableSource
     from snapkit.cli.restore_dialog import ask
@@ -216,7 +218,7 @@ def _journal_to_continue(client: Client, file: str, journal: Path, keys: list[st
             is_same_backup = backup.sha256 == earlier.plan.archive["sha256"]
         if is_same_backup and ask("Continue it?", default=True):
             return earlier.journal
-    resume = shlex.join(["snapkit", "restore", "--resume", str(earlier.journal), *keys])
+    resume = shlex.join(["snapkit", "restore", "--resume", str(earlier.journal), *options])
     echo("A new plan can show jobs as running that are down. To continue instead:", f"    {resume}", "", err=True)
     return None
 
@@ -302,13 +304,13 @@ def _stopped(report: str, errors: Sequence[Finding]) -> typer.Exit:
 
 
 @contextmanager
-def _advise_after_interrupt(journal: Path, keys: list[str]) -> Iterator[None]:
+def _advise_after_interrupt(journal: Path, options: list[str]) -> Iterator[None]:
     """After Ctrl-C, print how to resume the restore or roll it back."""
     try:
         yield
     except KeyboardInterrupt:
         if path_exists(journal):
-            resume = shlex.join(["snapkit", "restore", "--resume", str(journal), *keys])
+            resume = shlex.join(["snapkit", "restore", "--resume", str(journal), *options])
             rollback = shlex.join(["snapkit", "restore", "--rollback", str(journal)])
             if sys.stderr.isatty():
                 echo("To resume:", f"    {resume}", "To roll back:", f"    {rollback}", err=True)

@@ -429,8 +429,7 @@ def finish(session: RestoreSession, checked: CheckResult) -> Outcome:
     sentences = [(rollback if session.is_rollback else planned_restore).describe_result(session, checked)]
     if _has_finding(checked, client_status.RESTART_CLIENTS) and any(each.restart_nodes for each in steps):
         sentences.append("The servers are new, so the agents need a restart: follow the numbered steps.")
-    if not session.is_rollback:
-        sentences.append(raised_index.about_raise(run.journal))
+    sentences.append(raised_index.about_index(session))
     step_list = StepList(session, checked, steps)
     for_later: dict[str, object] = {}
     if checked.workloads is not None:

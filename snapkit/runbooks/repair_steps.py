@@ -132,7 +132,7 @@ def _remaining_steps(run: RestoreRunbook, progress: RestoreProgress) -> list[Det
 
 
 def _outcome_details(run: RestoreRunbook, progress: RestoreProgress) -> list[Detail]:
-    """Return the outcome. If the operator's token no longer works, each command for the terminal sets another."""
+    """Return the outcome. If the run has found its own token, each command for the terminal first sets that."""
     details = list(outcome_details(run.outcome))
     set_token = token_command(run, progress)
     if not set_token:
@@ -145,8 +145,6 @@ def _outcome_details(run: RestoreRunbook, progress: RestoreProgress) -> list[Det
             with_token.append(Code.chain(set_token, detail.text))
         else:
             with_token.append(detail)
-    if with_token != details:
-        with_token.append("Your token is not in the restored state, so each command first sets one that is.")
     return with_token
 
 

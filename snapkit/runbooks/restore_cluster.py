@@ -95,8 +95,7 @@ class RestoreCluster(Runbook):
             keystore=keystore,
             timeout=timeout,
         )
-        self._raises_index = raise_index
-        self._progress = RestoreProgress(self._stack, prompts=self._confirm == "")
+        self._progress = RestoreProgress(self._stack, prompts=self._confirm == "", raises_index=raise_index)
 
     def check_parameters(self, parameters: Mapping[str, Any]) -> None:
         """Also check the parameters of the restore and of the new backup."""
@@ -199,7 +198,7 @@ class RestoreCluster(Runbook):
                 way_out = remedy("accept_data_loss")
                 advice = f"Save it as shown below, and run this cell again. To give up ALL unsaved disks, {way_out}."
             self.fail(f"{first.check}: {first.located}", advice, *details)
-        if self._raises_index:
+        if self._progress.raises_index:
             raised_index.require_raisable(self.planned)
         text = screen.decision
         if screen.data_loss and DATA_LOST not in self._progress.accept:
@@ -274,7 +273,7 @@ class RestoreCluster(Runbook):
     def _confirm_and_restore(self, journal: Path, options: dict[str, Any]) -> None:
         self.planned = replace(self.planned, jobs=with_saves(self.client, self.planned.jobs))
         change = self._change()
-        may_raise = self._raises_index and self.planned.has_new_servers
+        may_raise = self._progress.raises_index and self.planned.has_new_servers
         if may_raise:
             change += " If clients ignore the new servers, the next step raises the Raft index."
         self.require_confirmation(change, self.planned.live["cluster_id"] or self.planned.id)
@@ -350,7 +349,7 @@ class RestoreCluster(Runbook):
 
     def _confirm_raise(self, session: RestoreSession, ignoring: Sequence[Probed]) -> bool:
         """Return whether to raise the index. Otherwise, the step ends with the numbered list."""
-        if not self._raises_index:
+        if not self._progress.raises_index:
             return False
         if raised_index.refusal(session.run.plan, session.run.journal):
             return session.has_new_servers  # The procedure then reports the refusal.
@@ -362,7 +361,7 @@ class RestoreCluster(Runbook):
         return True
 
     def _offer_raise(self, session: RestoreSession) -> str:
-        if self._raises_index or raised_index.refusal(session.run.plan, session.run.journal):
+        if self._progress.raises_index or raised_index.refusal(session.run.plan, session.run.journal):
             return ""
         return (
             "If you can't restart the agents, set `raise_index = True` (in an old copy, use "

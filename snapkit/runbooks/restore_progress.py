@@ -52,6 +52,7 @@ class RestoreProgress:
 
     stack: ExitStack  # closes when the run ends
     prompts: bool  # whether a person confirms each write, and not the parameter `confirm`
+    raises_index: bool = False  # the parameter `raise_index`
 
     # From the step Plan
     accept: Sequence[str] = ()  # the checks whose errors don't stop the restore

@@ -236,7 +236,7 @@ def judge_state(
     problems = replace(table, rows=[row for row in table.rows if row[1] != "check.index"])
     summary = summarize()
     if command := token_command(run, progress):
-        details = (*details, "Your token is not in the restored state. In a terminal, set one that is:", Code(command))
+        details = (*details, "To use this run's token in a terminal:", Code(command))
     return run.ok(text, *details, table, files, warn=warn or problems.rows, outcome=summary, todo=tasks_of(problems))
 
 
@@ -273,6 +273,7 @@ def reopened(
     ):
         if not session.is_rollback:  # An interrupted upload repeats the check of the sticky disks.
             restore.accepts = progress.accept
+        restore.wants_raise |= progress.raises_index
         yield session
 
 

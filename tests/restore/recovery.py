@@ -73,6 +73,7 @@ class Recovery:
         run.resume_command = "snapkit restore --resume j"
         run.safety = str(path_of("v2.0.5/friday"))  # Only its checksum is read.
         run.accepts = run.accepted = ()
+        run.wants_raise = False
         run.begun = SimpleNamespace(accepted=())
         self.session = self.stack.enter_context(RestoreSession(run, None, backup, is_rollback=self.is_rollback))
         if self.newer:

@@ -141,7 +141,7 @@ def test_periodic_jobs_that_start_at_once_are_named(now: datetime, starts: bool)
         report = preflight(Client(cluster.address, token=cluster.token), FRIDAY, now=now)
     jobs = [(finding.place, finding.message) for finding in found(report, "preflight.periodic")]
     message = (
-        "According to the backup, periodic job batch/nightly-report last ran at 2026-11-23 22:09 UTC, "
+        "According to the backup, periodic job batch/nightly-report was next due at 2026-11-23 22:10 UTC, "
         "so it will run immediately after the restore."
     )
     told = ("job batch/nightly-report", message)

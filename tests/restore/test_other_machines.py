@@ -9,8 +9,10 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.restore.planning.job_effect import JobEffect, Relocation
+from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.screens.plan_relocations import relocation_lines
+from snapkit.restore.screens.plan_screen import plan_screen
 from snapkit.restore.state.absent_clients import stranded_jobs
 from tests.conftest import ROOT
 from tests.restore.restoring import client_of, found
@@ -64,6 +66,13 @@ def test_the_jobs_of_production_will_start_on_staging():
     (claim,) = found(plan.report, "preflight.volume-claims")
     assert claim.startswith("job farm/ledger")
     assert "on cedar" in claim
+
+
+@pytest.mark.parametrize("accept", [(), (DATA_LOST,)])
+def test_the_owner_of_a_staging_cluster_is_told_how_to_skip_the_save(accept):
+    plan = planned(RECORDED / "staging.snap", ROOT / "tests/released/stored-d3273888/night.snap")
+    (line,) = (line.text for line in plan_screen(plan, accept=accept).steps if "only step 2" in line.text)
+    assert (DATA_LOST in line) == (not accept)
 
 
 def test_nothing_is_predicted_with_all_clients_or_without_any():

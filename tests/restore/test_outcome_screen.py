@@ -68,6 +68,28 @@ def test_on_new_servers_the_steps_keep_the_numbers_of_the_plan(recovery, sticky,
     assert "not running" not in recovery.checked.verdict
 
 
+@pytest.mark.parametrize("is_in_backup", [False, True])
+def test_a_run_that_was_launched_after_the_upload_is_no_job_of_the_restore(recovery, is_in_backup):
+    recovery.lose("web")
+    recovery.upload()
+    run = "report/periodic-60"
+    (waiting,) = recovery.cluster.add_job(run, ["n0"], kind="batch")
+    recovery.cluster.job_specs[run]["ParentID"] = "report"
+    recovery.cluster.allocs[waiting]["ClientStatus"] = "pending"
+    recovery.goals.children = {("default", run)} if is_in_backup else set()
+    lines, _ = shown(recovery, recovery.check(IGNORES))
+    assert (len(recovery.checked.workloads.jobs), run in " ".join(lines)) == (1 + is_in_backup, is_in_backup)
+
+
+def test_no_outcome_names_a_saved_copy_without_a_list(recovery):
+    recovery.lose("db", sticky=True)
+    recovery.upload()
+    shown(recovery, recovery.check(IGNORES))
+    recovery.check(FOLLOWS)
+    (warning,) = recovery.findings("check.job-data").values()
+    assert ("keep" in warning.message.lower(), "knows of no saved disk" in warning.message) == (False, True)
+
+
 def test_a_script_gets_the_command_for_a_sticky_job_with_a_static_port_in_the_file(recovery):
     recovery.has_new_servers = False
     recovery.lose("db", sticky=True, port=5432)

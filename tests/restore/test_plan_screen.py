@@ -381,9 +381,19 @@ def test_a_prompt_names_the_disks_at_risk(is_saved, tmp_path, capsys, monkeypatc
 def test_a_plan_promises_only_a_check_that_happens(are_new_servers, is_accepted):
     plan = plan_of(samples.archive({}), BACKUP, are_new_servers=True) if are_new_servers else released(DB)
     text = " ".join(plan_screen(plan, accept=[DATA_LOST] if is_accepted else []).lines())
-    assert ("first checks" in text) == (not is_accepted and not are_new_servers)
-    assert ("can't check" in text) == (not is_accepted and are_new_servers)
+    assert ("first checks that the data is saved" in text) == (not is_accepted and not are_new_servers)
+    assert ("first checks that `save` has finished" in text) == (not is_accepted and are_new_servers)
     assert ("Unsaved disks are DELETED" in text) == is_accepted
+
+
+@pytest.mark.parametrize("are_new_servers", [False, True])
+def test_only_the_old_servers_announce_an_offer_to_restart(are_new_servers):
+    web = job("web")
+    on_new_servers = plan_of(samples.archive({}), state([alloc("a", web)]), are_new_servers=True)
+    plan = on_new_servers if are_new_servers else released(web)
+    with advice_for("command"):
+        (footnote,) = plan_screen(plan).table.footnotes
+    assert ("offers" in footnote) == (not are_new_servers)
 
 
 def test_new_servers_get_the_recipe_filled_in():

@@ -316,15 +316,33 @@ def test_a_disk_that_only_migrates_is_sticky_too(journal):
     assert (cluster.collected, [allocation.id for allocation in repair.left]) == (set(), [db])
 
 
-def test_the_sticky_data_of_a_system_job_is_deleted_only_by_the_operator_after_a_copy(journal):
+@pytest.mark.essential
+@pytest.mark.parametrize("eligibility", ["eligible", "ineligible"])
+def test_the_sticky_data_of_a_system_job_is_deleted_only_by_the_operator_after_a_copy(journal, eligibility):
     cluster = MockCluster(1)
     (dead,) = cluster.add_job("logs", ["n0"], kind="system", sticky=True, port=514)
     cluster.ended.add(dead)
+    cluster.node_stubs["n0"]["SchedulingEligibility"] = eligibility
     _, workloads = repaired(cluster, journal)
     assert cluster.collected == set()
-    save, collect, put_back, restart = workloads.steps
+    save, collect, put_back, *enable, restart = workloads.steps
+    is_eligible = eligibility == "eligible"
+    assert collect.command.startswith("nomad node eligibility -disable n0 && ") == is_eligible
+    assert [step.command for step in enable] == ["nomad node eligibility -enable n0"] * is_eligible
     assert (save.node, collect.node, put_back.node, restart.restart_nodes) == ("n0", "", "n0", ("n0",))
     assert "alloc/data */local" in save.command
+
+
+def test_a_job_whose_newer_tasks_may_still_run_is_not_called_stopped(journal):
+    cluster = MockCluster(2)
+    cluster.ended.update(cluster.add_job("web", ["n0", "n1"]))
+    place = cluster._place
+    cluster._place = lambda *where: cluster.allocs[place(*where)].update(ClientStatus="pending")
+    told = []
+    watch = JobWatch(cluster, cluster.goals())
+    newer_tasks = NewerTasks(cluster, lambda _: {}, 0, print)
+    Repairer(cluster, journal, watch, newer_tasks, lambda *_: None, told.append).run((), 0, ignoring={"n0", "n1"})
+    assert told == ["Prepared default/web for the restart of the agents."]
 
 
 def test_a_job_of_all_pools_is_kept_on_its_node_too(journal):

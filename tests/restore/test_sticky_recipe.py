@@ -205,6 +205,7 @@ def test_a_save_keeps_all_disks_and_then_fails_if_their_target_lacks_room_for_th
     output = site.run("save", status=1)
     assert re.findall(r"NOT ENOUGH ROOM on (.*): needs (\d+) MiB, has (\d+) MiB", output) == [(THEN, "6", "5")]
     assert site.targets == {"new": OLD, "new 2": "old 2", "no target": ""}
+    assert site.script.has_finished_save(), "lack of room blocks no upload"
     assert all(site.path(NOW, source).is_symlink() for source in site.targets)
     site.set_free_space(6144)
     site.run("save")
@@ -250,6 +251,29 @@ def test_a_list_left_by_an_earlier_restore_gives_no_disk_to_an_allocation_that_r
 def test_a_node_that_cannot_be_read_is_an_error_and_the_others_are_saved(site):
     assert "NOT READ: gone" in site.run("save", "gone", status=1)
     assert site.path(NOW, "new").is_symlink()
+
+
+@pytest.mark.essential
+def test_a_save_is_finished_only_while_its_last_run_has_reached_each_node(site):
+    def is_finished_after(*arguments, status=0):
+        site.run(*arguments, status=status)
+        return site.script.has_finished_save()
+
+    assert not is_finished_after("save", "gone", status=1)
+    assert is_finished_after("save")
+    site.without_agent = {THEN}
+    assert not is_finished_after("save")
+    site.without_agent = set()
+    assert is_finished_after("save")
+    assert not is_finished_after("cancel")
+
+
+def test_a_cancel_that_fails_halfway_leaves_no_finished_save(site):
+    site.listed.append(site.add(THEN, "other", "running", 5, Name="db.g[1]"))
+    site.run("save")
+    site.install("ssh", f'[ "${{1#*@}}" != "{NOW}" ] && {{ {PROGRAMS["ssh"]}; }}')
+    site.run("cancel", status=1)
+    assert (site.path(THEN, "other").is_symlink(), site.script.has_finished_save()) == (False, False)
 
 
 @pytest.mark.parametrize("missing", ["last night", f"{NOW}/data/alloc"], ids=["backup", "node"])

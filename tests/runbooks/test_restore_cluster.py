@@ -221,6 +221,9 @@ def test_a_printed_command_has_a_token_of_the_restored_state(
     assert resume.startswith("snapkit restore --resume")
     assert Client(cluster.address, token=secret).self_token()["Type"] == "management"
     assert secret not in repr(stop.value.verdict)
+    assert "Your token" not in repr(stop.value.verdict) + repr(run.verdicts["Replace the state"]), (
+        "it may have had none"
+    )
 
     unread = snapkit.resume_restore(Client(cluster.address, token=own), run.journal, timeout=0)
     assert (unread.next_steps, "restart" in unread.message) == ((), False)

@@ -64,6 +64,7 @@ class Goals:
 
     Attributes:
         jobs: The goal of each job that should run all the time.
+        children: The runs of periodic and parameterized jobs.
         started: The allocations that should run, by ID, with the time when a task last started.
         ended: The IDs of the other allocations.
     """
@@ -71,7 +72,10 @@ class Goals:
     def __init__(self, snapshot: Snapshot) -> None:
         cluster = ClusterState(snapshot)
         self.jobs: dict[JobKey, JobGoal] = {}
+        self.children: set[JobKey] = set()
         for job in read(snapshot, "jobs", Job):
+            if job.ParentID:
+                self.children.add(job.key)
             if should_always_run(job):
                 self.jobs[job.key] = _goal(cluster, job)
         for deployment in unfinished_deployments(snapshot):

@@ -86,6 +86,9 @@ class JobWatch:
 
         job_states = {}
         for key in (*goals, *by_job):  # Batch jobs have allocations, but no goal.
+            is_child = key in jobs and bool(jobs[key].ParentID)
+            if is_child and key not in self._goals.children:  # It was launched since, so it is not being restored.
+                continue
             job_states[key] = _job_state(by_job[key], counts.get(key))
             if key in self._elsewhere and job_states[key] in ("lost", "failed"):
                 job_states[key] = "unknown"

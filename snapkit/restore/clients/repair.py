@@ -114,8 +114,12 @@ class Repairer:
             workloads = self._replace_and_wait(named, timeout)
         self._clean_up(workloads)
         for job in self._repair.restarted:
-            is_running = workloads.jobs.get(job) in ("running", "degraded") and job not in workloads.down
-            self._tell(f"{key_text(job)} is running again." if is_running else f"{key_text(job)} is not running yet.")
+            if workloads.jobs.get(job) in ("running", "degraded") and job not in workloads.down:
+                self._tell(f"{key_text(job)} is running again.")
+            elif ignoring:  # Its newer tasks may still run.
+                self._tell(f"Prepared {key_text(job)} for the restart of the agents.")
+            else:
+                self._tell(f"{key_text(job)} is not running yet.")
         return self._repair, workloads
 
     def _replace_and_wait(self, named: Collection[str], timeout: float) -> Workloads:
@@ -247,7 +251,7 @@ class Repairer:
         for allocation in replaced:
             self._repair.restarted.setdefault(allocation.job, workloads.newest[allocation.job])
             self._repair.origins[allocation.job, allocation.group].add(allocation.node_name)
-            if allocation.state != "failed":
+            if allocation.state != "failed" and not self._ignoring:
                 self._tell(f"Stopped allocation {allocation.id[:8]} of {key_text(allocation.job)}.")
 
     def _as_its_client_acts(self, allocation: Allocation) -> Allocation:

@@ -37,6 +37,7 @@ from snapkit.restore.outcome.other_regions import region_steps
 from snapkit.restore.state import client_status
 from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.session import RestoreSession
+from snapkit.restore.sticky.save_check import has_given_up_disks
 from snapkit.restore.sticky.saved_data import disks_to_unpack, jobs_to_put_back, sticky_jobs, without_saved_disk
 
 MAX_LISTED = 20  # names in one sentence
@@ -87,7 +88,7 @@ def _with_first_restart(session: RestoreSession, checked: CheckResult, workloads
     dead = [*workloads.to_restart(), *unknown]
     sticky = sticky_jobs(session, dead)
     unsaved = sticky_jobs(session, without_saved_disk(session, dead))
-    if unsaved and session.has_new_servers:
+    if unsaved and session.has_new_servers and not has_given_up_disks(session):
         yield OperatorStep(
             f"If you have not saved the sticky data of {_names(unsaved)}, do it now, "
             f"because the agent restart deletes it: {SAVE_THE_DATA}",

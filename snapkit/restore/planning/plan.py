@@ -191,12 +191,15 @@ class Plan:
     def _fragment(self, limit: int | None, commands_file: Path | None = None, accept: Collection[str] = ()) -> str:
         """Return the plan as an HTML fragment, with at most `limit` objects, or all for None."""
         screen = plan_screen(self, accept=accept)
+        every_job = None
+        if screen.table.is_folded and limit is None:
+            every_job = job_table(self.jobs, every_job=True, has_new_servers=self.has_new_servers)
         return render(
             "plan.html",
             plan=self,
             screen=screen,
             commands_file=commands_file,
-            every_job=job_table(self.jobs, every_job=True) if screen.table.is_folded and limit is None else None,
+            every_job=every_job,
             known=list(self._facts()),
             most=limit,
             report=fragment(self.report, limit),

@@ -6,7 +6,7 @@ import shutil
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
-from datetime import datetime
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple, Unpack
 
@@ -181,14 +181,14 @@ def _periodic(backup: Snapshot, jobs: Iterable[Job], now: datetime) -> Iterator[
     for job in jobs:
         if job.key not in last_launch or not job.is_periodic_active:
             continue
-        last = last_launch[job.key]
-        due = next_run(job.schedule, last.value)
-        last_run = format_time(last, seconds=False)
+        # Until the first run, the last launch is the time of the job's registration.
+        due = next_run(job.schedule, last_launch[job.key].value)
         name = f"job {'/'.join(job.key)}"
-        fact = f"According to the backup, periodic {name} last ran at {last_run} UTC"
         if due == 0:
-            message = f"{fact}. Its next run can't be calculated."
+            message = f"The next run of periodic {name} can't be calculated."
         elif due < now.timestamp() * SECOND:
+            due_at = format_time(datetime.fromtimestamp(due // SECOND, UTC), seconds=False)
+            fact = f"According to the backup, periodic {name} was next due at {due_at} UTC"
             message = f"{fact}, so it will run immediately after the restore."
         else:
             continue

@@ -74,7 +74,7 @@ def steps_on_new_servers(plan: PlanContent, checked: CheckedDisks) -> Iterator[L
     if has_script and checked == "none":
         upload += f" {_ABOUT_CHECK[checked]}"
     elif any(job.possible_disks for job in plan.jobs):
-        upload += " snapkit can't check that the data is saved."
+        upload += " At a prompt, snapkit first checks that `save` has finished."
     yield numbered(RESTORE, upload)
     yield numbered(RESTART_AGENTS, f"Restart the agents of {nodes}.")
     if has_script:

@@ -98,8 +98,8 @@ def _result(session: RestoreSession, checked: CheckResult, outcome: Outcome) -> 
     if workloads.maybe_newer:
         jobs = counted(len(workloads.maybe_newer), "job")
         yield Line(f"{jobs} may still run in a newer version, which Nomad does not list.")
-    if not session.is_rollback and (raised := raised_index.about_raise(session.run.journal)):
-        yield Line(raised)
+    if about_index := raised_index.about_index(session):
+        yield Line(about_index)
     if outcome.server_error:
         yield Line(f"The backup was applied despite this error: {outcome.server_error}")
 

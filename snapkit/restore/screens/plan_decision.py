@@ -136,5 +136,4 @@ def _loss_sentences(action: str, certain: Sequence[str], possible: Sequence[str]
     if certain:
         yield f"The {action} DELETES the sticky disks of {listed(certain, MAX_IN_PROMPT)}, unless you save them."
     if possible:
-        yield f"The {action} may DELETE the sticky disks of {listed(possible, MAX_IN_PROMPT)}."
-        yield "snapkit can't tell whether you saved them."
+        yield f"The {action} may DELETE the sticky disks of {listed(possible, MAX_IN_PROMPT)}, unless you save them."

@@ -75,7 +75,7 @@ def plan_screen(
     name = describe(backup[0]) if backup else Path(source).name  # a plan stores the absolute path
     backup = backup or [source]
     expected = expected_checks(plan)
-    table = job_table(plan.jobs, every_job=every_job, restart_lost=restart_lost)
+    table = job_table(plan.jobs, every_job=every_job, restart_lost=restart_lost, has_new_servers=plan.has_new_servers)
     objects = object_lines(plan.effects, plan.jobs, expected)
     blocking = plan.errors([DATA_LOST, *accept])
     findings = [error for error in plan.errors([DATA_LOST]) if error.check in accept]
@@ -86,7 +86,7 @@ def plan_screen(
     steps = list(_agent_check(plan.jobs))
     if has_unknown_clients(plan):
         if is_on_other_machines(plan):
-            steps.append(Line("If the backup's nodes will never connect to these servers, only step 2 applies."))
+            steps.append(_only_upload(plan, checked))
         steps += steps_on_new_servers(plan, checked)
     elif any(job.disks for job in plan.jobs):
         steps += steps_on_old_servers(plan.jobs, "Restore.", checked)
@@ -162,6 +162,13 @@ def rollback_screen(
         unsaved_disks=unsaved_allocations(jobs),
         lock_out=lock_out,
     )
+
+
+def _only_upload(plan: PlanContent, checked: CheckedDisks) -> Line:
+    text = "If the backup's nodes will never connect to these servers, only step 2 applies."
+    if checked == "all" and any(job.possible_disks for job in plan.jobs):
+        text += f" In that case, don't run `save`. Instead, {remedy('accept_data_loss')}."
+    return Line(text)
 
 
 def _stopped_for_restore(plan: PlanContent, jobs: Sequence[JobEffect]) -> Iterator[Line]:

@@ -65,15 +65,17 @@ class _Phrase(NamedTuple):
 
 
 class _Footnotes:
-    def __init__(self, *, restart_lost: bool) -> None:
+    def __init__(self, *, restart_lost: bool, has_new_servers: bool) -> None:
         self._letters: dict[str, str] = {}
-        self._how_to_restart = _RESTARTED_UNASKED if restart_lost else remedy("restart_after_upload")
+        # On new servers, nothing is offered, and the numbered steps say when the jobs start.
+        unless_asked = "" if has_new_servers else remedy("restart_after_upload")
+        self._how_to_restart = _RESTARTED_UNASKED if restart_lost else unless_asked
 
     def cell(self, phrases: Sequence[_Phrase]) -> str:
         texts = []
         for text, _, footnote in phrases:
             if footnote == _RESTART_NOTE:
-                footnote = f"{footnote} {self._how_to_restart}"
+                footnote = f"{footnote} {self._how_to_restart}".strip()
             if footnote:
                 letter = self._letters.setdefault(footnote, ascii_lowercase[len(self._letters)])
                 text += f" ({letter})"
@@ -91,11 +93,13 @@ def job_names(jobs: Sequence[JobEffect]) -> dict[tuple[str, str], str]:
     return {job.key: key_text(job.key) for job in jobs}
 
 
-def job_table(jobs: Sequence[JobEffect], *, every_job: bool = False, restart_lost: bool = False) -> JobTable:
+def job_table(
+    jobs: Sequence[JobEffect], *, every_job: bool = False, restart_lost: bool = False, has_new_servers: bool = False
+) -> JobTable:
     """Return the table. With `every_job`, no jobs share a row, and those that keep running have one too."""
     names = job_names(jobs)
     shown = sorted((job for job in jobs if job.is_affected or (every_job and job.running)), key=_urgency)
-    footnotes = _Footnotes(restart_lost=restart_lost)
+    footnotes = _Footnotes(restart_lost=restart_lost, has_new_servers=has_new_servers)
     if len(shown) > MAX_ROWS and not every_job:
         rows = list(_shared_rows(shown, names, footnotes))
         return JobTable(("", "Jobs", "After", "Effect", "Data at risk"), rows, footnotes.lines(), is_folded=True)

@@ -70,6 +70,15 @@ def about_raise(journal: Journal) -> str:
     return f"Clients ignored the new servers, so the backup was restored once more, with the Raft index {index}."
 
 
+def about_index(session: RestoreSession) -> str:
+    """Return the sentence of an outcome about the index, if it was raised or the operator has asked for that."""
+    if session.is_rollback:
+        return ""
+    if raised := about_raise(session.run.journal):
+        return raised
+    return "The Raft index was not raised." if session.run.wants_raise else ""
+
+
 def settle_raise(client: Client, journal: Journal) -> None:
     """Record the result of a raise that a killed process did not see."""
     entry = journal.last(JournalStep.RAISE_INDEX)

@@ -48,6 +48,7 @@ class RestoreRun:
             raise ChainError(message, str(journal.path), "Specify another file.") from error
         self.journal = journal
         self.wants_rollback = False
+        self.wants_raise = options.raise_index  # A runbook sets this instead of the option, because it asks first.
         self.accepts: Collection[str] = ()  # the IDs of the checks whose errors a resume accepts too
         self._given_keystore = options.keystore
         self.plan = Plan.from_json(self.begun.plan, str(journal.path))
@@ -79,6 +80,9 @@ class RestoreRun:
             words.append(f"--identity={os.fspath(identity)}")
         if self._given_keystore:
             words.append(f"--keystore={os.fspath(self._given_keystore)}")
+        awaits_raise = self.wants_raise and self.plan.has_new_servers and not self.wants_rollback
+        if awaits_raise and self.journal.last(JournalStep.RAISE_INDEX, "done") is None:
+            words.append("--raise-index")
         return shlex.join(words)
 
     def find_client(self) -> Client:

@@ -63,7 +63,7 @@ class RestoreSession:
         self._saves: dict[str, Snapshot] = {}  # by SHA-256, because a save is replaced after a late write
 
     def __enter__(self) -> Self:
-        self._stack.enter_context(resuming_with(self.run.resume_command))
+        self._stack.enter_context(resuming_with(lambda: self.run.resume_command))
         return self
 
     def __exit__(self, *_: object) -> None:

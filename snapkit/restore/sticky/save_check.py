@@ -5,15 +5,18 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 
 from snapkit._internal.display.shell import shell_line
-from snapkit._internal.display.text import listed
+from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.remedies import remedy
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.findings import Finding
+from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.job_effect import JobEffect, unsaved_allocations
 from snapkit.restore.planning.node_effects import DATA_LOST, MAX_LISTED, disk_holders, job_effects
 from snapkit.restore.planning.node_findings import lost_disks
 from snapkit.restore.planning.plan import PlanChangedError
 from snapkit.restore.planning.plan_content import has_tar_commands
+from snapkit.restore.state.interrupted import was_prompted
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk, merged, without_earlier_disks
 from snapkit.restore.sticky.undo_disks import inherited_record, returning_disks, undo_effects
@@ -24,6 +27,11 @@ def check_restore(session: RestoreSession, jobs: Sequence[JobEffect], live: Snap
     """Return the errors about unsaved disks. If there is none, record the saved ones. `jobs`: see `with_saves()`."""
     if unsaved_allocations(jobs) and not _is_loss_accepted(session):
         return _errors(session, jobs)
+    # New servers can't see the disks. The plan has them too, because a repeated upload does not look for them.
+    unchecked = {job.key for job in (*jobs, *session.run.plan.jobs) if job.possible_disks}
+    needs_save = unchecked and _is_prompted(session) and not _is_loss_accepted(session)
+    if needs_save and not session.sticky_script.has_finished_save():
+        return [_missing_save(session, unchecked)]
     in_list = session.sticky_script.listed()
     unseen = _unknown_to_servers(in_list, live, has_new_servers=session.has_new_servers)
     _record(session, merged(_saved_disks(jobs, in_list), unseen), jobs, unsaved_allocations(jobs))
@@ -73,6 +81,27 @@ def require_no_move(session: RestoreSession) -> None:
         message = f"Nomad has replaced {listed(moved, MAX_LISTED)} since the save. So the upload was aborted."
         advice = f"Save the sticky data again with `{session.sticky_script.command('save')}`, and repeat this step."
         raise PlanChangedError(f"{message} It changed nothing.", "", advice)
+
+
+def has_given_up_disks(session: RestoreSession) -> bool:
+    """Whether a person has declined the save for new servers. The backup's nodes may then serve another cluster."""
+    return session.has_new_servers and _is_loss_accepted(session) and _is_prompted(session)
+
+
+def _is_prompted(session: RestoreSession) -> bool:
+    return session.dialog.was_prompted or was_prompted(session.run.journal.path)
+
+
+def _missing_save(session: RestoreSession, jobs: Collection[JobKey]) -> Finding:
+    names = listed(sorted(map(key_text, jobs)), MAX_LISTED)
+    advice = (
+        f"If the backup's nodes will connect to these servers, run `{session.sticky_script.command('save')}` until it "
+        "prints neither NOT nor WARNING, and try again. Don't run it if they still serve another cluster. "
+        f"In that case, or to give up ALL unsaved disks, {remedy('accept_data_loss')}. "
+        "Do that too if `save` reports only nodes that are gone, or whose client you have disabled: "
+        "the disks that it has saved are still put back."
+    )
+    return CHECKS[DATA_LOST].finding("the clients", f"No `save` has finished for the sticky disks of {names}.", advice)
 
 
 def _is_loss_accepted(session: RestoreSession) -> bool:
@@ -129,7 +158,8 @@ def _record(
     session: RestoreSession, disks: Sequence[SavedDisk], jobs: Sequence[JobEffect] = (), unsaved: Collection[str] = ()
 ) -> None:
     at_risk = {disk.allocation for job in jobs for disk in job.disks}
-    if not (at_risk or disks or session.sticky_script.lists() or session.disk_record):
+    has_no_disks = not (at_risk or disks or session.sticky_script.lists() or session.disk_record)
+    if has_no_disks and not has_given_up_disks(session):  # Without a record, the outcome asks for `put-back`.
         return
     session.sticky_script.assign(disks)
     checked = frozenset(at_risk.difference(unsaved))

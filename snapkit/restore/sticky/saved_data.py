@@ -90,15 +90,11 @@ def data_warnings(session: RestoreSession, repair: Repair) -> Iterator[Finding]:
         elif disk.is_late:
             copies[disk.job].append(f"$SAVE_DIR/{disk.saved_from}.tar on {disk.node_name}")
     if session.has_new_servers:
-        for job in sticky_jobs(session, without_saved_disk(session, repair.replaced)):
-            if session.disk_record is None:
-                copies[job].append("$DATA_DIR/alloc/*.keep on the node that ran the newer task")
-            else:
-                unsaved.add(job)
+        unsaved.update(sticky_jobs(session, without_saved_disk(session, repair.replaced)))
 
     check = CHECKS[JOB_DATA]
     for job in sorted(unsaved):
-        message = "It was restarted, and the script had saved no disk for it. So its disk may be old or empty."
+        message = "It was restarted, and snapkit knows of no saved disk for it. So its disk may be old or empty."
         yield check.finding(f"job {key_text(job)}", message, "If it needs its data, load the application's own dump")
     if not copies:
         return
@@ -106,4 +102,4 @@ def data_warnings(session: RestoreSession, repair: Repair) -> Iterator[Finding]:
     if session.done_since_upload(JournalStep.END):  # An outcome has listed the step.
         problem = "It was restarted. Unless you had put its data back, its disk is old or empty."
     for job, paths in copies.items():
-        yield check.finding(f"job {key_text(job)}", f"{problem} Saved copy: {'; '.join(paths)}.")
+        yield check.finding(f"job {key_text(job)}", f"{problem} If you saved it, see {'; '.join(paths)}.")

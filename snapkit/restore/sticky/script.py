@@ -107,6 +107,13 @@ class StickyScript:
         paths = [directory / self._list_name for directory in self._directories()]
         return sorted(filter(os.path.isfile, paths), key=os.path.getmtime, reverse=True)
 
+    def has_finished_save(self) -> bool:
+        """Whether the last `save` has read each node, and kept each disk. It leaves a list even if it finds none."""
+        if lists := self.lists():
+            return not path_exists(lists[0].with_name(f"{self._list_name}.unfinished"))
+        is_retired = any(path_exists(directory / f"{self._list_name}.done") for directory in self._directories())
+        return not is_retired and path_exists(Path(f"{self._list_stem}.tsv"))  # the list of version 0.9.0
+
     def listed(self) -> list[SavedDisk]:
         disks: list[SavedDisk] = []
         for path in self.lists():

@@ -1,0 +1,116 @@
+"""What a restore onto new servers needs, and what its outcome asks for. The servers are a served snapshot."""
+
+import re
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+import snapkit
+from snapkit.restore.dialog import Dialog, NotebookDialog
+from snapkit.restore.journal import Journal
+from snapkit.restore.planning.node_effects import DATA_LOST
+from snapkit.restore.restore import PreflightError
+from snapkit.restore.sticky.script import StickyScript
+from tests.cli import run
+from tests.conftest import ROOT
+from tests.restore.restoring import client_of
+
+STORED = ROOT / "tests/released/stored-d3273888"
+BACKUP = STORED / "night.snap"  # It has the sticky job db.
+JOURNAL = "restore.jsonl"
+
+
+@pytest.fixture
+def client(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with snapkit.serve(STORED / "new-server.snap", version="1.11.3") as cluster:
+        monkeypatch.setenv("NOMAD_ADDR", cluster.address)
+        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
+        yield client_of(cluster)
+
+
+def restore(client, dialog, *accept):
+    plan = snapkit.plan_restore(client, BACKUP)
+    options = {"confirm": plan.confirmation, "dialog": dialog, "accept": accept, "timeout": 0}
+    return snapkit.apply_restore(client, plan, BACKUP, journal=JOURNAL, **options)
+
+
+def leave_files(client, *suffixes):
+    script = StickyScript.of_restore(snapkit.plan_restore(client, BACKUP))
+    for suffix in suffixes:
+        Path(f"sticky-disks-{script.sha256[:8]}{suffix}").touch()
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    "files",
+    [(), (".v2.tsv", ".v2.tsv.unfinished"), (".v2.tsv.done",), (".tsv", ".v2.tsv.done")],
+    ids=["no save", "failed save", "finished restore", "finished restore of 0.9.0"],
+)
+def test_the_id_alone_sends_nothing(client, files):
+    leave_files(client, *files)
+    with pytest.raises(PreflightError) as refused:
+        restore(client, NotebookDialog())
+    (error,) = refused.value.errors
+    assert (error.check, "default/db" in error.message, client.jobs()) == (DATA_LOST, True, [])
+
+
+@pytest.mark.parametrize("suffix", [".v2.tsv", ".tsv"], ids=["current script", "script of 0.9.0"])
+def test_a_save_counts_even_if_it_found_no_disk(client, suffix):
+    leave_files(client, suffix)
+    assert restore(client, NotebookDialog()).status == "restored"
+
+
+@pytest.mark.parametrize("accept", [(), (DATA_LOST,)])
+def test_a_script_needs_no_save_and_is_reminded_of_it(client, accept):
+    outcome = restore(client, Dialog(), *accept)
+    assert {"save data", "put data back"} <= {step.kind for step in outcome.next_steps}
+
+
+@pytest.mark.essential
+def test_a_person_who_gives_the_disks_up_is_not_sent_to_the_nodes(client):
+    for outcome in restore(client, NotebookDialog(), DATA_LOST), snapkit.resume_restore(client, JOURNAL, timeout=0):
+        assert outcome.status == "restored"
+        assert {"save data", "put data back"}.isdisjoint(step.kind for step in outcome.next_steps)
+
+
+@pytest.mark.parametrize("where", ["restore.state.planned_restore.plan_from", "client.client.Client.restore"])
+def test_a_resume_keeps_the_check_that_the_prompt_promised(client, where):
+    leave_files(client, ".v2.tsv")
+    with mock.patch(f"snapkit.{where}", side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):
+        restore(client, NotebookDialog())
+    leave_files(client, ".v2.tsv.unfinished")
+    with pytest.raises(PreflightError):
+        snapkit.resume_restore(client, JOURNAL, timeout=0)
+    assert client.jobs() == []
+    assert snapkit.resume_restore(client, JOURNAL, accept=[DATA_LOST], timeout=0).status == "restored"
+
+
+def printed_resumes(text):
+    return re.findall(r"snapkit restore --resume [^`\n]*", text)
+
+
+def test_each_printed_resume_keeps_the_option_until_the_index_is_raised(client):
+    """The clients of a served snapshot do not respond, so nothing is raised."""
+    confirm = snapkit.plan_restore(client, BACKUP).confirmation
+    options = "--raise-index", "--timeout", "0"
+    out = run("restore", BACKUP, "--journal", JOURNAL, "--confirm", confirm, *options).out
+    assert {"--raise-index" in command for command in printed_resumes(out)} == {True}
+    assert "The Raft index was not raised." in out
+
+    with Journal(Path(JOURNAL), new=False) as journal:
+        journal.write("raise-index", "done", raised_to=10**12)
+    out = run("restore", "--resume", JOURNAL, *options).out
+    assert {"--raise-index" in command for command in printed_resumes(out)} == {False}
+    assert "not raised" not in out
+
+
+def test_the_runbook_prints_its_parameter_raise_index_as_the_option(client):
+    confirm = snapkit.plan_restore(client, BACKUP).confirmation
+    options = {"confirm": confirm, "work": "work", "timeout": 0, "raise_index": True}
+    runbook = snapkit.RestoreCluster(address=client.address, backup=BACKUP, **options)
+    runbook.connect(), runbook.choose_backup(), runbook.plan(), runbook.restore()
+    with pytest.raises(snapkit.SnapshotError):
+        runbook.wait_for_clients()
+    assert "--raise-index" in runbook.outcome.next_steps[-1].command
