@@ -6,6 +6,7 @@ import warnings
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 from typing import Any, NoReturn
 
 import pandas as pd
@@ -65,7 +66,6 @@ class RecoverObjects(Runbook):
     _deleted: Sequence[tuple[str, ...]] = ()  # the objects of the backup that the cluster lacks
     _rewritten: Collection[tuple[str, ...]] = ()  # the objects that were written since the backup
     _live: Collection[tuple[str, ...]] = ()  # the objects of the cluster, as `named_key()` returns them
-    _searches: dict[tuple[str, ...], tuple[OtherBackups, str]]  # the results of `_older_backups()`
     _doubts: Sequence[str] = ()  # the reasons why this may be the wrong backup
     _renamed: Collection[tuple[str, ...]] = ()  # written objects that got new IDs, so they still look missing
     _staged: Sequence[tuple[str, ...]] | None = None  # the objects that a practice run has deleted
@@ -118,7 +118,7 @@ class RecoverObjects(Runbook):
                 "The backup is from another cluster. If these are new servers, use the runbook restore-cluster."
             )
         self._deleted = sorted(key for key, effect in changes.items() if effect.happens == "goes away")
-        self._searches = {}
+        self._searches.clear()
         older, task = self._older_backups(as_list(objects))
         about_older = "" if task else self._about(older)
         if not as_list(objects) and not counts["deleted"] and older.further:
@@ -130,6 +130,11 @@ class RecoverObjects(Runbook):
             advice = "If something is missing, it was deleted before this backup. Set `backup` to an older file."
             return self.ok(text, advice, table)
         return self.ok(text, *notes, about_older, table, warn=notes or task, todo=task)
+
+    @cached_property
+    def _searches(self) -> dict[tuple[str, ...], tuple[OtherBackups, str]]:
+        """The results of `_older_backups()` since the cluster was last read."""
+        return {}
 
     def _older_backups(self, objects: Sequence[str]) -> tuple[OtherBackups, str]:
         """Return what the older backups have of some objects, and the task that follows from that, or ""."""
