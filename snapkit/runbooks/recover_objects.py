@@ -41,7 +41,7 @@ from snapkit.snapshot import Snapshot
 _ONLY_FOR_RESTORE = ("target.", "refs.", "state.event-sink", "state.missing-", "state.redacted")
 _NEW_IDS = ("acl_tokens", "acl_binding_rules")  # Nomad gives these a new ID when they are created
 _OVERWRITE = "To revert the skipped objects to the backup, set `overwrite = True`, and run all cells again."
-_NAME_A_FILE = "To recover from another backup, set `backup` to that file. If nothing else is needed, set it to `{}`."
+_NAME_A_FILE = "To recover from another backup, set `backup` to that file."
 _ACTIONS = {
     "create": "comes back",
     "update": "changes",
@@ -153,7 +153,7 @@ class RecoverObjects(Runbook):
         return older, task
 
     def _about(self, older: OtherBackups) -> str:
-        return " ".join(older.notes(_NAME_A_FILE.format(self.chosen.name)))
+        return " ".join(older.notes(f"{_NAME_A_FILE} If nothing else is needed, set it to `{self.chosen.name}`."))
 
     def _recover(self, objects: Sequence[TableAndKey], *, dry_run: bool) -> Recovery:
         with self.open_backup() as backup, warnings.catch_warnings():
@@ -172,7 +172,7 @@ class RecoverObjects(Runbook):
                 problem = str(SnapshotError(error.message, error.place))
                 older, _ = self._older_backups(self._objects)
                 if older.further:
-                    pause(problem, self._about(older))
+                    pause(problem, " ".join(older.notes(_NAME_A_FILE)))
                 if_deleted = "If the name in `objects` is right, set `backup` to a file from before the deletion."
                 self.fail(str(error), if_deleted, older.gaps)
 
