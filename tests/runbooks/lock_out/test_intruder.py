@@ -28,7 +28,7 @@ from tests.runbooks.lock_out.responder import (
 )
 from tests.runbooks.running import plain_commands, run_cells
 from tests.support.agents import bootstrap, real_client, servers, until, wait_for_key
-from tests.support.shells import paste
+from tests.support.shells import PAUSE, paste
 
 SECRET = "/v1/var/nomad/jobs"  # Each workload identity can read it.
 
@@ -90,7 +90,8 @@ def test_the_summary_closes_only_when_no_copied_secret_works(tmp_path, monkeypat
             confirmed = f'snapkit() {{ {shlex.quote(sys.executable)} -m snapkit "$@" --confirm "$NOMAD_ADDR"; }}'
             variables = {"PATH": f"{Path(server.nomad).parent}:{os.environ['PATH']}", "PYTHONPATH": str(ROOT)}
             variables |= {"HOME": str(tmp_path), "ADDRESS": server.address}
-            return paste("\n".join([confirmed, *commands]), env=variables, check=True).stdout
+            slowly = f"\nsleep {PAUSE}\n".join(commands)
+            return paste(f"{confirmed}\n{slowly}", env=variables, check=True).stdout
 
         def code_of(verdict):
             return [each.text for each in verdict.details if isinstance(each, Code)]
