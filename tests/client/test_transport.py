@@ -8,9 +8,10 @@ import socket
 import ssl
 from base64 import b64encode
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
+from multiprocessing import get_context
 from pathlib import Path
 from typing import Any
 
@@ -427,6 +428,12 @@ def test_serving_beyond_loopback_needs_consent_and_tls() -> None:
 
 
 def test_close_releases_everything_and_can_be_repeated(tmp_path: Path) -> None:
+    """This needs a process of its own, because the threads of earlier tests can open files meanwhile."""
+    with ProcessPoolExecutor(1, get_context("spawn")) as process:
+        process.submit(serve_and_close, tmp_path).result()
+
+
+def serve_and_close(tmp_path: Path) -> None:
     def handles() -> int:
         return len(os.listdir("/proc/self/fd")) if os.path.exists("/proc/self/fd") else 0  # noqa: PTH110, PTH208
 
