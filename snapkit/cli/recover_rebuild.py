@@ -164,7 +164,8 @@ def _last_with(
     backups = ClusterBackups(newest_first(files, identity), identity, Client.from_env() if is_live else None)
     notes = []
     if ignored := len(files) - len(backups.files):
-        notes.append(f"Ignored {counted(ignored, 'snapshot')} of another cluster. To use one, name that file.")
+        left_out = counted(ignored, "snapshot")
+        notes.append(f"Ignored {left_out} of another cluster, or of empty servers. To use one, name that file.")
         note(*notes)
     selectors = [*requested, *((table, "*") for table in changed)]
     repeats = Repeats(selectors)

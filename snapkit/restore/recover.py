@@ -230,6 +230,10 @@ def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool
         obj = parse_source(client, obj, options.get("stopped"))
     live = find_live(client, obj)
     fields = list(differences(obj, live, snapshot.mask))
+    is_kept = bool(fields) and not overwrite
+    has_passed_since = not fields and bool(live and live.get("Stable"))
+    if live is not None and (is_kept or has_passed_since):
+        obj = _without_way_back(obj)
     step = Step(obj, "create", live, fields=fields)
     step._add_notes(*obj.notes)
     if live is None:
@@ -252,13 +256,22 @@ def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool
     return step
 
 
+def _without_way_back(obj: ApiObject) -> ApiObject:
+    """Drop the advice to run an earlier version, which would replace a live job that may work."""
+    notes = tuple(note for note in obj.notes if note != obj.way_back)
+    todo = tuple(note for note in obj.todo if note != obj.way_back)
+    return replace(obj, notes=notes, todo=todo)
+
+
 def _check_target(step: Step, target: Target) -> Step:
     """Return the step, blocked if the target would not store the object unchanged."""
-    if step.action == "skip":
-        step._add_notes(_other_kind(step))
+    other_kind = _other_kind(step)
+    if other_kind and step.action == "update":
+        return Step(step.obj, "blocked", step.live, step.live_index, step.fields, note=other_kind)
+    step._add_notes(other_kind)
     if step.action not in ("create", "update", "keep"):
         return step
-    if reason := target.blocking_reason(step.obj) or _other_kind(step):
+    if reason := target.blocking_reason(step.obj):
         return Step(step.obj, "blocked", step.live, step.live_index, step.fields, note=reason)
     step._add_notes(step.obj.rerun, *target.notes(step.obj))
     return step

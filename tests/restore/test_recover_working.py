@@ -8,6 +8,7 @@ import pytest
 
 import snapkit
 from snapkit.restore.objects.api_objects import api_objects
+from snapkit.restore.objects.live_objects import find_live
 from snapkit.restore.objects.object_files import write_files
 from snapkit.restore.recover import RecoverError
 from tests.cli import output_of, run
@@ -49,6 +50,32 @@ def test_the_command_in_the_note_prints_the_version_that_worked(tmp_path):
     assert job["TaskGroups"][0]["Tasks"][0]["Env"] == {"RELEASE": "1"}
     renamed = write_files(RELEASES / "2.snap", ["jobs/store/basket"], tmp_path, name="copy")
     assert "nomad job run" not in " ".join(renamed[0].notes), "it would register the old name"
+
+
+@pytest.mark.parametrize(
+    ("change", "overwrite", "is_advised"),
+    [
+        ({}, False, True),
+        ({"Stable": True}, False, False),
+        ({"Priority": 70}, False, False),
+        ({"Priority": 70}, True, True),
+    ],
+)
+def test_no_earlier_version_is_advised_for_a_live_job_that_may_work(monkeypatch, change, overwrite, is_advised):
+    monkeypatch.setattr("snapkit.restore.recover.find_live", lambda *given: find_live(*given) | change)
+    with live(RELEASES / "3.snap") as client:
+        recovery = snapkit.recover(client, RELEASES / "2.snap", "jobs/store/ban*", dry_run=True, overwrite=overwrite)
+    (step,) = recovery._steps
+    assert ("nomad job run" in step.note, bool(step.obj.todo)) == (is_advised, is_advised)
+
+
+def test_without_overwrite_a_job_of_another_type_stops_all_writes():
+    with live(RELEASES / "3.snap") as client:
+        ran = run(
+            "recover", RELEASES / "2.snap", "jobs/store/exporter", "jobs/store/payout", "--confirm", client.address
+        )
+        assert (ran.status, client.find("/v1/job/payout", namespace="store")) == (2, None)
+        assert "must be purged first" in note_of(client, RELEASES / "2.snap", "jobs/store/exporter", dry_run=True)
 
 
 def test_a_pattern_writes_a_batch_job_and_notes_it_only_then():

@@ -82,6 +82,7 @@ class ApiObject:
     lacks_source: bool = False  # whether it is a job whose job file the snapshot does not have
     todo: tuple[str, ...] = ()  # those of the notes that demand an action once the object is written
     rerun: str = ""  # the note on a batch job that a write would run again
+    way_back: str = ""  # the one of the notes that says how to run a job's last stable version
 
     @property
     def live_key(self) -> tuple[str, ...]:
@@ -332,7 +333,7 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], working: WorkingVersions, opt
         if unknown:
             reason = "The snapshot does not show whether it was on before the job was stopped."
             notes.append(f"Autoscaling stays off for group {listed(unknown, most=5)}. {reason}")
-    rerun = ""
+    rerun = deployment = ""
     if not body.get("Stop"):
         packed = snapshot.records("jobs").get(key, NIL)  # It is faster to decode than the JSON.
         saved = decoded(packed, Job) or as_job(record)
@@ -350,7 +351,8 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], working: WorkingVersions, opt
         needs.append(("node_pools", str(pool)))
     obj = ApiObject("jobs", key, target, body, origin, tuple(needs), tuple(notes), submission, version=version)
     submitted_as = first_with_same_file(snapshot, key, record)
-    return replace(obj, submitted_as=submitted_as, lacks_source=lacks_source, todo=tuple(todo), rerun=rerun)
+    obj = replace(obj, submitted_as=submitted_as, lacks_source=lacks_source)
+    return replace(obj, todo=tuple(todo), rerun=rerun, way_back=deployment)
 
 
 def _rerun_note(job: Job) -> str:
