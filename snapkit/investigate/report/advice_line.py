@@ -153,6 +153,8 @@ def _for_flagged_jobs(incident: Incident, covered: Container[int]) -> list[str]:
         is_wanted = job.number in covered or finding.severity == "error" or finding.links
         if not job.is_new and finding.outcome == "changed again":  # A revert would undo the later change.
             continue
+        if not job.is_new and job.was_restarted:  # The version before it is stopped or gone.
+            continue
         if is_wanted and not finding.is_exposure:  # A stopped job still shows its secret.
             names["stop" if job.is_new else "revert"].append(shorten(job.name, MAX_NAME))
     remedies = []

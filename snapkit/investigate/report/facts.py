@@ -43,6 +43,7 @@ MAX_DETAILED = 6  # jobs in trouble. If there are more, each gets one line
 #: most of the work.
 MAX_BATCH_JOBS = 50
 _SERVICES = ("service", "system")
+_INTERRUPTIONS = {"stopped": "it was stopped", "absent": "it was not registered"}
 ABSENT = State("absent", "absent")
 DOWN = State("down", "down")
 
@@ -63,7 +64,7 @@ class JobFacts:
     states: list[State]
     is_service: bool = False  # whether it should run all the time
     reason: str = ""  # for its state in the last snapshot
-    last_down: int | None = None  # the position of the last snapshot in which it was down
+    last_down: int | None = None  # the position of the last snapshot in which it was down, or stopped for a while
     reason_when_down: str = ""
     answer: Explanation | None = None  # of `why()`. None: not examined
     ending: Ending | None = None
@@ -75,6 +76,8 @@ class JobFacts:
         """The part of the answer on its trouble or obstacle, or else on the last time that it was down."""
         if self.answer is None or self.is_in_trouble or self.obstacle or self.last_down is None:
             return self.answer
+        if self.states[self.last_down] != DOWN:  # `why` does not explain the time for which a job was stopped.
+            return None
         return next((each for each in self.answer.earlier_outages if len(each.moments) > self.last_down), None)
 
     @property
@@ -331,7 +334,21 @@ def _job_facts(
             job.is_service |= health.type in _SERVICES
             if health.is_down:
                 job.last_down, job.reason_when_down = position, health.why
+    for key, job in jobs.items():
+        if job.is_service and key not in only_if_down:  # These also seem absent where they were not judged.
+            _add_interruption(job)
     return list(jobs.values())
+
+
+def _add_interruption(job: JobFacts) -> None:
+    """Count a service as down where it was stopped or absent between two snapshots in which it ran."""
+    since_outage = range(job.last_down or 0, len(job.states))
+    running = [position for position in since_outage if job.states[position].tone in ("healthy", "impaired")]
+    if not running:
+        return
+    for position in range(running[0], running[-1]):
+        if reason := _INTERRUPTIONS.get(job.states[position].word):
+            job.last_down, job.reason_when_down = position, reason
 
 
 def _without_row(jobs: Sequence[JobFacts], max_rows: int | None) -> set[JobKey]:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from snapkit._internal.display.incident_picture import short_job_name
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit.analysis.records.packed import Key
+from snapkit.analysis.records.packed import Key, json_of
 from snapkit.investigate.report.facts import ABSENT, Incident
 from snapkit.investigate.triage.action_index import is_first_version
 
@@ -15,13 +15,16 @@ from snapkit.investigate.triage.action_index import is_first_version
 class FlaggedJob(NamedTuple):
     name: str
     number: int  # of its finding
-    is_new: bool  # whether it has no earlier version to go back to
+    is_new: bool  # whether it did not exist before, so that it has no earlier version to go back to
+    was_restarted: bool = False  # whether a flagged version ended a stop or an absence, which a revert would bring back
 
 
 def flagged_jobs(incident: Incident) -> list[FlaggedJob]:
     """Return the jobs with a flagged version or run that nobody has undone, in the order of the findings."""
     active: set[Key] = {job.key for job in incident.present if job.now.word != "stopped"}
     added: set[Key] = {job.key for job in incident.present if job.is_followed and job.states[0] == ABSENT}
+    first = incident.snapshots[0]
+    first_jobs = first.records("jobs")
     last_index = incident.snapshots[-1].meta.index or 0
     jobs: dict[Key, FlaggedJob] = {}
     for number, finding in incident.to_review.items():
@@ -31,7 +34,12 @@ def flagged_jobs(incident: Incident) -> list[FlaggedJob]:
             if action.table != "jobs" or action.action not in (Verb.REGISTERED, Verb.DISPATCHED):
                 continue
             is_only_in_log = action.latest_index > last_index  # So no snapshot shows whether the job runs.
-            if action.key in active or is_only_in_log:
-                is_new = action.key in added or is_first_version(action)
-                jobs.setdefault(action.key, FlaggedJob(short_job_name(key_text(action.key)), number, is_new))
+            if action.key not in active and not is_only_in_log:
+                continue
+            existed = action.key in first_jobs and action.latest_index > (first.meta.index or 0)
+            is_new = action.key in added or (is_first_version(action) and not existed)
+            job = jobs.setdefault(action.key, FlaggedJob(short_job_name(key_text(action.key)), number, is_new))
+            follows_stop = json_of("jobs", action.before).get("Stop")
+            if follows_stop or (is_first_version(action) and existed):
+                jobs[action.key] = job._replace(was_restarted=True)
     return list(jobs.values())
