@@ -49,21 +49,28 @@ def parent_health(cluster: ClusterState, job: Job, children: Sequence[tuple[Job,
     if job.TaskGroups and not any(group.Count > 0 for group in job.TaskGroups):
         why = "the count is 0, so runs start nothing"
         return JobHealth("scaled down", why, (job.path,), faults=(Fault(Kind.STOPPED, why, job=job.ID),))
-    runs = [health for _, health in children]
     if job.is_parameterized:  # if it has a schedule, too, the schedule applies to its runs
         health = _stuck_run(children, cluster.now) or _parameterized_health(cluster, job, children)
     else:
         health = _periodic_health(cluster, job, children)
     if health.faults:
         return health
-    # A run that is starting, or that somebody stopped, does not show whether the job works.
-    telling = [run for run in runs if run.works is not None and run.state != "stopped"]
+    telling = [result for run, result in children if _is_telling(job, run, result, cluster.now)]
     if not telling:
         return health._replace(works=None)
     last = telling[-1]
     if health.state == "scheduled":
         return health._replace(works=last.works, faults=last.faults)
     return health._replace(faults=last.faults, missing=last.missing)
+
+
+def _is_telling(parent: Job, run: Job, health: JobHealth, now: int) -> bool:
+    """Whether a run shows if its parent works. One that is starting, or that somebody stopped, does not."""
+    if health.state == "healthy":  # a periodic run in progress may hang, but a dispatched one need not end
+        return parent.is_parameterized
+    if health.state == "waiting":  # a run that was just launched has its grace
+        return _stuck_run([(run, health)], now) is not None
+    return health.works is not None and health.state != "stopped"
 
 
 def _periodic_health(cluster: ClusterState, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:

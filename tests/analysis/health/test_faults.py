@@ -140,6 +140,26 @@ def test_a_run_in_progress_does_not_hide_that_the_previous_one_failed():
     assert periodic((70, failed()), (10, alloc())).works is False
 
 
+def test_a_periodic_run_in_progress_does_not_show_that_the_job_works():
+    assert periodic((10, alloc())).works is None
+    assert periodic((70, alloc(ClientStatus="complete")), (10, alloc())).works is True
+
+
+def test_a_dispatched_run_in_progress_shows_that_the_job_works():
+    parent = job(Type="batch", ParameterizedJob={"Payload": "optional"})
+    run = job(ID="web/dispatch-1", ParentID="web", Type="batch", SubmitTime=NOW - MINUTE)
+    assert health_of(jobs=[parent, run], allocs=[alloc(JobID=run["ID"])]).works is True
+
+
+@pytest.mark.parametrize(("age", "state", "works"), [(0, "scheduled", None), (2, "waiting", False)])
+def test_a_run_that_waits_is_a_fault_only_after_its_grace(age, state, works):
+    parent = job(Type="batch", Periodic={"Enabled": True, "Spec": "@hourly"})
+    run = job(ID="web/periodic-0", ParentID="web", Type="batch", SubmitTime=NOW - age * MINUTE)
+    pending = {"ID": "e1", "Namespace": "default", "JobID": run["ID"], "Status": "pending", "ModifyTime": NOW}
+    health = health_of(jobs=[parent, run], evals=[pending])
+    assert (health.state, health.works) == (state, works)
+
+
 def test_a_batch_job_that_nomad_killed_has_not_finished():
     killed = alloc(ClientStatus="complete", ClientDescription="allocation exceeded max_run_duration")
     assert health_of(jobs=[job(Type="batch")], allocs=[killed]).state == "failed"
