@@ -54,10 +54,18 @@ class TaskRun(msgspec.Struct, gc=False):
         return max(times, default=0)
 
 
+class RescheduleEvent(msgspec.Struct, gc=False):
+    """The replacement of a failed allocation."""
+
+    PrevAllocID: str = ""
+    PrevNodeID: str = ""
+    RescheduleTime: int = 0
+
+
 class RescheduleTracker(msgspec.Struct, gc=False):
     """The attempts to reschedule an allocation."""
 
-    Events: list[msgspec.Raw] | None = None
+    Events: list[RescheduleEvent | None] | None = None
     LastReschedule: str = ""
 
 
@@ -204,10 +212,10 @@ class Alloc(msgspec.Struct, gc=False):
         return _RESTARTING in bytes(self.TaskStates)
 
     @property
-    def reschedule_count(self) -> int:
-        """How many failed allocations it has replaced in a row, as far as its record still lists them."""
+    def reschedules(self) -> list[RescheduleEvent]:
+        """The failed allocations that it has replaced in a row, as far as its record still lists them."""
         tracker = decoded(self.RescheduleTracker, RescheduleTracker) or RescheduleTracker()
-        return len(tracker.Events or ())
+        return [event for event in tracker.Events or () if event is not None]
 
     @property
     def was_interrupted(self) -> bool:

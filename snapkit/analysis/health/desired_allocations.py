@@ -267,7 +267,7 @@ def _retry_slot(cluster: ClusterState, alloc: Alloc, tasks: Mapping[str, TaskRun
     """Return the slot of an allocation that replaces failed ones, and has not yet done better. None for others."""
     predecessors = cluster.failed_predecessors(alloc)
     if not predecessors:
-        if is_starting and alloc.PreviousAllocation not in cluster.allocs_by_id and alloc.reschedule_count:
+        if is_starting and alloc.PreviousAllocation not in cluster.allocs_by_id and alloc.reschedules:
             return _slot("recovering", alloc, Kind.COLLECTED, "an allocation failed, and its replacement is starting")
         return None
     if predecessors[0].version != alloc.version:  # the new version may be the fix

@@ -42,7 +42,7 @@ def next_step(outage: Outage, suspects: Sequence[SuspectChange], diagnosis: Diag
         return diagnosis.step or _investigate(outage, fault)
     if outage.spec.ParentID and is_off(outage.now.spec):
         return _stopped_run(outage)
-    if fault.kind == Kind.AWAITS_PROMOTION:
+    if fault.kind == Kind.AWAITS_PROMOTION and fault.kind in outage.now.kinds:  # or else the deployment has ended
         text = f"If the new version of job {outage.name} is right, promote its canary:"
         return NextStep(text, ("nomad", "deployment", "promote", _namespace(outage), fault.deployment))
     if fault.kind == Kind.HUNG_RUN:

@@ -189,16 +189,22 @@ def _merge_removals(outage: Outage, suspects: Sequence[SuspectChange]) -> list[S
 
 def _trigger(outage: Outage, failure: Attempt, suspects: Sequence[SuspectChange]) -> SuspectChange | None:
     """Return the first action after the cause that replaced the allocations which still worked."""
-    if outage.last_good is None or any(each.alloc == failure.alloc for each in outage.successes):
+    first = outage.first_failure or failure
+    if outage.last_good is None or any(each.alloc == first.alloc for each in outage.successes):
         return None
     cause = suspects[0].action if suspects and suspects[0].rank < Rank.LATE else None
     is_own_version = cause is not None and (cause.table, cause.key) == ("jobs", outage.owner)
     is_new_version = cause is not None and is_own_version and cause.latest_index > outage.confirmed_version
     if is_new_version and not outage.now.unplaced:
         return None  # it replaced the allocations itself
-    triggers = [*_moves(outage), *_alloc_stops(outage)] or list(_recorded_drains(outage))
+    worked = max(outage.last_good.index, outage.passed_version)
+    triggers = [*_moves(outage, worked), *_alloc_stops(outage)] or list(_recorded_drains(outage, worked))
     if not is_own_version:
         triggers += _releases(outage, failure)
+    if cause is not None and not outage.spec.is_batch:  # people also stop a job whose failure has left no record
+        stops = [edit.action for edit in outage.edits if edit.action.action == Verb.STOPPED]
+        link = f"Nomad had to start new allocations of job {outage.name} after the stop."
+        triggers += [SuspectChange(each, Rank.TRIGGER, [link]) for each in stops if each.latest_index > worked]
     since = 0 if cause is None else cause.limits[0]
     triggers = [each for each in triggers if each.action.latest_index > since and outage.precedes(each.action, failure)]
     if cause is not None and (cause.action in EVACUATIONS or any(each.action == cause for each in triggers)):
@@ -224,10 +230,9 @@ def _releases(outage: Outage, failure: Attempt) -> Iterator[SuspectChange]:
             yield SuspectChange(edit.action, Rank.TRIGGER, [link])
 
 
-def _moves(outage: Outage) -> Iterator[SuspectChange]:
-    """Yield the actions that took away a node on which the job last worked, even if the node is back."""
+def _moves(outage: Outage, worked: int) -> Iterator[SuspectChange]:
+    """Yield what took away a node on which the job worked until the Raft index `worked`, even if the node is back."""
     history = outage.node_history
-    worked = max(outage.last_good.index if outage.last_good else 0, outage.passed_version)
     placements = {attempt.node: attempt.placed for attempt in outage.last_successes}
     for node_id, placed in placements.items():
         action = history.departure(node_id)
@@ -242,9 +247,8 @@ def _moves(outage: Outage) -> Iterator[SuspectChange]:
             yield history.suspect(replacement, Rank.TRIGGER, history.ran_on(node_id, outage.spec), outage.spec)
 
 
-def _recorded_drains(outage: Outage) -> Iterator[SuspectChange]:
+def _recorded_drains(outage: Outage, worked: int) -> Iterator[SuspectChange]:
     """Yield the drain for which Nomad evaluated the job. No snapshot may have the allocation that it moved."""
-    worked = max(outage.last_good.index if outage.last_good else 0, outage.passed_version)
     evaluations = [index for seen in outage.since_good for index in seen.drain_evals if index > worked]
     if not evaluations:
         return

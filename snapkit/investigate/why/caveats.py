@@ -16,8 +16,8 @@ from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.reasons import clock_time
 from snapkit.analysis.health.tasks import failure_of
 from snapkit.investigate.why.fault_facts import facts_of
-from snapkit.investigate.why.observations import Observation
-from snapkit.investigate.why.outage import Outage
+from snapkit.investigate.why.observations import Attempt, Observation
+from snapkit.investigate.why.outage import SKEW, Outage
 from snapkit.investigate.why.pins import pins_to_unavailable_nodes
 from snapkit.investigate.why.series import JobEdit, is_off
 from snapkit.investigate.why.suspects import Rank, SuspectChange, sentence
@@ -138,9 +138,8 @@ def _comparison(outage: Outage, suspects: Sequence[SuspectChange], *, is_explain
     if good is None:
         return
     yield from _versions_ruled_out(outage, suspects, is_explained=is_explained)
-    if not is_explained:
-        yield from _nodes_ruled_out(outage)
-    interruptions = [each for seen in outage.since_good for each in seen.interruptions if each[0] > good.time]
+    failed = outage.first_failure.ended + SKEW if outage.first_failure else 2**64
+    interruptions = [each for seen in outage.since_good for each in seen.interruptions if good.time < each[0] <= failed]
     if interruptions and not outage.reverted and all(each.rank != Rank.TRIGGER for each in suspects):
         time, clause = min(interruptions)
         yield sentence(f"{clause} at {time_text(time, time)} UTC, which may have triggered the outage")
@@ -169,7 +168,8 @@ def _versions_ruled_out(outage: Outage, suspects: Sequence[SuspectChange], *, is
             return "passed deployment"
         if edit.version <= outage.deployed_version:
             return "came before the job last worked"
-        if edit.version > failed_version or outage.is_late(edit.action):
+        is_in_time = outage.precedes(edit.action, Attempt()) and not outage.is_late(edit.action)
+        if edit.version > failed_version or not is_in_time:
             return "came after the first failure"
         return "made only routine or unrelated changes"
 
@@ -190,15 +190,3 @@ def _versions_ruled_out(outage: Outage, suspects: Sequence[SuspectChange], *, is
 def _version_range(edits: Sequence[JobEdit]) -> str:
     first, last = ((edit.after or Job()).Version for edit in (edits[0], edits[-1]))
     return f"version {first}" if first == last else f"versions {first} to {last}"
-
-
-def _nodes_ruled_out(outage: Outage) -> Iterator[str]:
-    if not outage.failures or (node := outage.node_history.node(outage.failures[0].node)) is None:
-        return
-    if any(each.node == node.ID for each in outage.successes):
-        yield f"The job first failed on node {node.Name}, where it had run successfully before."
-    elif outage.successes:
-        yield (
-            f"The job first failed on node {node.Name}, and no snapshot shows it working there. "
-            f"Snapshots do not contain a node's files, so compare {node.Name} with the nodes on which the job worked."
-        )

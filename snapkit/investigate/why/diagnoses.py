@@ -101,7 +101,7 @@ def _absent_servers(outage: Outage) -> Iterator[Diagnosis]:
 
 def _expired_tokens(outage: Outage) -> Iterator[Diagnosis]:
     """Yield the tokens that expired after a task last started well, and before it first failed."""
-    failure = outage.failures[0] if outage.failures else Attempt(ended=outage.first_bad.time)
+    failure = outage.first_failure or Attempt(ended=outage.first_bad.time)
     for held in InputComparison(outage, failure).held_tokens():
         if outage.failures and all(each.task != held.task for each in outage.failures):
             continue
@@ -116,7 +116,7 @@ def _expired_tokens(outage: Outage) -> Iterator[Diagnosis]:
 
 def _restarted_node(outage: Outage) -> Iterator[Diagnosis]:
     """Yield the restart of a node, if an allocation from before it has failed ever since."""
-    first = outage.failures[0] if outage.failures else Attempt()
+    first = outage.first_failure or Attempt()
     alloc = outage.cluster.allocs_by_id.get(first.alloc)
     node = outage.cluster.nodes.get(first.node)
     if alloc is None or node is None:

@@ -11,7 +11,7 @@ from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.node_requirements import HEALTHY_DRIVER, HOST_VOLUME, with_article
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import reads_templates
-from snapkit.investigate.why.nodes import NodeChange, differing, node_step, properties
+from snapkit.investigate.why.nodes import differing, properties
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.suspects import Rank, SuspectChange
@@ -69,6 +69,7 @@ class HostComparison:
         """The nodes on which it fails in this way. Without a record of them, the nodes that stand for its old ones."""
         outage = self._outage
         ids = [each.node for each in outage.failures if each.fault == self._failure.fault]
+        ids += [each.node for each in outage.implied_failures]
         if not ids:
             ids = list(outage.now.allocs.values())
         if not ids:
@@ -115,7 +116,7 @@ class HostComparison:
         return Rank.UNUSUAL if name.startswith(_PLATFORM) else None
 
     def _blame(self, node: Node, name: str, rank: Rank) -> Iterator[SuspectChange]:
-        """Yield the action that gave a node its value of a property, or that moved the job to this node."""
+        """Yield the action that gave a node its value of a property."""
         outage, history = self._outage, self._history
         verb = "reads" if name in self._interpolated else "may depend on"
         needed = with_article(name) if " " in name else f"the node property {name}"
@@ -132,11 +133,3 @@ class HostComparison:
             if outage.precedes(since, self._failure) and not is_cleared:
                 yield history.suspect(change, rank, uses, outage.spec, [name])
             return
-        last_good = self._good_nodes[-1]
-        action = history.departure(last_good.ID) or history.joined(node.ID)
-        if action is not None and action.latest_index > outage.last_placement:
-            change = NodeChange(action, last_good, node)
-            differences = history.describe(change, [name], outage.spec)
-            link = f"Job {outage.name} worked on node {last_good.Name}, and fails on node {node.Name}."
-            step = node_step(node, f"Check the attributes of node {node.Name}:")
-            yield SuspectChange(action, rank, [link, f"Node {node.Name} {differences}."], step=step)

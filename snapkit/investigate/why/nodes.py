@@ -152,10 +152,9 @@ class NodeHistory:
         joined: dict[int, list[Node]] = defaultdict(list)
         departures = {}
         for node in (*self.current.values(), *self.removed.values()):
-            actions = self.actions(node.ID)
             if departure := self.departure(node.ID):
                 left[self._series.position(departure)].append(node)
-                departures[node.ID] = next((each for each in actions if each.action == Verb.REMOVED), departure)
+                departures[node.ID] = departure
             if arrival := self.joined(node.ID):
                 joined[self._series.position(arrival)].append(decoded(arrival.after or b"", Node) or node)
         pairs: dict[str, Node] = {}

@@ -67,6 +67,8 @@ class Observation:
     subject: Job | None = None  # the job itself, or the run that its health is about
     family: Sequence[Job] = ()  # the job and its runs
     attempts: list[Attempt] = field(default_factory=list)
+    #: An attempt for each reschedule event, which outlasts the failed allocation. It ends with the replacement.
+    rescheduled: list[Attempt] = field(default_factory=list)
     #: An attempt for each allocation that waits for its start. Its fault says how far it has come.
     pending: list[Attempt] = field(default_factory=list)
     #: The node of each allocation that runs, has finished, or was displaced, by its ID.
@@ -98,6 +100,10 @@ class Observation:
     def kinds(self) -> set[Kind]:
         """The kinds of its faults."""
         return {fault.kind for fault in self.health.faults}
+
+    @property
+    def hung_run(self) -> Job | None:
+        return self.subject if Kind.HUNG_RUN in self.kinds else None
 
 
 def observe(workload: ClusterHealth, key: JobKey) -> Observation:
@@ -215,6 +221,9 @@ def _add_alloc(cluster: ClusterState, seen: Observation, job: Job, alloc: Alloc,
     elif alloc.is_live and not alloc.has_restarts and not alloc.last_event_time(NOT_RESTORED):
         seen.never_restarted[alloc.ID] = Origin(alloc.EvalID, alloc.PreviousAllocation)
     blank = _blank_attempt(job, alloc, health, seen.time)
+    for event in alloc.reschedules:
+        failure = Attempt(event.PrevAllocID, blank.slot, event.PrevNodeID, version=blank.version)
+        seen.rescheduled.append(failure._replace(ended=event.RescheduleTime))
     attempts: list[Attempt] = []
     for name, task in alloc.tasks.items():
         attempts += _attempts(task, blank._replace(task=(alloc.TaskGroup, name)), is_lost=alloc.is_lost)

@@ -59,9 +59,11 @@ class Outage:
 
     @property
     def is_deploying(self) -> bool:
-        """Whether nothing but a deployment in progress keeps the last snapshot from showing that the job works."""
+        """Whether nothing but a deployment or a run in progress keeps the last snapshot from showing that it works."""
         if self.now.works is not None or self.failures or self.reverted or self.lacks_runs:
             return False
+        if self.spec.is_parent:  # it has no deployment that an earlier version could have failed
+            return True
         previous = self.observations[-2].index if len(self.observations) > 1 else 0
         superseded = self.edits[:-1]
         return not any(self.deployed_version < edit.version <= previous for edit in superseded)
@@ -99,7 +101,12 @@ class Outage:
     def last_good(self) -> Observation | None:
         """The last snapshot in which the job worked. After an automatic revert, the last one before the release."""
         before = self.reverted[0].version if self.reverted else 2**64
-        return next((seen for seen in reversed(self.observations) if seen.works and seen.index < before), None)
+        for seen in reversed(self.observations):
+            if seen.hung_run is not None:  # until the hang shows, an earlier run makes the job look fine
+                before = min(before, seen.hung_run.CreateIndex)
+            if seen.works and seen.index < before:
+                return seen
+        return None
 
     @cached_property
     def since_good(self) -> list[Observation]:
@@ -320,14 +327,33 @@ class Outage:
     @cached_property
     def failures(self) -> list[Attempt]:
         """The failures from which the job has not recovered, oldest first."""
+        return self._without_recovery(self._recent_failures)
+
+    def _without_recovery(self, failures: Sequence[Attempt]) -> list[Attempt]:
         if self.reverted:
-            return [each for each in self._recent_failures if each.version >= self.reverted[0].version]
+            return [each for each in failures if each.version >= self.reverted[0].version]
         recovered: dict[str, int] = {}
         for each in self.successes:
             recovered[each.slot] = max(each.started, recovered.get(each.slot, 0))
         passed = max(self.stable_versions, default=0) if self.fails_at_once else 0
-        failures = [each for each in self._recent_failures if each.ended > recovered.get(each.slot, 0)]
-        return [each for each in failures if each.version >= passed]
+        return [each for each in failures if each.ended > recovered.get(each.slot, 0) and each.version >= passed]
+
+    @cached_property
+    def implied_failures(self) -> list[Attempt]:
+        """The failures that a reschedule event or a hung run proves. Each had happened by its time `ended`."""
+        worked = self.last_good.time if self.last_good else 0
+        implied = []
+        for seen in self.since_good:
+            implied += self._without_recovery([each for each in seen.rescheduled if each.ended > worked])
+        hung_runs = filter(None, (seen.hung_run for seen in self.since_good))
+        launches = {run.CreateIndex: run.SubmitTime for run in hung_runs}
+        implied += [each._replace(ended=launches[each.version]) for each in self.attempts if each.version in launches]
+        return implied
+
+    @cached_property
+    def first_failure(self) -> Attempt | None:
+        """The earliest failure that any record proves. Nomad may have deleted its allocation, and so its fault."""
+        return min([*self.failures, *self.implied_failures], key=lambda each: each.ended, default=None)
 
     # -- actions on other objects
 
@@ -359,12 +385,17 @@ class Outage:
         return min(since + 1, until) > self.first_bad.index
 
     def precedes(self, action: Action, failure: Attempt) -> bool:
-        """Whether an action may have come before a failure."""
-        if action.time is not None and failure.ended and action.time > failure.ended + SKEW:
-            return False
+        """Whether an action may have come before a failure. The oldest one on record stands for `first_failure`."""
+        failed = failure.ended or 2**64
+        if self.first_failure is not None and failure not in self.failures[1:]:
+            failed = min(failed, self.first_failure.ended or failed)
         since, until = action.limits
+        first_index = min(since + 1, until)
+        snapshot_before = max((seen.time for seen in self.observations if seen.index < first_index), default=0)
+        if (action.time or snapshot_before) > failed + SKEW:
+            return False
         first_seen = next((seen for seen in self.observations if failure in seen.attempts), self.first_bad)
-        return min(since + 1, until) <= first_seen.index
+        return first_index <= first_seen.index
 
     def may_explain(self, action: Action, task: TaskKey, failure: Attempt, *, is_routine: bool = False) -> bool:
         """Whether an action came after a task last started well, and before a failure."""

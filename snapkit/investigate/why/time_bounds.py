@@ -33,7 +33,7 @@ def start_of(outage: Outage) -> TimeRange | None:
 def _first_sign_of_failure(outage: Outage, bad: Observation) -> int:
     """Return the time of the first failure, or of the first failed placement, from which the job has not recovered."""
     since = max((seen.time for seen in outage.observations if seen.index < bad.index), default=0)
-    signs = [failure.ended for failure in outage.failures]
+    signs = [failure.ended for failure in (*outage.failures, *outage.implied_failures)]
     interrupted = {fault.alloc for fault in bad.health.faults if fault.kind in (Kind.STOPPED, Kind.TIMED_OUT)}
     signs += [max(each.ended for each in bad.attempts if each.alloc == alloc) for alloc in interrupted - {""}]
     signs += [time + _shutdown_time(outage.spec) for time in bad.blocked_evals.values() if time]

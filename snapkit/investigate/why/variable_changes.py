@@ -123,7 +123,7 @@ class VariableComparison:
             suspect.links.append("The variable was created again with other values.")
         writes = self._outage.actions("variables", action.key)
         if any(self._changed_items(each) >= items for each in writes if each.latest_index < action.latest_index):
-            links = [*suspect.links, "Earlier changes of the same items caused no outage."]
+            links = [*suspect.links, "The same items were changed before."]
             suspect = SuspectChange(action, Rank.ROUTINE, links)
         for item in sorted(items):
             # Most changes of a value are harmless, so only an earlier outage shows that a version was a workaround.
