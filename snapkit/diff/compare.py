@@ -253,10 +253,16 @@ def _find_altered(changed: Iterable[ChangedObject]) -> Iterator[Finding]:
         if item.kind.tracks_writes and index == index_before > 0:
             fields = zip(item.fields, item.noise, strict=True)
             paths = [field.path for field, noise in fields if not noise and _is_alteration(field)]
-            if paths:
+            if paths and not _is_upgraded_pool(item, paths):
                 shown = f"{', '.join(paths[:3])}{' and more' if len(paths) > 3 else ''}"
                 message = f"It differs ({shown}) although its ModifyIndex is unchanged ({index} in both)."
                 yield Finding("compare.altered", "warning", _location(item), message, _ALTERED)
+
+
+def _is_upgraded_pool(item: ChangedObject, altered: Sequence[str]) -> bool:
+    """Whether only the hash of a node pool was replaced, because Nomad 1.11 filled in `NodeIdentityTTL`."""
+    has_new_ttl = any(change.path == "NodeIdentityTTL" for change in item.fields)
+    return item.kind.table == "node_pools" and has_new_ttl and list(altered) == ["Hash"]
 
 
 def _location(item: ChangedObject) -> str:

@@ -498,9 +498,10 @@ def field_lines(row: Mapping[str, Any]) -> Iterator[str]:
         yield plain_line(f"    {path}:")
         yield from (f"      {plain_line(line)}" for line in row["Diff"].splitlines())
         return
+    empty = '""'
     lines = {
-        "added": f"+ {path}: {after}",
-        "removed": f"- {path}: {before}",
+        "added": f"+ {path}: {after or empty}",
+        "removed": f"- {path}: {before or empty}",
         "changed": f"{path}: {before} → {after}",
         "moved": f"{path}: order {before} → {after}",
         "summary": f"{path}: {after}",

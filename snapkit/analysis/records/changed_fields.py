@@ -115,7 +115,9 @@ def user_changes(table: str, all_changes: Iterable[FieldChange]) -> Sequence[Fie
             was, now = (packed and _decompressed(packed) for packed in (change.before, change.after))
             change = change._replace(before=was, after=now, kind=Type("string"))
         is_encrypted = (table, change.path) == ("variables", "Data")
-        is_empty = change.before in _EMPTY and change.after in _EMPTY
+        # An entry of a map or a list counts with any value: `DB_HOST = ""` overrides the application's default.
+        is_entry = change.change in ("added", "removed")
+        is_empty = not is_entry and change.before in _EMPTY and change.after in _EMPTY
         if is_encrypted or is_empty or change.is_shift:
             continue
         if affects_scheduling(change) if table == "nodes" else is_set_by_users(change.path):
@@ -194,6 +196,8 @@ def describe_change(change: FieldChange, mask: Mask) -> str:
     if change.path.endswith(".Config.image") and now.startswith(repository):  # only the tag differs
         was, now = was.removeprefix(repository), now.removeprefix(repository)
     was, now = around_first_difference(was, now)
+    if change.change != "changed" and "" in values:
+        return f'{label} "" {change.change}'
     if change.change == "added":
         return f"{label} {now} added"
     if change.change == "removed":

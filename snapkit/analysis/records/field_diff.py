@@ -179,6 +179,8 @@ def _compare_maps(before: bytes, after: bytes, location: _Location) -> Iterator[
             yield from _compare(was or NIL, now or NIL, child)
         else:
             child = location.child(step, entry_type(location.kind, name), hides_items(location.kind, "map"))
+            if schema_fields:  # a field of a newer release, and not an entry of a map
+                was, now = was or NIL, now or NIL
             yield from _compare(was, now, child)
 
 

@@ -99,7 +99,8 @@ def _parts(change: FieldChange) -> list[FieldChange]:
         return [change]
     parts = []
     for part in differences(EMPTY_MAP, block, change.kind):
-        if unpack(part.after or NIL):
+        is_entry = part.change == "added"  # of a map. Only the empty fields of a struct are defaults
+        if is_entry or unpack(part.after or NIL):
             path = change.path + (part.path if part.path.startswith("[") else f".{part.path}")
             before, after = (None, part.after) if is_added else (part.after, None)
             parts.append(part._replace(path=path, before=before, after=after, secret=change.secret or part.secret))
@@ -160,7 +161,7 @@ def _line(change: FieldChange, mask: Mask, name_tasks: bool) -> str:
     if values is None:
         return f"{label} {verb}"
     was, now = values
-    if verb != "changed" and any(isinstance(value, list) for value in change.values(mask)):
+    if verb != "changed" and any(isinstance(value, list) and value for value in change.values(mask)):
         return _items_line(label, verb, was, now)
     if verb == "added":
         return f"{label} added: {now}"
@@ -185,6 +186,10 @@ def _values(change: FieldChange, mask: Mask) -> tuple[str, str] | None:
     if change.is_hidden(mask):
         return None
     values = change.values(mask)
+    is_entry = change.before is None or change.after is None
+    entry = values[1] if change.before is None else values[0]
+    if is_entry and entry in ("", [], {}):  # `none` would read as if the entry did not exist.
+        return json.dumps(entry), json.dumps(entry)
     is_prose = any(isinstance(value, str) and " " in value for value in values) or change.path == "Description"
     was, now = (_text(value, change.kind.kind == "duration", is_quoted=is_prose) for value in values)
     if was is None or now is None:
@@ -205,7 +210,7 @@ def _text(value: Any, is_duration: bool = False, *, is_quoted: bool = False) -> 
     if isinstance(value, int) and is_duration:
         return go_duration(value)
     if isinstance(value, list):
-        items = [_text(item) for item in value]
+        items = ['""' if item == "" else _text(item) for item in value]
         return None if None in items else ", ".join(map(str, items))
     if isinstance(value, dict):
         condition = (value.get(name) for name in ("LTarget", "Operand", "RTarget"))
