@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import groupby
+from itertools import chain, groupby
 
 from snapkit._compat.rule_ids import with_old_ids
 from snapkit._internal.display.html import plain_line
@@ -53,6 +53,8 @@ class FindingWriter:
         rule, action, *_ = title_match(group[0], cluster)
         actions = self._described_actions(group[0])
         others = [score.matches[0].action for score in group[1:]]
+        other_writes = [self._writes_of_other(score) for score in group[1:]]
+        other_actions = list(chain.from_iterable(other_writes))
 
         is_live_gain = rule.id != "rights-put-back" and self._access.gain_lasts(action)
         start = action if is_live_gain else self._start(action)
@@ -62,7 +64,8 @@ class FindingWriter:
         entries[-1] = entries[-1]._replace(details=(*entries[-1].details, *remaining))
         if undoing and self._access.loss_is_back(start):
             remaining.append("Access that this change removed is granted again.")
-        entries += [self._same_change(other, action) for other in others[:MAX_NAMES]]
+        for writes in other_writes[:MAX_NAMES]:
+            entries += [self._same_change(write, action) for write in writes]
 
         subject = cluster.name(action)
         named_title = self._title(rule, action)
@@ -80,7 +83,7 @@ class FindingWriter:
         if exposure is not None and exposure.is_history:  # Its cleanup does not make it recent.
             decisive = [match for match in decisive if match.action.after is not None] or decisive
         command, code = next_step(rule, action, self._holders.get(action), cluster.snapshots, cluster.log)
-        tokens = filter(None, map(texts.token, (*actions, *others)))
+        tokens = filter(None, map(texts.token, (*actions, *other_actions)))
         outcome, end = self._outcome(start, others)
         return TriageFinding(
             check=f"triage.{rule.id}",
@@ -98,7 +101,7 @@ class FindingWriter:
             between=action.between,
             subject=subject,
             code=code,
-            actions=(*actions, *others),
+            actions=(*actions, *other_actions),
             checks=_checks([Match(rule, action), *all_matches]),
             in_baseline=not any(cluster.is_recent(match.action) for match in decisive),
             named_title=named_title,
@@ -158,6 +161,11 @@ class FindingWriter:
             said.update(context)
             entries.append(entry._replace(details=tuple(details), context=context))
         return entries
+
+    def _writes_of_other(self, score: ObjectScore) -> list[Action]:
+        """Return the main action on a further object. A revert comes with the changes that it undid."""
+        main = score.matches[0].action
+        return self._described_actions(score) if self._is_revert(main) else [main]
 
     def _same_change(self, other: Action, first: Action) -> Entry:
         """Return the entry for another object, without the details of the first one. A doubt is always repeated."""

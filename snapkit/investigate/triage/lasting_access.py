@@ -6,7 +6,6 @@ not hide access that was.
 
 from __future__ import annotations
 
-import re
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping
 from functools import cache
@@ -28,8 +27,6 @@ from snapkit.investigate.triage.permissions import Permission, acl_of
 MAX_EARLIER = 50  # writes of an object that are searched for the removal of an access
 #: The fields by which an object is recognized if it is created again with a new ID.
 _IDENTITY = {"acl_roles": ("Name",), "acl_binding_rules": ("AuthMethod", "BindType", "BindName")}
-#: Parentheses or a regular expression. The terms of such a selector don't tell which logins it accepts.
-_OPAQUE = re.compile(r"\(|\bmatches\b")
 #: The settings of an auth method that accept any value if they are empty.
 _BOUNDS = ("BoundAudiences", "BoundIssuer")
 #: Those of its settings that decide whom it trusts, and that accept nothing if they are empty.
@@ -43,7 +40,6 @@ class _Access(NamedTuple):
     #: The other ways in, such as a workload or a trusted key. Each is a kind and its conditions, which all must hold.
     ways: frozenset[tuple[str, frozenset[str]]] = frozenset()
     is_management: bool = False
-    is_opaque: bool = False  # whether its conditions can't be compared with other conditions
 
 
 class _Gain(NamedTuple):
@@ -207,10 +203,7 @@ class LastingAccess:
     def _find_gains(self, table: str, before: bytes | None, after: bytes | None) -> list[_Gain]:
         was, now = self._access(table, before), self._access(table, after)
         gains = []
-        is_unknown = bool(was.ways) and (was.is_opaque or now.is_opaque)
         for kind, conditions in now.ways:
-            if conditions and is_unknown:
-                continue
             if not any(kind == old_kind and old <= conditions for old_kind, old in was.ways):
                 gains.append(_Gain(kind, conditions=conditions))
         if was.is_management:
@@ -252,7 +245,7 @@ class LastingAccess:
         if "${" in name:  # A claim of the login completes the name.
             ways.add((f"{rule.get('BindType')} {name}", frozenset()))
         is_management = rule.get("BindType") == "management"
-        return _Access(self._acl(policies), frozenset(ways), is_management, is_opaque=bool(_OPAQUE.search(selector)))
+        return _Access(self._acl(policies), frozenset(ways), is_management)
 
     def _acl(self, names: set[str]) -> Acl:
         """Return what some policies grant in the end. One that does not exist grants nothing."""

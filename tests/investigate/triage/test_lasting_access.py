@@ -42,6 +42,7 @@ PAIRS = {
     "target of a binding rule": (rule(name="ro"), rule(name="rw")),
     "alternative in a selector": (rule("a in list.g"), rule("a in list.g or b in list.g")),
     "term in a selector": (rule("a in list.g and b in list.g"), rule("a in list.g")),
+    "pattern in a selector": (rule("a in list.g"), rule('a in list.g or value.email matches "@guest"')),
     "no selector": (rule("a in list.g"), rule()),
     "key of an auth method": (method("a"), method("ab")),
     "audience of an auth method": (method(audiences="x"), method()),
@@ -181,9 +182,22 @@ def test_another_rule_for_the_same_policy_does_not_hide_a_deleted_one(old, new):
         ('value.team matches "a"', 'value.team matches "a|b"'),
     ],
 )
-def test_selectors_that_cannot_be_compared_have_no_direction(first, second):
-    finding = assert_was_temporary(triage(rule(first), rule(second), rule(first)))
-    assert re.findall("granted again|had removed|[Ss]till", finding.what + finding.difference) == []
+def test_a_selector_with_parentheses_or_a_pattern_is_widened_again(first, second):
+    found = triage(rule(first), rule(second), rule(first), rule(second))
+    [finding] = found.finding_list
+    assert finding.outcome != "undone"
+    assert "No later change removes it again." in finding.entries[-1].details[-1]
+
+
+def test_a_shared_finding_has_the_escalation_of_each_object():
+    def both(*policies):
+        return [role(*policies), put("acl_roles", ID="r2", Name="dev", Policies=[{"Name": name} for name in policies])]
+
+    found = snapkit.triage(*snapshots([*POLICIES, *both("ro")], both("rw"), both("ro")))
+    [finding] = found.finding_list
+    assert sorted(action.key for action in finding.actions) == [("r1",), ("r1",), ("r2",), ("r2",)]
+    assert finding.displayed_actions == set(finding.actions)
+    assert finding.outcome == "undone"
 
 
 @pytest.mark.parametrize(
