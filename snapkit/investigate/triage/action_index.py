@@ -45,6 +45,7 @@ class ClusterActions:
         self._variables = VariableReader(snapshots)
         #: Returns the records of a table in the last snapshot.
         self.remaining = cache(snapshots[-1].records)
+        self._initial = cache(snapshots[0].records)
         #: The Raft index of the first snapshot. 0 if there is no later snapshot to compare with it.
         self.baseline = (snapshots[0].meta.index or 0) if len(snapshots) > 1 else 0
         #: User and system actions, in order. Secrets are always masked, so that `reveal` does not affect the rules.
@@ -144,11 +145,17 @@ class ClusterActions:
     @cached_property
     def created(self) -> Mapping[tuple[str, Key], Action]:
         """The action that created each object after the baseline, by table and key."""
-        return {
-            (each.table, each.key): each
-            for each in self.actions
-            if each.action in (Verb.CREATED, Verb.BOOTSTRAPPED, Verb.ADDED) or is_first_version(each)
-        }
+        return {(each.table, each.key): each for each in self.actions if _is_creation(each)}
+
+    def is_on_new_object(self, action: Action) -> bool:
+        """Whether an action's object was created after the baseline. A later object with its key does not count."""
+        creation = self.created.get((action.table, action.key))
+        if creation is None:
+            return False
+        is_in_baseline = self.baseline > 0 and action.key in self._initial(action.table)
+        if not is_in_baseline or (_is_creation(action) and self.is_recent(action)):
+            return True
+        return action.limits[0] >= creation.latest_index
 
     @cached_property
     def deletions(self) -> Mapping[tuple[str, Key], Action]:
@@ -225,6 +232,10 @@ def token_in_version(action: Action) -> str:
     if action.action != Verb.REGISTERED or action.after is None:
         return ""
     return text_field(pick(action.after, {"NomadTokenID": None}).get(b"NomadTokenID"))
+
+
+def _is_creation(action: Action) -> bool:
+    return action.action in (Verb.CREATED, Verb.BOOTSTRAPPED, Verb.ADDED) or is_first_version(action)
 
 
 def is_first_version(action: Action) -> bool:

@@ -75,7 +75,7 @@ FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
     "Routine": lambda action, find: action in find.routine,
     "OneOfSeveral": lambda action, find: find.jobs.is_one_of_several(action),
     "Unseen": lambda action, _: not action.key or (action.before is None and action.after is None),
-    "IsNew": lambda action, find: (action.table, action.key) in find.cluster.created,
+    "IsNew": lambda action, find: find.cluster.is_on_new_object(action),
     "DeletedLater": lambda action, find: bool(find.cluster.deletion_after(action, action.table, action.key)),
     "Token": lambda action, find: find.cluster.tokens.get(action.accessor, ""),
     "Management": lambda action, find: action.accessor in find.cluster.management,
