@@ -62,6 +62,7 @@ def diff(
     counts.
     """
     from snapkit.analysis.actions import find_actions_between
+    from snapkit.analysis.actions.discarded import discarded
     from snapkit.diff.compare import compare
 
     fmt = output_format(json_, format_)
@@ -83,6 +84,11 @@ def diff(
         has_actions = has_actions and changes.a.cluster_id == changes.b.cluster_id
         if has_actions and not only_actions and not _is_one_cluster(snapshots):
             has_actions = False  # The two ends can still be compared.
+        no_actions = "the snapshots are not from one cluster"
+        if has_actions and (lost := discarded(snapshots)):
+            has_actions = False
+            no_actions = f"a restore onto new servers discarded the state of {lost[-1].meta.source}"
+            note(f"Only the changed objects are listed, because {no_actions}.")
         done = None
         if has_actions:
             raft_log = stack.enter_context(opened_log(log, snapshots))
@@ -91,7 +97,9 @@ def diff(
                 raise typer.Exit(1 if changes.managed_objects else 0)
             actions = find_actions_between(snapshots, raft_log, reveal=reveal)
             done = _action_table(actions, table, snapshots, raft_log, reveal)
-        _note_unused(snapshots, log, has_actions)
+        _note_unused(snapshots, has_actions)
+        if log is not None and not has_actions:
+            note(f"Not used: the Raft log {log}, because {no_actions}.")
         document = "" if summary else _document(changes, done, fmt)
     if summary:
         echo(*changes.finding_list, err=fmt == "json")
@@ -106,6 +114,7 @@ def diff(
 
 def _enter_sides(stack: ExitStack, files: list[str], live: bool, stale: bool, identity: str | None) -> list[Snapshot]:
     """Open the snapshots of `diff`, the oldest first. Two arguments keep their order, to compare backwards."""
+    from snapkit.analysis.actions.discarded import discarded, without_discarded
     from snapkit.archive.series_files import has_wildcards
     from snapkit.snapshot.series import SeriesOpener, notes_on_copies
 
@@ -126,7 +135,9 @@ def _enter_sides(stack: ExitStack, files: list[str], live: bool, stale: bool, id
         from snapkit.client.client import Client
 
         snapshots.append(stack.enter_context(Client.from_env().snapshot(stale=stale)))
-    return snapshots
+    if len(snapshots) - len(discarded(snapshots)) < 2:  # A discarded backup can still be one side.
+        return snapshots
+    return without_discarded(snapshots, note)
 
 
 def _is_one_cluster(snapshots: list[Snapshot]) -> bool:
@@ -160,16 +171,14 @@ def _require_two(files: list[str], live: bool, stale: bool) -> None:
         raise SnapshotError("Standard input can be read only once.", "", "Save one of the snapshots as a file.")
 
 
-def _note_unused(snapshots: list[Snapshot], log: str | None, has_actions: bool) -> None:
-    """Name the inputs that the list of changed objects does not use."""
+def _note_unused(snapshots: list[Snapshot], has_actions: bool) -> None:
+    """Name the snapshots that the list of changed objects does not use."""
     first, *between, last = (snapshot.meta.source for snapshot in snapshots)
     compared = f"The changed objects are those from {first} to {last}."
     if between and has_actions:
         note(f"{compared} Only the actions also use {', '.join(between)}.")
     elif between:
         note(f"{compared} Not used: {', '.join(between)}.")
-    if log is not None and not has_actions:
-        note(f"Not used: the Raft log {log}, because the snapshots are not from one cluster.")
 
 
 def _action_table(

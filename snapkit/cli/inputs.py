@@ -6,8 +6,9 @@ import os
 import re
 import shlex
 import sys
+import warnings
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -72,7 +73,8 @@ def opened_pair(file: str, earlier: str | None, identity: str | None) -> Iterato
 
 @contextmanager
 def opened_all(patterns: list[str], identity: str | None = None) -> Iterator[list[Snapshot]]:
-    """Open all files that the patterns match, as snapshots of one cluster."""
+    """Open all files that the patterns match, as snapshots of one cluster. Leave out those that a restore discarded."""
+    from snapkit.analysis.actions.discarded import without_discarded
     from snapkit.snapshot.series import SeriesOpener, notes_on_copies
 
     series = SeriesOpener()
@@ -82,25 +84,29 @@ def opened_all(patterns: list[str], identity: str | None = None) -> Iterator[lis
             snapshot = stack.enter_context(opened(file, identity))
             snapshots.append(series.add(snapshot))
         note(*notes_on_copies(snapshots))
-        yield snapshots
+        yield without_discarded(snapshots, note)
 
 
-def opened_log(source: str | None, snapshots: Sequence[Snapshot] = ()) -> AbstractContextManager[Log | None]:
+@contextmanager
+def opened_log(source: str | None, snapshots: Sequence[Snapshot] = ()) -> Iterator[Log | None]:
     """Open the Raft log of `--log`, if the option is set."""
     if source is None:
-        return nullcontext()
+        yield None
+        return
     from snapkit.analysis.log import open_log
+    from snapkit.snapshot.series_arguments import SeriesWarning
 
-    log = open_log(source, *snapshots)
-    note(*log.notes)
-    note_gaps(log.gaps)
-    return log
+    with open_log(source, *snapshots) as log, warnings.catch_warnings():
+        note(*log.notes)
+        note_gaps(log)
+        warnings.simplefilter("ignore", SeriesWarning)  # It would repeat one of these notes.
+        yield log
 
 
-def note_gaps(gaps: list[tuple[int, int]]) -> None:
+def note_gaps(log: Log) -> None:
     from snapkit._internal.raftlog.continuity import describe_gaps
 
-    note(*describe_gaps(gaps))
+    note(*describe_gaps(log.gaps, log._restores))
 
 
 @contextmanager

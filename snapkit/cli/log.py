@@ -83,7 +83,7 @@ def log(
     opened = open_log(source, *(snapshots or ()), recovered=recovered)
     with opened:
         note(*opened.notes)
-        note_gaps(opened.gaps)
+        note_gaps(opened)
         if append is not None:
             _append(opened, append, json_)
             return

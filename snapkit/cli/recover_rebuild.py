@@ -211,7 +211,7 @@ def _from_log(
         raise SnapshotError("Patterns don't work with --from-log", "", advice)
     with open_log(directory) as log:
         note(*log.notes)  # A newer version of an object may be in an entry that is lost.
-        note_gaps(log.gaps)
+        note_gaps(log)
         if index is None:
             index = log.last
         with open_from_log(log, requested, index) as snapshot:

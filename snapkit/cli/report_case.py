@@ -14,7 +14,7 @@ import typer
 from snapkit.cli.app import app
 from snapkit.cli.inputs import matching, moment_of, opened, opened_log, require_free
 from snapkit.cli.options import FILE, Identity, Json, Now, Output, Overwrite, RaftLog, argument, option
-from snapkit.cli.output import echo, note, print_json, print_prose, write_document
+from snapkit.cli.output import echo, note, print_json, print_prose, warnings_as_notes, write_document
 from snapkit.errors import SnapshotError
 
 KEY = "SNAPKIT_REPORT_KEY"
@@ -51,11 +51,12 @@ def report(
         sources += _sources_of(file, identity)
     from snapkit.investigate.report.handout import handout
     from snapkit.investigate.report.sections import ROWS
+    from snapkit.snapshot.series_arguments import SeriesWarning
 
     rows: int | None = ROWS
     if limit is not None:
         rows = limit or None  # None: all
-    with opened_log(log) as raft_log:
+    with opened_log(log) as raft_log, warnings_as_notes(SeriesWarning):
         page = handout(
             *sources,
             log=raft_log,

@@ -108,8 +108,13 @@ def who(
 
 def in_order(a: Snapshot, b: Snapshot) -> tuple[Snapshot, Snapshot]:
     """Return two snapshots of a cluster with the older one first. If that swaps them, print a note."""
+    from snapkit.analysis.actions.discarded import discarded
+
     first, second = a.meta.index, b.meta.index
-    if a.meta.cluster_id == b.meta.cluster_id and first is not None and second is not None and first > second:
+    is_reversed = a.meta.cluster_id == b.meta.cluster_id and first is not None and second is not None and first > second
+    if lost := discarded([a, b]):  # The index began again.
+        is_reversed = b in lost
+    if is_reversed:
         note(f"{a.meta.source} is the later snapshot, so the changes are from {b.meta.source} to it.")
         return b, a
     return a, b

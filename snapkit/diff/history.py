@@ -32,7 +32,9 @@ from snapkit.analysis.actions import (
     mask_of,
     names_of_tokens,
 )
+from snapkit.analysis.actions.discarded import discarded, without_discarded
 from snapkit.analysis.actions.display import has_several_tasks
+from snapkit.analysis.actions.from_log import restores_in_log
 from snapkit.analysis.actions.jobs import SCHEDULED
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.listing import with_descriptions
@@ -42,6 +44,7 @@ from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.actions.times import time_phrase
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
+from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.field_labels import field_label
 from snapkit.analysis.records.names import names_in
 from snapkit.analysis.records.one_cluster import require_one_cluster
@@ -81,7 +84,7 @@ def history(name: str, *snapshots: Snapshots, log: LogSource | None = None, reve
     """
     require_text('history("jobs/shop/web", "backups/")', name=name)
     with ExitStack() as stack:
-        opened = enter_series(stack, snapshots)
+        opened = without_discarded(enter_series(stack, snapshots))
         if not opened and log is None:
             raise SnapshotError("history() needs a snapshot or a log.")
         log = enter_log(stack, log, opened)
@@ -95,10 +98,10 @@ def history(name: str, *snapshots: Snapshots, log: LogSource | None = None, reve
 def actions_between(snapshots: Sequence[Snapshot], log: Log | None = None, reveal: bool = False) -> ActionTable | None:
     """Return the user actions after the first snapshot. With only one snapshot, return all actions in it.
 
-    Return None if the snapshots are in reverse order or from different clusters.
+    Return None if the snapshots are in reverse order, from different clusters, or if a restore discarded one.
     """
     since, until = (snapshot.meta.index or 0 for snapshot in (snapshots[0], snapshots[-1]))
-    if len({snapshot.meta.cluster_id for snapshot in snapshots}) > 1 or until < since:
+    if len({snapshot.meta.cluster_id for snapshot in snapshots}) > 1 or until < since or discarded(snapshots):
         return None
     return ActionTable(find_actions(snapshots, log, between=True), snapshots, log, reveal)
 
@@ -265,7 +268,21 @@ def _actions_by_key(table: str, key: Key, snapshots: Sequence[Snapshot], log: Lo
     require_one_cluster(snapshots, log)
     actions = ledger(snapshots, log, routine=True, selection=with_runs)
     actions += restorations(all_snapshots(snapshots, log), table, selection)
+    if actions and log is not None:
+        actions += _other_restores(actions, log, snapshots)
     return sorted(actions, key=lambda action: action.latest_index)
+
+
+def _other_restores(actions: Sequence[Action], log: Log, snapshots: Sequence[Snapshot]) -> list[Action]:
+    """Return the restores in a log that came after a write to an object, if no snapshot shows what they did to it."""
+    first = min(action.latest_index for action in actions)
+    shown = [action.between for action in actions if action.action == Verb.RESTORED]
+    restores = []
+    for restore in restores_in_log(log, snapshots):
+        is_shown = any(since < restore.latest_index <= until for since, until in shown)
+        if restore.latest_index > first and not is_shown:
+            restores.append(restore)
+    return restores
 
 
 def _names_with_actions(snapshots: Sequence[Snapshot], log: Log | None, selection: Selection) -> list[str]:
@@ -307,13 +324,23 @@ def _changes(action: Action, variables: VariableReader, mask: Mask) -> Iterator[
         for field in changes_of(action.table, action.before, action.after):
             before, after = field.values(mask)
             if before is None:  # such as a whole new task: one row for each of its fields
-                yield from (_row(path, None, value) for path, value in _leaves(field.path, after))
+                yield from (_row(path, None, value) for path, value in _parts(field, after))
             elif after is None:
-                yield from (_row(path, value, None) for path, value in _leaves(field.path, before))
+                yield from (_row(path, value, None) for path, value in _parts(field, before))
             else:
                 yield _row(field.path, before, after, field.change)
     elif action.table == "jobs" and action.after is not None:
         yield from (_row(path, None, value) for path, value in task_settings(action.after, mask))
+
+
+def _parts(field: FieldChange, value: Any) -> Iterator[tuple[str, Any]]:
+    """Yield the leaves of a value that was added or removed. An empty entry of a map or a list is one, too."""
+    is_map = field.kind.kind == "map" and isinstance(value, dict)
+    has_entries = is_map or field.change in ("added", "removed")
+    parts = {f"{field.path}.{name}": item for name, item in value.items()} if is_map else {field.path: value}
+    for path, part in parts.items():
+        leaves = list(_leaves(path, part))
+        yield from [(path, part)] if has_entries and not leaves else leaves
 
 
 def _leaves(path: str, value: Any) -> Iterator[tuple[str, Any]]:

@@ -18,6 +18,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Protocol
 
+from snapkit.analysis.actions.discarded import describe_discarded, discarded
 from snapkit.archive import Source, age_encryption
 from snapkit.errors import SnapshotError
 from snapkit.investigate.triage import triage
@@ -71,6 +72,8 @@ def _write_findings() -> None:
     for earlier, later, identity in pickle.load(sys.stdin.buffer):
         try:
             with open_snapshot(earlier, identity=identity) as before, open_snapshot(later, identity=identity) as after:
+                if lost := discarded([before, after]):
+                    raise SnapshotError(describe_discarded(lost))
                 findings = triage(before, after, rules=rules).finding_list
                 rows = [{"Severity": e.severity, "Title": e.title, "What": e.message} for e in findings]
         except SnapshotError as error:

@@ -19,6 +19,7 @@ from snapkit.analysis.access.rotation import all_secrets
 from snapkit.analysis.access.scopes import MANAGEMENT
 from snapkit.analysis.access.who import who_could, who_could_write
 from snapkit.analysis.actions import Action, names_of_tokens, summary
+from snapkit.analysis.actions.discarded import describe_discarded, discarded, without_discarded
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import backups_of_one_cluster, require_one_cluster
@@ -62,7 +63,7 @@ class Backups(OpenSeries):
         backups[-1].jobs  # of the newest
 
     Attributes:
-        snapshots: The backups, oldest first.
+        snapshots: The backups, oldest first, without those whose state a restore onto new servers discarded.
         files: The files that were read, oldest first. Index File; Verdict (`ok` or `damaged`), Examined (whether it
             is among `snapshots`), SHA256.
     """
@@ -109,6 +110,9 @@ class Backups(OpenSeries):
         self._addresses = [file.address for file in reversed(listed[: len(rows)])]
         columns = {"File": "str", "Verdict": "str", "Examined": "boolean", "SHA256": "str"}
         self.files = typed_frame(columns, rows).set_index("File")
+        self._intact = self.snapshots
+        self.snapshots = without_discarded(self._intact)
+        self.files.loc[self.files["Examined"], "Examined"] = [each in self.snapshots for each in self._intact]
 
     def _add(self, checked: CheckedSource, snapshot: Snapshot) -> None:
         """Add a backup that is older than the others."""
@@ -120,12 +124,15 @@ class Backups(OpenSeries):
 
     def __repr__(self) -> str:
         first, last = self.snapshots[0].meta.source, self.snapshots[-1].meta.source
-        damaged = len(self.files) - len(self.snapshots)
+        damaged = len(self._skipped)
         older = self._file_count - len(self.files)
         text = f"{counted(len(self.snapshots), 'backup')}, from {first} to {last}"
         if damaged or older:
             text += f". Not examined: {damaged:,} damaged, {older:,} older"
-        return plain_line(". ".join([text, *self._notes]))
+        notes = list(self._notes)
+        if lost := discarded(self._intact):
+            notes.append(describe_discarded(lost))
+        return plain_line(". ".join([text, *notes]))
 
     def __enter__(self) -> Self:
         return self
@@ -218,7 +225,9 @@ class Backups(OpenSeries):
 
     def secrets_to_rotate(self, action: Action | None) -> pd.DataFrame:
         """Return the secrets in all backups since an action, as `snapkit.secrets_to_rotate()` does."""
-        return all_secrets(self.since(action))
+        later = self.since(action)
+        lost = discarded(self._intact) if action else []  # Their indexes do not show whether they came after it.
+        return all_secrets([*later, *lost])
 
     @cached_property
     def timeline(self) -> pd.DataFrame:

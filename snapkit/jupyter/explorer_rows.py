@@ -18,6 +18,7 @@ from snapkit._internal.display.frames import KEY_TEXT
 from snapkit._internal.display.text import counted
 from snapkit._internal.schema.types import fields, table_type
 from snapkit.analysis.access.who import permissions
+from snapkit.analysis.actions.discarded import discarded
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.investigate.case import source_code
@@ -120,7 +121,9 @@ class RowReader:
         earlier = [path for path in sorted(others, key=others.__getitem__) if others[path] < (snapshot.meta.index or 0)]
         with ExitStack() as stack:
             opened = filter(None, (open_neighbour(path, snapshot) for path in earlier[-MAX_TRIAGED:]))
-            snapshots = [*map(stack.enter_context, opened), snapshot]
+            candidates = map(stack.enter_context, opened)
+            # After a restore onto new servers, a later backup can have a lower index.
+            snapshots = [*(each for each in candidates if snapshot not in discarded([each, snapshot])), snapshot]
             explanation = why((namespace, job), *snapshots, reveal=self._reveal)
         html = explanation._repr_html_()
         if skipped := len(earlier) + 1 - len(snapshots):

@@ -105,7 +105,8 @@ def rebuild(
         else:
             state = stack.enter_context(open_snapshot(base, progress=progress))
             if log.entries:
-                stack.enter_context(open_log(log.source, state))  # rejects another cluster's state
+                with_base = stack.enter_context(open_log(log.source, state))  # rejects another cluster's state
+                notes.append(with_base._other_history([state]))
         start = (state.meta.index or 0) if state else 0
         if index is None:  # with an index, the user can still have Nomad try them
             log = _without_malformed(log, start, notes)
@@ -135,7 +136,7 @@ def rebuild(
     result = RebuiltState(os.fspath(target), last, time, version, " ".join(filter(None, notes)))
     # The entries of a requested time may be among the lost ones.
     if last == coverage.reached and (index is None or until is not None):
-        return replace(result, loss=coverage.loss(), lost=coverage.lost)
+        return replace(result, loss=coverage.loss(log.restores), lost=coverage.lost)
     return result
 
 
@@ -230,6 +231,9 @@ def _require_reachable(log: Entries, start: int, coverage: Continuity, last: int
     message = f"The state at entry {requested:,} can't be rebuilt: entry {coverage.reached + 1:,} is missing."
     if coverage.lost and is_jump(*coverage.lost[0]):
         message = f"The state at entry {requested:,} can't be rebuilt from one before a restore raised the index."
+    elif coverage.lost and coverage.lost[0] in log.restores:
+        restore = f"the restore at index {coverage.lost[0][1]:,}"
+        message = f"The state at entry {requested:,} can't be rebuilt from one before {restore}."
     raise SnapshotError(message, place, _describe_range(log))
 
 

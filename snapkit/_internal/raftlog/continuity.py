@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from itertools import zip_longest
 from typing import NamedTuple, TypeAlias
 
@@ -19,12 +19,14 @@ def is_jump(first: int, last: int) -> bool:
     return last >= RAISED_INDEX and last - first >= MIN_RAISE // 2  # there are writes between the two restores
 
 
-def describe_gaps(gaps: Sequence[Run]) -> list[str]:
-    """Return a sentence for each range of indexes between two entries of a log."""
+def describe_gaps(gaps: Sequence[Run], restores: Container[Run] = ()) -> list[str]:
+    """Return a sentence for each range of indexes between two entries of a log. `restores` are some of these gaps."""
     sentences = []
     for (first, last), following in zip_longest(gaps, gaps[1:]):
         if is_jump(first, last):
             sentences.append(f"A restore raised the index from {first - 1:,} to {last:,}. No entry had those between.")
+        elif (first, last) in restores:
+            sentences.append(f"A snapshot was restored at index {last:,}. That may have reverted earlier writes.")
         elif following and is_jump(*following):
             sentences.append(f"The log skips {first:,} to {last:,}, as it does at the restore before a raise.")
         else:
@@ -61,10 +63,10 @@ class Continuity(NamedTuple):
     def is_complete(self) -> bool:
         return not self.lost and not self.is_open
 
-    def loss(self) -> str:
-        """Describe the lost entries, or return "" if there are none."""
+    def loss(self, restores: Container[Run] = ()) -> str:
+        """Describe the lost entries, or return "" if there are none. `restores`: as in `Entries`."""
         sentences = []
-        lost = [run for run in self.lost if not is_jump(*run)]
+        lost = [run for run in self.lost if not is_jump(*run) and run not in restores]
         if lost:
             spans = [f"{first:,}" if first == last else f"{first:,} to {last:,}" for first, last in lost]
             listed = ", ".join(spans[:MAX_LISTED])
@@ -73,9 +75,10 @@ class Continuity(NamedTuple):
             is_one = len(spans) == 1 and lost[0][0] == lost[0][1]
             sentences.append(f"Entry {listed} is lost." if is_one else f"Entries {listed} are lost.")
         for first, last in self.lost:
-            if is_jump(first, last):
+            if (first, last) not in lost:
+                event = "A restore raised the index" if is_jump(first, last) else "A snapshot was restored"
                 sentences.append(
-                    f"A restore raised the index after entry {first - 1:,}. "
+                    f"{event} after entry {first - 1:,}. "
                     f"To continue, a state with the index {last:,} or later is needed."
                 )
         if self.is_open:

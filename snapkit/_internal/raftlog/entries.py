@@ -27,7 +27,7 @@ from snapkit._internal.schema.codec import moment_field, pack, unpack
 from snapkit.errors import ArchiveError, RecordError, SnapshotError, SourceError
 
 RAFT_DB, WAL = "raft.db", "wal"
-COMMAND, CONFIGURATION = 0, 5  # positions in LOG_TYPES
+COMMAND, NOOP, CONFIGURATION = 0, 1, 5  # positions in LOG_TYPES
 #: Raft's own names of entry types.
 LOG_TYPES = (
     "LogCommand", "LogNoop", "LogAddPeerDeprecated", "LogRemovePeerDeprecated", "LogBarrier", "LogConfiguration",
@@ -81,6 +81,23 @@ class Entries:
     def gaps(self) -> list[tuple[int, int]]:
         """The first and last index of each run of entries that is missing."""
         return [(a.index + 1, b.index - 1) for a, b in pairwise(self.entries) if b.index > a.index + 1]
+
+    @property
+    def restores(self) -> list[tuple[int, int]]:
+        """The gaps that restores have left. The restored state has the last index of its gap.
+
+        At a restore, Raft skips an index and then writes a no-op. Its only other no-ops begin a term. The writes that
+        waited during the restore come between the gap and the no-op. Source: hashicorp/raft, `Raft.Restore()`.
+        """
+        restores = []
+        last_gap = None
+        for previous, entry in pairwise(self.entries):
+            if entry.index > previous.index + 1:
+                last_gap = previous.index + 1, entry.index - 1
+            if last_gap is not None and entry.type == NOOP and entry.term == previous.term:
+                restores.append(last_gap)
+                last_gap = None
+        return restores
 
 
 #: The index of each entry -> the entry.

@@ -30,11 +30,22 @@ def actions_of_log(log: Log, snapshots: Sequence[Snapshot]) -> Iterator[Action]:
             yield _in_secondary(action) if is_secondary and not action.accessor else action
         if row.write.table == "jobs" and row.write.record is not None:
             jobs[row.write.key] = row.write.record
+    yield from restores_in_log(log, snapshots)
     for entry, age in log.forced_collections():
         detail = f"an evaluation was deleted after {age:,} seconds, and by default Nomad keeps them for an hour"
         note = f"An evaluation was deleted after {age:,} seconds. By default, Nomad keeps evaluations for an hour."
         between = indexes_around(indexes, entry.index)
         yield Action(Verb.FORCED, "evals", (), between, detail, entry.index, entry.time, note=note)
+
+
+def restores_in_log(log: Log, snapshots: Sequence[Snapshot]) -> Iterator[Action]:
+    """Yield an action for each restore in the log. It has no entry, and so the time of the next one."""
+    indexes = sorted(snapshot.meta.index or 0 for snapshot in snapshots)
+    for _, index in log._restores:
+        between = indexes_around(indexes, index)
+        time = log._entries[index + 1].time
+        note = "That reverted every write that came after the restored snapshot."
+        yield Action(Verb.RESTORED, "cluster_metadata", (), between, "", index, time, note=note)
 
 
 def _in_secondary(action: Action) -> Action:

@@ -16,6 +16,7 @@ from snapkit._internal.display.text import counted
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pack
 from snapkit._internal.time_units import SECOND
+from snapkit.analysis.actions.discarded import discarded
 from snapkit.analysis.actions.from_log import collections_only_in_log
 from snapkit.analysis.actions.jobs import JobActions
 from snapkit.analysis.actions.merge import with_log
@@ -122,7 +123,8 @@ def all_snapshots(snapshots: Sequence[Snapshot], log: Log | None) -> list[Snapsh
     others = []
     if log is not None and all(snapshot.meta.cluster_id == log.cluster_id for snapshot in snapshots):
         indexes = {snapshot.meta.index for snapshot in snapshots}
-        others = [snapshot for snapshot in log.snapshots if snapshot.meta.index not in indexes]
+        lost = discarded([*snapshots, *log.snapshots])
+        others = [each for each in log.snapshots if each.meta.index not in indexes and each not in lost]
     return sorted([*snapshots, *others], key=lambda snapshot: snapshot.meta.index or 0)
 
 

@@ -12,6 +12,7 @@ from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.text import told_apart
 from snapkit._internal.parameters import normalize_arguments
 from snapkit.analysis.actions.details import Describer
+from snapkit.analysis.actions.discarded import without_discarded
 from snapkit.analysis.actions.display import ActionFormatter, ActionText
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.objects import Action
@@ -50,7 +51,7 @@ def actions(*snapshots: Snapshots, log: LogSource | None = None, reveal: bool = 
         SnapshotError: A snapshot can't be read, or they are from different clusters.
     """
     with ExitStack() as stack:
-        opened = enter_series(stack, snapshots)
+        opened = without_discarded(enter_series(stack, snapshots))
         log = enter_log(stack, log, opened)
         found, tokens = find_actions(opened, log, reveal=reveal), names_of_tokens(opened, log)
         formatter = ActionFormatter(opened or all_snapshots(opened, log), told_apart(tokens), reveal)

@@ -64,6 +64,8 @@ class _Merge:
             self._add_unmatched(action)
         elif self._index_at(position) == action.index:
             self.actions[position] = _combined(self._of_log[position], action)
+        elif action.action == Verb.RESTORED:  # Only the snapshots show what it reverted.
+            self.actions[position] = replace(self._of_log[position], detail=action.detail, note=action.note)
 
     def _index_at(self, position: int) -> int:
         return self._of_log[position].latest_index
@@ -99,7 +101,7 @@ class _Merge:
 
     def _add_unmatched(self, action: Action) -> None:
         """Add an action for which the log has no user write."""
-        if action.action in (*BY_NOMAD, Verb.FORCED_RUN, Verb.RESTORED):  # the log does not list these
+        if action.action in (*BY_NOMAD, Verb.FORCED_RUN, Verb.RESTORED):  # no user write in the log
             if action.may_be_purged and self._is_covered(action):
                 action = replace(action, detail=ENDED, note=ENDED_NOTE, is_unclear=False, may_be_purged=False)
             self.actions.append(action)

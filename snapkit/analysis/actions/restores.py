@@ -28,7 +28,7 @@ def restorations(snapshots: Sequence[Snapshot], table: str, selection: Selection
             field = "JobModifyIndex" if table == "jobs" else "ModifyIndex"
             if not was_restored(index_of(old, field), index_of(restored, field), period.since):
                 continue
-            if old is None or changes_of(table, old, restored):
+            if old is None or table == "variables" or changes_of(table, old, restored):  # Items are encrypted.
                 detail = "the cluster was restored from a snapshot"
                 note = "The whole cluster was restored from a snapshot."
                 between = period.since, until

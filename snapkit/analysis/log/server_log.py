@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, overload
@@ -26,6 +27,7 @@ from snapkit.analysis.log.authors import SERVER, UNKNOWN, Authors, is_user_write
 from snapkit.analysis.log.clock_conflicts import clock_conflict
 from snapkit.analysis.log.frames import frame_of, is_token
 from snapkit.analysis.log.log_write import LogWrite
+from snapkit.analysis.log.other_history import other_history
 from snapkit.analysis.log.outcomes import OutcomeEvidence
 from snapkit.analysis.log.summaries import describe_write, write_text
 from snapkit.analysis.log.versions import DELETIONS, ObjectVersions, ObjectWrite, objects_of, request_json
@@ -36,7 +38,7 @@ from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError, So
 from snapkit.snapshot import Snapshot, Snapshots, open_snapshot
 from snapkit.snapshot.ids import key_named
 from snapkit.snapshot.secrets import masker
-from snapkit.snapshot.series_arguments import list_series
+from snapkit.snapshot.series_arguments import list_series, warn
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -90,7 +92,7 @@ def open_log(
     states = [state for state in states if state.meta.cluster_id == log.cluster_id]
     given = [s if isinstance(s, Snapshot) else open_snapshot(s, key=key, progress=progress) for s in sources]
     require_one_cluster(given, log)
-    notes += filter(None, [clock_conflict(log._entries, given)])
+    notes += filter(None, [clock_conflict(log._entries, given), log._other_history(given)])
     log = Log(entries, [*states, *given], notes, key=key, recovered=recovered)
     log._borrowed = [snapshot for snapshot in sources if isinstance(snapshot, Snapshot)]
     return log
@@ -112,11 +114,15 @@ def enter_log(stack: ExitStack, log: LogSource | None, snapshots: Sequence[Snaps
         return None
     if isinstance(log, Log):
         require_one_cluster(snapshots, log)
-        return log._with_snapshots(snapshots)
-    if not isinstance(log, str | os.PathLike):
+        opened = log._with_snapshots(snapshots)
+    elif isinstance(log, str | os.PathLike):
+        opened = stack.enter_context(open_log(log, *snapshots))
+    else:
         advice = "Pass a server's data directory, or the result of `snapkit.open_log()`."
         raise SnapshotError(f"The parameter log has the type {type(log).__name__}.", "", advice)
-    return stack.enter_context(open_log(log, *snapshots))
+    if conflict := opened._other_history(snapshots):
+        warn(conflict)
+    return opened
 
 
 class Log:
@@ -126,8 +132,8 @@ class Log:
         source: The raft.db or the WAL directory.
         first: The index of the first entry.
         last: The index of the last entry.
-        gaps: The first and last index of each range of missing entries.
-        notes: Warnings about data that could not be read, and about times that contradict a given snapshot.
+        gaps: The first and last index of each range without entries. Each restore leaves one too.
+        notes: Warnings about data that could not be read, and about given snapshots that do not fit the log.
         snapshots: The snapshots in the data directory and the given ones, the newest last.
     """
 
@@ -145,6 +151,7 @@ class Log:
         self._entries = {entry.index: entry for entry in entries.entries}
         self.first, self.last = min(self._entries, default=0), max(self._entries, default=0)
         self.gaps = entries.gaps
+        self._restores = entries.restores
         self.notes = tuple(notes)
         self.snapshots = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
         self._mask = masker(key)
@@ -178,12 +185,35 @@ class Log:
             return self
         together = [*self.snapshots, *missing]
         if self._extended is None or set(self._extended.snapshots) != set(together):
-            notes = dict.fromkeys(filter(None, (*self.notes, clock_conflict(self._entries, missing))))
+            conflicts = clock_conflict(self._entries, missing), self._other_history(missing)
+            notes = dict.fromkeys(filter(None, (*self.notes, *conflicts)))
             extended = Log(self._stored, together, notes, recovered=self._recovered)
             extended._mask = self._mask
             extended._borrowed = together
+            extended._restores = self._restores
             self._extended = extended  # Finding the authors is slow, and a notebook asks several questions in a row.
         return self._extended
+
+    def _other_history(self, snapshots: Sequence[Snapshot]) -> str:
+        """Return a warning if one of these snapshots may be from another history of the cluster, or else ""."""
+        return other_history(self._stored, self.snapshots, snapshots)
+
+    def _without(self, is_left_out: Callable[[int], bool]) -> Log:
+        """Return the log without the entries and the states that have certain indexes."""
+        entries = tuple(entry for entry in self._stored.entries if not is_left_out(entry.index))
+        states = [snapshot for snapshot in self.snapshots if not is_left_out(snapshot.meta.index or 0)]
+        log = Log(replace(self._stored, entries=entries), states, self.notes, recovered=self._recovered)
+        log._mask = self._mask
+        log._borrowed = states
+        log._restores = [gap for gap in self._restores if not is_left_out(gap[1] + 1)]
+        return log
+
+    def _last_restore(self, index: int) -> int:
+        """Return the index of the last restore up to an entry; 0 if there is none."""
+        return max((last for _, last in self._restores if last <= index), default=0)
+
+    def _is_restored_after(self, index: int) -> bool:
+        return self._last_restore(self.last) > index
 
     def close(self) -> None:
         """Close the snapshots from which the log reads names. Those that `open_log()` got open stay open."""
@@ -271,7 +301,8 @@ class Log:
         """Return an object as it was right after an entry, packed as in state.bin.
 
         Raises:
-            NotInSnapshotError: The log has no complete version of the object, or it was deleted by then.
+            NotInSnapshotError: The log has no complete version of the object since the last restore, or it was deleted
+                by then.
         """
         rows = [row for row in self._of_object(table, key) if row.entry.index <= index]
         versions = [row for row in rows if row.write.record is not None or row.write.action in DELETIONS]
@@ -280,6 +311,9 @@ class Log:
             advice = remedy("later_index", first=self.first, last=self.last)
             raise NotInSnapshotError(f"The log has no version of {name} at index {index:,}.", "", advice)
         last, record = versions[-1].entry.index, versions[-1].write.record
+        if (restore := self._last_restore(index)) > last:
+            message = f"The restore at index {restore:,} may have reverted the last write of {name} in the log."
+            raise NotInSnapshotError(message, "", remedy("rebuild_state", index=index))
         if record is None:
             message = f"The object {name} was already deleted (at index {last:,})."
             raise NotInSnapshotError(message, "", remedy("use_index", index=last - 1))
@@ -309,12 +343,15 @@ class Log:
     def records(self, table: str, index: int) -> dict[tuple[Any, ...], bytes]:
         """Return the objects of a table as they were right after an entry, by key.
 
-        An object is omitted if the log has no complete version of it.
+        An object is omitted if the log has no complete version of it since the last restore.
         """
         records: dict[tuple[Any, ...], bytes] = {}
+        restore = self._last_restore(index)
         for row in self.rows(people=False, table=table):
             if row.entry.index > index:
                 break
+            if row.entry.index < restore:
+                continue
             if row.write.action in DELETIONS:
                 records.pop(row.write.key, None)
             elif row.write.record is not None:
@@ -382,8 +419,9 @@ class Log:
             people: Only user writes, as in `writes`.
             table: Only writes to this table.
         """
-        first = self.gaps[-1][1] + 1 if self.gaps else self.first
-        versions = ObjectVersions(self.snapshots, range(first, self.last + 1), self._evidence)
+        missing = [gap for gap in self.gaps if gap not in self._restores]
+        first = missing[-1][1] + 1 if missing else self.first
+        versions = ObjectVersions(self.snapshots, range(first, self.last + 1), self._evidence, self._restores)
         written_by = {table}
         if table == "jobs":
             written_by.add("deployments")  # a deployment that fails can roll back its job

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 import msgpack
 
 from snapkit._internal.display.text import key_text
+from snapkit._internal.raftlog.continuity import Run
 from snapkit._internal.raftlog.requests import REQUEST, RequestType, field_of, text_if_bytes
 from snapkit._internal.raftlog.verbs import Phrase, Verb
 from snapkit._internal.schema.codec import (
@@ -256,13 +257,16 @@ class ObjectVersions:
     It begins with the newest snapshot before a write, and adds the writes since then.
     """
 
-    def __init__(self, snapshots: Sequence[Snapshot], complete: range, evidence: OutcomeEvidence) -> None:
-        """Initialize. The log has every entry in the range `complete`. If that starts at 1, it has all objects."""
+    def __init__(
+        self, snapshots: Sequence[Snapshot], complete: range, evidence: OutcomeEvidence, restores: Sequence[Run] = ()
+    ) -> None:
+        """Initialize. The log lacks no entry in the range `complete`. If that starts at 1, it has all objects."""
         self._snapshots = snapshots  # the newest last
         self._complete = complete
         self._evidence = evidence
         self._reached: Snapshot | None = None  # the last snapshot before the current entry
         self._ahead = [snapshot for snapshot in snapshots if snapshot.meta.index]  # those after it
+        self._restores = list(restores)  # the gaps of those after the current entry
         self._written: dict[tuple[str, Key], bytes | None] = {}  # since then, by table and key. None: deleted
         self._variables: dict[Key, VariableState] = {}  # those that were written since then
         self._tags: dict[Key, dict[str, int]] = {}  # since then: key of a job -> the version of each tag
@@ -275,10 +279,13 @@ class ObjectVersions:
         if not write.table or not write.key:
             return write._replace(action=write.action or Verb.CHANGED), None
         while self._ahead and (self._ahead[0].meta.index or 0) < index:
-            self._reached = self._ahead.pop(0)
-            self._written.clear()  # the snapshot has all of it
-            self._variables.clear()
-            self._tags.clear()
+            self._start_from(self._ahead.pop(0))
+        while self._restores and self._restores[0][1] < index:
+            first_skipped, restore = self._restores.pop(0)
+            self._complete = range(max(self._complete.start, restore + 1), self._complete.stop)
+            is_restored_state = self._reached is not None and (self._reached.meta.index or 0) >= first_skipped
+            self._start_from(self._reached if is_restored_state else None)
+            self._newest_version.clear()
         before = self._last_version(write.table, write.key)
         write = write._replace(verdict=self._verdict(index, write, before))
         if write.verdict.outcome == "rejected":
@@ -297,6 +304,13 @@ class ObjectVersions:
             if number is not None and write.record is not None and write.action != Verb.DISPATCHED:
                 write = write._replace(detail=f"version {number}", version=number)
         return write._replace(action=write.action or default_action), before
+
+    def _start_from(self, state: Snapshot | None) -> None:
+        """Forget the writes so far, because a snapshot has all of them, or a restore may have reverted them."""
+        self._reached = state
+        self._written.clear()
+        self._variables.clear()
+        self._tags.clear()
 
     @property
     def _has_all_writes(self) -> bool:
@@ -321,11 +335,19 @@ class ObjectVersions:
         elif write.action in _TAGGING:
             return MISSING if is_known and before is None else self._tag_verdict(write, exists=before is not None)
         is_undecided = verdict.outcome == "undecidable" or (write.table, write.action) == ("namespaces", Verb.DELETED)
-        # The cluster may have been restored during a gap.
-        if is_undecided and self._ahead and index in self._complete and self._ahead[0].meta.index in self._complete:
+        if is_undecided and self._reaches_next_snapshot(index):
             later = self._records(self._ahead[0], write.table).get(write.key)
             return later_verdict(later, index, is_deletion=write.action == Verb.DELETED) or verdict
         return verdict
+
+    def _reaches_next_snapshot(self, index: int) -> bool:
+        """Whether the next snapshot continues an entry. The cluster may have been restored during any gap."""
+        if not self._ahead:
+            return False
+        following = self._ahead[0].meta.index or 0
+        if self._restores and self._restores[0][0] <= following:
+            return False
+        return index in self._complete and following in self._complete
 
     def _deletion_verdict(self, write: ObjectWrite, exists: bool | None) -> WriteVerdict:
         if exists is None:

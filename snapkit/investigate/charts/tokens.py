@@ -13,6 +13,7 @@ from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.text import counted, told_apart
 from snapkit._internal.raftlog.verbs import with_object
 from snapkit.analysis.actions import BY_NOMAD, Action, ActionTimes, find_actions_between, name_of, names_of_tokens
+from snapkit.analysis.actions.discarded import without_discarded
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.investigate.charts.canvas import GAP, LABEL, LEFT, RIGHT, ROW, SMALL, Canvas, Key
 from snapkit.investigate.charts.chart import Chart, canvas_chart, empty_chart, require_rows
@@ -75,7 +76,7 @@ def token_chart(
     """
     require_rows(most)
     with ExitStack() as stack:
-        opened = enter_series(stack, snapshots)
+        opened = without_discarded(enter_series(stack, snapshots))
         opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
         marks, undated = _marks(opened, enter_log(stack, log, opened), found)
         metas = [snapshot.meta for snapshot in opened]

@@ -17,7 +17,7 @@ class EvidenceFile(NamedTuple):
 
     name: str
     source: str
-    verdict: Literal["intact", "errors", "damaged", "foreign"]
+    verdict: Literal["intact", "errors", "damaged", "foreign", "discarded"]
     taken: datetime | None
     raft_index: int | None
     sha256: str  # empty for a directory
@@ -35,7 +35,10 @@ def usable_snapshots(checked: Sequence[CheckedSource]) -> list[Snapshot]:
 
 
 def evidence_files(
-    checked: Sequence[CheckedSource], used: Sequence[Snapshot], skipped: Sequence[CheckedSource]
+    checked: Sequence[CheckedSource],
+    used: Sequence[Snapshot],
+    skipped: Sequence[CheckedSource],
+    discarded: Sequence[Snapshot] = (),
 ) -> list[EvidenceFile]:
     """Return each source with its verdict, the used ones first and in order. See `usable_snapshots()`."""
     sources = [*checked, *skipped]
@@ -50,5 +53,7 @@ def evidence_files(
             file = file._replace(verdict="foreign", taken=snapshot.meta.taken, raft_index=snapshot.meta.index)
             if any(snapshot is other for other in used):
                 file = file._replace(verdict="intact" if source.report.ok else "errors")
+            elif snapshot in discarded:
+                file = file._replace(verdict="discarded")
         files.append(file)
-    return sorted(files, key=lambda file: (file.verdict in ("damaged", "foreign"), file.raft_index or 0))
+    return sorted(files, key=lambda file: (file.verdict not in ("intact", "errors"), file.raft_index or 0))

@@ -132,6 +132,7 @@ class Incident:
 
     snapshots: Sequence[Snapshot]  # the oldest first. Empty if none is intact
     log: Log | None = None
+    discarded: Sequence[Snapshot] = ()  # by a restore onto new servers. They only add secrets to rotate
     triage: Triage | None = None  # None: it failed
     triage_problem: str = ""
     jobs: list[JobFacts] = field(default_factory=list)  # the worst first

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
-from snapkit._internal.display.dates import format_clock, format_day
+from snapkit._internal.display.dates import format_clock, format_day, format_time
 from snapkit._internal.display.html import as_ascii, page_style, render, style_sheet
 from snapkit._internal.display.incident_picture import key_of
 from snapkit._internal.display.text import counted, listed
+from snapkit.analysis.actions.discarded import describe_discarded
+from snapkit.analysis.actions.from_log import restores_in_log
+from snapkit.analysis.log import Log
 from snapkit.investigate.report.advice_line import what_to_do
 from snapkit.investigate.report.checklists import NO_LIMIT, checklists
 from snapkit.investigate.report.evidence_files import EvidenceFile
@@ -17,6 +20,7 @@ from snapkit.investigate.report.job_rows import job_rows
 from snapkit.investigate.report.sections import Section
 from snapkit.investigate.report.ways_in import lock_out_of
 from snapkit.investigate.triage.display import finding_rows, fold_title, split_rows
+from snapkit.investigate.why.moments import utc_time
 from snapkit.version import __version__
 
 NAME_WIDTHS = (100, 230)  # pixels of the column with the names of jobs, at least and at most
@@ -37,6 +41,8 @@ def page_html(
         headline=headline(incident, files),
         answers=answers(incident, files),
         what_to_do=what_to_do(incident, files),
+        restores=list(_restores(incident)),
+        log_gaps=_gaps(incident.log) if incident.log is not None else "",
         picture=_picture(incident, limit) if incident.snapshots else "",
         checklists=checklists(incident, files, lock_out, limit),
         rotation=lock_out.rotation.rows if incident.errors else (),
@@ -87,6 +93,24 @@ def _harmed_jobs(incident: Incident) -> dict[int, tuple[str, str]]:
         number: ("One of the changes in this finding" if number in by_other_change else "This change", listed(jobs, 3))
         for number, jobs in names.items()
     }
+
+
+def _restores(incident: Incident) -> Iterator[str]:
+    """Yield the backups that a restore has discarded, and the restores in the log since the first snapshot."""
+    if incident.discarded:
+        yield describe_discarded(incident.discarded)
+    if incident.log is not None and incident.log._is_restored_after(incident.snapshots[0].meta.index or 0):
+        *_, last = restores_in_log(incident.log, ())
+        when = "" if last.time is None else f", most recently at {format_time(utc_time(last.time))} UTC"
+        yield f"The Raft log shows that the cluster was restored{when}. That may have reverted earlier changes."
+
+
+def _gaps(log: Log) -> str:
+    """Return what interrupts a log: `no gap`, or `1 gap, 2 restores`."""
+    restores = len(log._restores)
+    gaps = len(log.gaps) - restores
+    text = counted(gaps, "gap") if gaps else "no gap"
+    return f"{text}, {counted(restores, 'restore')}" if restores else text
 
 
 def _cluster(incident: Incident) -> str:

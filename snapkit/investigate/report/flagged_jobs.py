@@ -7,7 +7,8 @@ from typing import NamedTuple
 from snapkit._internal.display.incident_picture import short_job_name
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit.analysis.records.packed import Key, json_of
+from snapkit.analysis.actions import Action
+from snapkit.analysis.records.packed import Key, index_of, json_of
 from snapkit.investigate.report.facts import ABSENT, Incident
 from snapkit.investigate.triage.action_index import is_first_version
 
@@ -33,6 +34,8 @@ def flagged_jobs(incident: Incident) -> list[FlaggedJob]:
         for action in finding.actions:
             if action.table != "jobs" or action.action not in (Verb.REGISTERED, Verb.DISPATCHED):
                 continue
+            if _may_be_reverted(action, incident):
+                continue
             is_only_in_log = action.latest_index > last_index  # So no snapshot shows whether the job runs.
             if action.key not in active and not is_only_in_log:
                 continue
@@ -43,3 +46,14 @@ def flagged_jobs(incident: Incident) -> list[FlaggedJob]:
             if follows_stop or (is_first_version(action) and existed):
                 jobs[action.key] = job._replace(was_restarted=True)
     return list(jobs.values())
+
+
+def _may_be_reverted(action: Action, incident: Incident) -> bool:
+    """Whether the Raft log has a restore after a write to a job, and no snapshot shows that the write has survived."""
+    if incident.log is None or not incident.log._is_restored_after(action.latest_index):
+        return False
+    last = incident.snapshots[-1]
+    if incident.log._is_restored_after(last.meta.index or 0):
+        return True
+    job = last.records("jobs").get(action.key)
+    return action.action == Verb.REGISTERED and index_of(job, "JobModifyIndex") < action.limits[0]

@@ -19,6 +19,7 @@ from snapkit._internal.files import atomic
 from snapkit._internal.memory import gc_relaxed
 from snapkit._internal.parameters import check_arguments, normalize_arguments
 from snapkit._internal.shortening import shorten
+from snapkit.analysis.actions.discarded import discarded, without_discarded
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.archive import DEFAULT_LIMITS, Limits, Progress, RereadableSource, Source, created_milliseconds
 from snapkit.archive.age_encryption import Identity
@@ -168,7 +169,7 @@ def handout(
 
 def _entered_log(stack: ExitStack, log: LogSource | None, checked: Sequence[CheckedSource]) -> Log | None:
     try:
-        return enter_log(stack, log, usable_snapshots(checked))
+        return enter_log(stack, log, without_discarded(usable_snapshots(checked)))
     except SnapshotError:
         if isinstance(log, Log):  # It is from another cluster, which the sections that need it report.
             return log
@@ -200,15 +201,18 @@ def write_handout(writer: SectionWriter, skipped: Sequence[CheckedSource] = ()) 
     checked = writer.checked
     names = [source.report.source for source in checked]
     title = f"Nomad snapshot{'s' * (len(names) > 1)} {' and '.join(map(shorten, names))}"
-    snapshots = usable_snapshots(checked)
-    uses_all = len(snapshots) == sum(source.snapshot is not None for source in checked)
+    lost = discarded(usable_snapshots(checked))
+    writer = replace(writer, checked=[source for source in checked if source.snapshot not in lost])
+    snapshots = usable_snapshots(writer.checked)
+    uses_all = len(snapshots) == sum(source.snapshot is not None for source in writer.checked)
     with gc_relaxed():
         timeline = writer.write_timeline()
         incident = gather_facts(snapshots, writer.log, writer.found if uses_all else None, writer.max_rows)
+        incident.discarded = lost
         found = incident.triage if uses_all else writer.found
         writer = replace(writer, found=found, workload=incident.workload, risks=incident.risks)
         written = list(writer.write(timeline))
-        html = page_html(incident, evidence_files(checked, snapshots, skipped), written, writer.max_rows)
+        html = page_html(incident, evidence_files(checked, snapshots, skipped, lost), written, writer.max_rows)
     return Handout(
         plain_line(title),
         tuple(source.report for source in checked),

@@ -70,6 +70,8 @@ class AclReview:
         """Return the writes of each object in the period, the oldest first. An object that was deleted has none."""
         by_key: dict[Key, list[Action]] = defaultdict(list)
         for action in find_actions(self._given, self._log, between=True, routine=True, selection=Selection(table)):
+            if self._was_reverted(action):
+                continue
             if action.after is not None:
                 by_key[action.key].append(action)
             elif not action.doubt:
@@ -78,6 +80,15 @@ class AclReview:
             for action in _restored(table, self._states):
                 by_key[action.key] = by_key[action.key] or [action]
         return by_key
+
+    def _was_reverted(self, write: Action) -> bool:
+        """Whether the log has a restore after a write, and the newest snapshot has an earlier version of its object."""
+        if self._log is None or not self._states:
+            return False
+        newest = self._states[-1]
+        if write.latest_index > self._log._last_restore(newest.meta.index or 0):
+            return False
+        return 0 < index_of(newest.records(write.table).get(write.key)) < write.limits[0]
 
     def _is_valid(self, write: Action) -> bool:
         return _exists(write, self._states) and not has_expired(write.after, self._now)

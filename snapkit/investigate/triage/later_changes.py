@@ -64,6 +64,8 @@ class Outcomes:
             return "changed again", later[0]
         if change.action in _REMOVALS or self._has_vanished(change):
             return "", None
+        if self._cluster.log is not None and self._cluster.log._is_restored_after(change.latest_index):
+            return "", None
         return "no later change seen", None
 
     def _is_redone(self, undoing: Action, last: Action) -> bool:

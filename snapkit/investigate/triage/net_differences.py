@@ -27,6 +27,7 @@ from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.acl import split_name
 from snapkit.analysis.access.acl_lines import attached_workload
 from snapkit.analysis.access.rules import DENY
+from snapkit.analysis.actions.discarded import discarded, without_discarded
 from snapkit.analysis.records.changed_fields import changes_of, noun
 from snapkit.analysis.records.field_labels import change_lines
 from snapkit.analysis.records.node_fields import is_configured
@@ -91,10 +92,15 @@ def baseline_differences(*snapshots: Snapshots) -> pd.DataFrame:
         SnapshotError: There are fewer than two snapshots, one can't be read, or they are from different clusters.
     """
     with ExitStack() as stack:
-        opened = sorted(enter_series(stack, snapshots), key=lambda snapshot: snapshot.meta.index or 0)
+        opened = enter_series(stack, snapshots)
         if len(opened) < 2:
             raise SnapshotError("baseline_differences() needs at least two snapshots.")
         require_one_cluster(opened)
+        lost = discarded(opened)
+        if len(opened) - len(lost) > 1:
+            opened = sorted(without_discarded(opened), key=lambda snapshot: snapshot.meta.index or 0)
+        else:  # A discarded backup is still a baseline.
+            opened = [*lost, *(snapshot for snapshot in opened if snapshot not in lost)]
         rows = [(row.kind, row.name, row.reason) for row in net_differences(opened[0], opened[-1])]
     return typed_frame(("Kind", "Name", "Reason"), rows)
 

@@ -13,6 +13,7 @@ from snapkit._internal.progress import phase
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pack
 from snapkit.analysis.actions import Action
+from snapkit.analysis.actions.discarded import without_discarded
 from snapkit.analysis.log import LogSource, enter_log
 from snapkit.analysis.records.changed_fields import content_of, split_path
 from snapkit.analysis.records.packed import has_tokens
@@ -80,7 +81,7 @@ def triage(
         SnapshotError: A snapshot can't be read, or the snapshots belong to different clusters.
     """
     with ExitStack() as stack:
-        opened = enter_series(stack, snapshots)
+        opened = without_discarded(enter_series(stack, snapshots))
         opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
         if not opened:
             raise SnapshotError("triage() needs at least one snapshot.")

@@ -19,6 +19,7 @@ from snapkit._internal.display.text import counted
 from snapkit._internal.schema.credentials import mask_credentials, names_credential
 from snapkit.analysis.access.holders import Holders
 from snapkit.analysis.access.rotation import Secret, exposed, text_fields, unseen_jobs
+from snapkit.analysis.actions.discarded import discarded
 from snapkit.analysis.actions.ledger import all_snapshots
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.packed import has_tokens
@@ -26,6 +27,7 @@ from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.investigate.triage.acl_review import AclReview
 from snapkit.investigate.triage.lock_out import RotationRow, RotationStep, lock_out_steps, unless_in_use
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
+from snapkit.snapshot.series_arguments import OpenSeries
 
 #: The kinds of secrets, in the order of rotation.
 _KINDS = ("token", "root key", "variable", "job", "auth method", "CSI volume", "node")
@@ -91,10 +93,12 @@ def rotation_list(
     if not snapshots and log is None:
         raise SnapshotError("No snapshot is specified.", advice="Pass one from before the leak, and a current one.")
     with ExitStack() as stack:
-        given = enter_series(stack, snapshots)
-        log = enter_log(stack, log, given)
+        given = enter_series(stack, [each._intact if isinstance(each, OpenSeries) else each for each in snapshots])
+        lost = discarded(given)
+        current = [snapshot for snapshot in given if snapshot not in lost]
+        log = enter_log(stack, log, current)
         rotation = plan_rotation(given, log, token, now)
-        clients = _client_tokens(given)
+        clients = _client_tokens(current)
     rows = [row for step in rotation.lock_out for row in _lock_out_rows(step)]
     rows += rotation.others
     rows = [_sparing_own_token(row, clients) for row in rows]
@@ -126,18 +130,23 @@ def plan_rotation(
     with_secrets: bool = True,
 ) -> Rotation:
     """Return the steps behind `rotation_list()`. Without the secrets they cost little, because no job is read."""
-    states = all_snapshots(snapshots, log)
+    lost = discarded(snapshots)
+    current = [snapshot for snapshot in snapshots if snapshot not in lost]
+    states = all_snapshots(current, log)
     last = states[-1] if states else None
     if now is None and last is not None:
         now = last.meta.created
-    secrets = _secrets(states, token, now) if states and with_secrets else []
+    secrets = _secrets([*lost, *states], token, now) if states and with_secrets else []
     # One of them is the leaked token itself.
     needs_lock_out = token is None or sum(secret.kind in _OF_LOCK_OUT for secret in secrets) > 1
 
-    rows = list(AclReview(snapshots, states, log, now).rows(with_unchanged=needs_lock_out))
+    rows = list(AclReview(current, states, log, now).rows(with_unchanged=needs_lock_out))
     reviewed_tokens = {row.command for row in rows if row.command}
     if secrets:
-        rows += _secret_rows([secret for secret in secrets if secret.command not in reviewed_tokens], states)
+        rows += _secret_rows([secret for secret in secrets if secret.command not in reviewed_tokens], [*lost, *states])
+    if secrets and lost:
+        with suppress(NotInSnapshotError):  # The leaked token is newer than these backups.
+            rows += _discarded_tokens(lost, rows, token, now)
     last_index = 0 if last is None else last.meta.index or 0
     if log is not None and log.last > last_index:
         what = f"secrets that were written after index {last_index:,}"
@@ -152,6 +161,16 @@ def plan_rotation(
     others = [row for row in rows if not _is_access(row)]
     has_acls = not states or has_tokens(states) or any(row.kind == "token" for row in access)
     return Rotation(lock_out_steps(access, last, has_acls=has_acls), others)
+
+
+def _discarded_tokens(
+    lost: Sequence[Snapshot], known: Sequence[RotationRow], token: str | None, now: datetime | None
+) -> list[RotationRow]:
+    """Return the further tokens in the last backup of lost servers. A restore of that backup makes them valid again."""
+    commands = {row.command for row in known}
+    secrets = [each for each in _secrets(lost, token, now) if each.kind == "token" and each.command not in commands]
+    why = f"it is in {lost[-1].meta.source}, from before the restore"
+    return [row._replace(why=why) for row in _secret_rows(secrets, lost)]
 
 
 def _only_to_review(row: RotationRow) -> RotationRow:

@@ -20,6 +20,7 @@ from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.parameters import as_text, normalize_arguments
 from snapkit._internal.progress import phase
 from snapkit.analysis.actions import frame_of
+from snapkit.analysis.actions.discarded import without_discarded
 from snapkit.analysis.log import LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import Key
@@ -80,7 +81,7 @@ def why(
         example = 'Example: why("shop/web", "a.snap"), or why(None, "a.snap") for the worst job.'
         raise SnapshotError("why() needs a job and at least one snapshot.", "", example)
     with ExitStack() as stack:
-        opened = _prefer_originals(enter_series(stack, snapshots))
+        opened = without_discarded(_prefer_originals(enter_series(stack, snapshots)))
         opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
         log = enter_log(stack, log, opened)
         require_one_cluster(opened, log)

@@ -67,7 +67,7 @@ class SnapshotSeries:
         self.variables = VariableReader(snapshots)
         self._indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
         self.has_log = log is not None
-        self._log = log
+        self._log = None if log is None else _without_reverted(log, snapshots)
         self._reads_whole_ledger = whole_ledger or log is not None  # a log has to be read completely for any table
         self._all_actions: list[Action] | None = None
         self._tables: dict[str, Mapping[Key, Sequence[Action]]] = {}
@@ -222,6 +222,23 @@ class _Beginning(SnapshotSeries):
 
     def _has(self, action: Action) -> bool:
         return action.latest_index <= self._indexes[-1]
+
+
+def _without_reverted(log: Log, snapshots: Sequence[Snapshot]) -> Log:
+    """Return a log without the writes between each restore and the snapshot before it, unless a later one has them.
+
+    A restore after the last snapshot has reverted nothing that the series shows.
+    """
+    indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
+    spans = []
+    for first_skipped, restore in log._restores:
+        if restore <= indexes[-1]:
+            previous = max((index for index in indexes if index < first_skipped), default=0)
+            spans.append(range(previous + 1, first_skipped))
+    if not spans:
+        return log
+    in_force = {action.index for action in ledger(snapshots, routine=True)}
+    return log._without(lambda index: index not in in_force and any(index in span for span in spans))
 
 
 def _job(record: bytes | None) -> Job | None:

@@ -10,6 +10,7 @@
 | `1.4.9-then-1.6.3` | 1.4.9 wrote entries 1 to 17, and 1.6.3 wrote 18 to 28; entry 24 creates a node pool |
 | `1.11.3-purged` | 30 jobs of 150 kB were registered and purged |
 | `1.11.3-transit` | Vault's transit engine wraps the root keys, and the keystore is empty |
+| `restore-in-the-middle` | weeks of backups and logs; see `tests/investigate/test_after_a_restore.py` |
 | `three-moved` | `data0` to `data2` came back on the RPC ports 5131, 5141 and 5151; `data2` missed two jobs |
 """
 
