@@ -14,11 +14,12 @@ from typing import NamedTuple
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.schema.codec import pack
 from snapkit.analysis.actions import Action, name_of
 from snapkit.analysis.records.changed_fields import noun, split_path
 from snapkit.analysis.records.packed import Key
 from snapkit.investigate.triage.action_index import ClusterActions
-from snapkit.investigate.triage.action_texts import MAX_NAMES, ActionTexts
+from snapkit.investigate.triage.action_texts import ActionTexts
 from snapkit.investigate.triage.findings import TriageFinding
 from snapkit.investigate.triage.lines import ActionDetail, Entry, FollowUp, Line, Relation, paragraph
 from snapkit.investigate.triage.routine_actions import RoutineActions
@@ -123,7 +124,8 @@ class ListWriter:
         for action in finding.actions:
             is_same_object = (action.table, action.key) == (first.table, first.key)
             (own if is_same_object else others).append(action)
-        others = others[:MAX_NAMES]  # The rest get lines of their own.
+        displayed = finding.displayed_actions
+        others = [action for action in others if action in displayed]  # The rest get lines of their own.
         line = self._line([*own, *others], finding.entries, finding.what)
         return line._replace(number=number, severity=finding.severity, title=finding.title)
 
@@ -178,7 +180,9 @@ def _by_object(actions: Iterable[Action]) -> list[Sequence[Action]]:
 
 
 def _kind_of_change(action: Action) -> Hashable:
-    fields = frozenset(split_path(action.table, change.path) for change in action.changes)
+    # A run that leaves a parameter empty is of another kind than the runs that fill it in.
+    filled = [change for change in action.changes if (change.before, change.after) != (None, pack(""))]
+    fields = frozenset(split_path(action.table, change.path) for change in filled)
     return action.action, action.table, fields
 
 

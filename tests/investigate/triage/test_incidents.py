@@ -385,6 +385,11 @@ def days(name: str) -> list[Path]:
     return sorted((Path(__file__).parent / "incidents" / name).glob("day*.snap"))
 
 
+def test_runs_with_an_empty_parameter_are_listed_before_the_usual_ones() -> None:
+    [line] = [line for line in report("worm").lines if line.place == "jobs/messages/campaign-send" and not line.number]
+    assert any(b"all-patients" in entry.actions[0].after for entry in line.main_entries)
+
+
 def test_each_dispatched_run_is_listed() -> None:
     """All runs have the version number of their job, so the version does not distinguish them."""
     found = actions(*days("blamer"))

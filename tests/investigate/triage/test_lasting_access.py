@@ -190,12 +190,13 @@ def test_a_selector_with_parentheses_or_a_pattern_is_widened_again(first, second
 
 
 def test_a_shared_finding_has_the_escalation_of_each_object():
-    def both(*policies):
-        return [role(*policies), put("acl_roles", ID="r2", Name="dev", Policies=[{"Name": name} for name in policies])]
+    def roles(name):
+        return [put("acl_roles", ID=id, Name=id, Policies=[{"Name": name}]) for id in "abc"]
 
-    found = snapkit.triage(*snapshots([*POLICIES, *both("ro")], both("rw"), both("ro")))
+    found = snapkit.triage(*snapshots([*POLICIES, *roles("ro")], roles("rw"), roles("ro")))
     [finding] = found.finding_list
-    assert sorted(action.key for action in finding.actions) == [("r1",), ("r1",), ("r2",), ("r2",)]
+    assert sorted(action.key[0] for action in finding.actions) == list("aabbcc")
+    assert len(found.lines) == 1
     assert finding.displayed_actions == set(finding.actions)
     assert finding.outcome == "undone"
 
