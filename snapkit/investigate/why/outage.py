@@ -237,7 +237,8 @@ class Outage:
     @cached_property
     def last_rollout(self) -> JobEdit | None:
         """The last version whose new allocations passed a deployment. Nomad may have deleted them since."""
-        passed = [edit for edit in self.edits if edit.version in self.stable_versions and replaces_allocations(edit)]
+        rollouts = [edit for edit in self.edits if edit.is_first or replaces_allocations(edit)]
+        passed = [edit for edit in rollouts if edit.version in self.stable_versions]
         return next((edit for edit in reversed(passed) if edit.action.action == Verb.REGISTERED), None)
 
     def introduced(self, has_fault: Callable[[Job], bool]) -> JobEdit | None:

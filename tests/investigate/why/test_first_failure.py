@@ -116,6 +116,11 @@ def test_a_restart_after_the_first_failure_is_not_called_a_trigger():
     assert "triggered" not in cluster.why().to_text()
 
 
+def test_a_variable_with_which_the_first_version_passed_its_deployment_is_not_blamed(week):
+    """The variable is older than the job, and was rotated just after the first failure. Nomad has deleted that one."""
+    assert snapkit.why("kiosk", week[5]).changes == []
+
+
 def test_earlier_changes_of_an_item_are_not_called_harmless(week):
     links = [link for change in snapkit.why("news", week[:4]).changes for link in change.dependency]
     assert "The same items were changed before." in links
