@@ -253,16 +253,12 @@ def _find_altered(changed: Iterable[ChangedObject]) -> Iterator[Finding]:
         if item.kind.tracks_writes and index == index_before > 0:
             fields = zip(item.fields, item.noise, strict=True)
             paths = [field.path for field, noise in fields if not noise and _is_alteration(field)]
-            if paths and not _is_upgraded_pool(item, paths):
+            # Nomad 1.11 fills in this field of a node pool when it starts, and computes the hash again.
+            is_upgrade = paths == ["Hash"] and any(field.path == "NodeIdentityTTL" for field in item.fields)
+            if paths and not is_upgrade:
                 shown = f"{', '.join(paths[:3])}{' and more' if len(paths) > 3 else ''}"
                 message = f"It differs ({shown}) although its ModifyIndex is unchanged ({index} in both)."
                 yield Finding("compare.altered", "warning", _location(item), message, _ALTERED)
-
-
-def _is_upgraded_pool(item: ChangedObject, altered: Sequence[str]) -> bool:
-    """Whether only the hash of a node pool was replaced, because Nomad 1.11 filled in `NodeIdentityTTL`."""
-    has_new_ttl = any(change.path == "NodeIdentityTTL" for change in item.fields)
-    return item.kind.table == "node_pools" and has_new_ttl and list(altered) == ["Hash"]
 
 
 def _location(item: ChangedObject) -> str:
