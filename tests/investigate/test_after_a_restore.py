@@ -237,6 +237,8 @@ def test_the_restore_is_one_action_with_its_exact_time(weeks, numbers):
     actions = snapkit.actions(nights(weeks / "old", numbers), log=weeks / "old/final")
     restores = actions[actions["Action"] == "restored"]
     assert (list(restores["Index"]), restores["Time"].notna().all()) == ([RESTORE], True)
+    events = snapkit.timeline(nights(weeks / "old", numbers), log=weeks / "old/final")
+    assert list(events.loc[events["Kind"] == "state.restored", "Time"]) == list(restores["Time"])
 
 
 def test_a_write_after_the_restore_is_not_compared_with_a_reverted_one(weeks):

@@ -26,10 +26,9 @@ def discarded(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
     If the last of them was restored after all, return the backups between the two restores instead.
     """
     times = {snapshot: snapshot.meta.taken for snapshot in snapshots if snapshot.meta.taken is not None}
-    in_order = sorted(times, key=times.__getitem__)
     kept: list[Snapshot] = []
     before_loss: list[Snapshot] = []
-    for snapshot in in_order:
+    for snapshot in sorted(times, key=times.__getitem__):
         if before_loss and not _went_back(before_loss[-1], snapshot) and _went_back(kept[-1], snapshot):
             kept, before_loss = before_loss, []
         elif kept and _may_reuse_indexes(kept[-1], snapshot) and _went_back(kept[-1], snapshot):
@@ -37,7 +36,7 @@ def discarded(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
             while kept and _went_back(kept[-1], snapshot):
                 kept.pop()
         kept.append(snapshot)
-    return [snapshot for snapshot in in_order if snapshot not in kept]
+    return sorted(times.keys() - kept, key=times.__getitem__)
 
 
 def without_discarded(snapshots: Sequence[Snapshot], on_note: Callable[[str], object] = warn) -> list[Snapshot]:

@@ -190,7 +190,7 @@ class Log:
             extended = Log(self._stored, together, notes, recovered=self._recovered)
             extended._mask = self._mask
             extended._borrowed = together
-            extended._restores = self._restores
+            extended._restores = self._restores  # which `_without()` may have hidden
             self._extended = extended  # Finding the authors is slow, and a notebook asks several questions in a row.
         return self._extended
 

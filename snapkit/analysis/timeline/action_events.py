@@ -48,7 +48,8 @@ def with_actions(events: Sequence[Event], actions: Sequence[Action]) -> list[Eve
         if table in tables:
             unclaimed[table, key, None if event.between else event.index].append(position)
     for action in actions:
-        is_range = action.action in (*_DELETIONS, Verb.RESTORED) and (action.key or not action.index)
+        is_deletion = action.action in _DELETIONS and (action.key or not action.index)
+        is_range = is_deletion or action.action == Verb.RESTORED
         positions = unclaimed[action.table, action.key, None if is_range else action.index or -1]
         found = next((each for each in positions if _shows(events[each], action)), None)
         if found is not None:
