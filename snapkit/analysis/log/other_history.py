@@ -23,7 +23,7 @@ def other_history(log: Entries, known: Sequence[Snapshot], given: Iterable[Snaps
     for snapshot in given:
         servers = server_ids(snapshot.meta.servers)
         is_related = any(id_ in own_servers or id_.encode() in configurations for id_ in servers)
-        if servers and not is_related and not _is_before(snapshot, log):
+        if servers and snapshot.meta.cluster_id and not is_related and not _is_before(snapshot, log):
             return (
                 f"{snapshot.meta.source} is from other servers than the Raft log, and the log does not continue it. "
                 "Results that use both may be wrong, so use a log only with the backups of its own servers."
