@@ -132,9 +132,11 @@ def task_problem(alloc: Alloc, name: str, task: TaskRun, now: int, created: _Cre
         fault = located(fault._replace(task=name), alloc)
         return TaskProblem("waiting", fault.summary, fault)
     count = restarts(task)
-    if not count or task.State == "dead" or (fault := last_failure(task)) is None:
+    # A client reports an exit a moment before it reports the new state of the task.
+    has_crashed = bool(events) and events[-1].Type == "Terminated" and events[-1].ExitCode != 0
+    if not (count or has_crashed) or task.State == "dead" or (fault := last_failure(task)) is None:
         return None
-    if task.State == "running" and not may_crash_again(task, task, count, now):
+    if task.State == "running" and not has_crashed and not may_crash_again(task, task, count, now):
         return None
     retry = 0
     if task.State == "pending":

@@ -308,6 +308,13 @@ def test_a_crash_loop_is_told_from_a_crash(found: Any, state: str, why: str) -> 
     assert (got[0], got[1][: len(why)]) == (state, why)
 
 
+@pytest.mark.parametrize(("code", "state"), [(3, "recovering"), (0, "healthy")])
+def test_a_crash_counts_before_the_client_reports_the_new_state(code, state):
+    events = [{"Type": "Started", "Time": NOW - 10**9}, EXIT | {"Time": NOW, "ExitCode": code}]
+    exited = alloc(events=events, task={"State": "running", "Events": events})
+    assert judged(allocs=[exited])[0] == state
+
+
 @pytest.mark.parametrize(
     ("missing", "why"),
     [
