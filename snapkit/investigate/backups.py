@@ -110,9 +110,10 @@ class Backups(OpenSeries):
         self._addresses = [file.address for file in reversed(listed[: len(rows)])]
         columns = {"File": "str", "Verdict": "str", "Examined": "boolean", "SHA256": "str"}
         self.files = typed_frame(columns, rows).set_index("File")
-        self._intact = self.snapshots
-        self.snapshots = without_discarded(self._intact)
-        self.files.loc[self.files["Examined"], "Examined"] = [each in self.snapshots for each in self._intact]
+        intact = self.snapshots
+        self.snapshots = without_discarded(intact)
+        self.snapshots[-1]._discarded = discarded(intact)
+        self.files.loc[self.files["Examined"], "Examined"] = [each in self.snapshots for each in intact]
 
     def _add(self, checked: CheckedSource, snapshot: Snapshot) -> None:
         """Add a backup that is older than the others."""
@@ -130,7 +131,7 @@ class Backups(OpenSeries):
         if damaged or older:
             text += f". Not examined: {damaged:,} damaged, {older:,} older"
         notes = list(self._notes)
-        if lost := discarded(self._intact):
+        if lost := self.snapshots[-1]._discarded:
             notes.append(describe_discarded(lost))
         return plain_line(". ".join([text, *notes]))
 
@@ -226,7 +227,7 @@ class Backups(OpenSeries):
     def secrets_to_rotate(self, action: Action | None) -> pd.DataFrame:
         """Return the secrets in all backups since an action, as `snapkit.secrets_to_rotate()` does."""
         later = self.since(action)
-        lost = discarded(self._intact) if action else []  # Their indexes do not show whether they came after it.
+        lost = self.snapshots[-1]._discarded if action else ()  # Their indexes don't show if they came after it.
         return all_secrets([*later, *lost])
 
     @cached_property

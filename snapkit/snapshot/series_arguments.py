@@ -33,7 +33,6 @@ class OpenSeries:
     """Open snapshots that can be used like a list, the oldest first."""
 
     snapshots: list[Snapshot]
-    _intact: list[Snapshot]  # these, and those whose state a restore onto new servers discarded
     _addresses: list[str]  # of all files that were read, also the damaged ones. A URL may have credentials
 
     def __iter__(self) -> Iterator[Snapshot]:

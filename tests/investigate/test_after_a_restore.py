@@ -106,6 +106,16 @@ def test_a_backup_of_an_idle_cluster_is_discarded_if_its_index_is_higher(weeks, 
     assert discarded_names([several / "night-3.snap", idle, several / "night-5.snap"]) == ["idle"]
 
 
+def test_a_server_that_kept_its_id_is_new_unless_the_lower_index_is_a_stale_read(weeks, tmp_path):
+    several = weeks / "series/several"
+    last = several / "night-4b.snap"
+    emptied = saved_again(several / "night-5.snap", tmp_path / "emptied.snap", by=last, index=30)
+    with snapkit.open(several / "night-3.snap") as third:
+        stale = saved_again(several / "night-3.snap", tmp_path / "stale.snap", by=last, index=third.meta.index)
+    assert discarded_names([several / "night-3.snap", last, emptied]) == ["night-4b"]
+    assert discarded_names([several / "night-3.snap", last, stale]) == []
+
+
 def test_after_an_undo_the_backups_between_the_two_restores_are_left_out(weeks, tmp_path):
     folder = shutil.copytree(weeks / "series/several", tmp_path / "backups")
     saved_again(folder / "night-4b.snap", folder / "undone.snap", by=folder / "night-6.snap", index=100)
@@ -185,6 +195,7 @@ def test_backups_leave_it_out_but_keep_its_secrets(weeks):
         assert (len(backups), LEFT_OUT in repr(backups), "damaged" in repr(backups)) == (6, True, False)
         rotation = snapkit.rotation_list(backups)
         assert rotation.equals(snapkit.rotation_list(weeks / "new/backups"))
+        assert rotation.equals(snapkit.rotation_list(*backups))  # as in notebook 7
         # Only night 4 has the first three. The others exist only on the new servers.
         wanted = {"temp-admin", "default/shop/new", "default/shop/counter", "contractor", "ops"}
         assert wanted <= set(rotation["Label"])
@@ -268,6 +279,22 @@ def test_the_report_shows_the_restore_and_advises_no_revert_of_a_reverted_write(
     assert "no gap, 1 restore" in page
 
 
+def test_why_advises_no_revert_if_a_restore_followed_the_last_snapshot(weeks, monkeypatch):
+    files = nights(weeks / "old", [6, 7])
+    with snapkit.open_log(weeks / "old/final", files) as log:
+        assert snapkit.why("api", files, log=log).command.startswith("nomad job revert")
+        monkeypatch.setattr(log, "_is_restored_after", lambda index: True)
+        answer = snapkit.why("api", files, log=log)
+    assert (answer.command, "was restored after the last snapshot" in answer.advice) == ("", True)
+
+
+def test_why_keeps_the_author_of_a_purge_that_survived_the_restore(weeks, tmp_path):
+    third, fourth, fifth = nights(weeks / "old", [3, 4, 5])
+    restored = saved_again(Path(fourth), tmp_path / "restored.snap", by=fifth, index=RESTORE)
+    changes = snapkit.why("cache", third, restored, log=weeks / "old/final").to_frame()
+    assert (changes["Action"].iloc[0], changes["Author"].iloc[0]) == ("purged", "bob")
+
+
 def test_a_reverted_policy_is_not_listed_for_review(weeks):
     rotation = snapkit.rotation_list(nights(weeks / "old", [1, 2, 3, 5, 6, 7]), log=weeks / "old/final")
     assert set(rotation.loc[rotation["Step"] == "review", "Label"]) == {"contractor", "audit", "ops"}
@@ -330,6 +357,11 @@ def test_rebuild_does_not_call_the_index_of_a_restore_missing(weeks, tmp_path):
 def test_a_log_of_the_other_servers_gets_a_warning(weeks, server, numbers, fits):
     answer = run("why", "api", *nights(weeks / "new", numbers), "--log", weeks / "new" / server)
     assert answer.err.count("from other servers than the Raft log") == (0 if fits else 1)
+
+
+def test_the_first_screen_of_the_report_has_that_warning(weeks, tmp_path):
+    run("report", *nights(weeks / "new", [3, 7]), "--log", weeks / "new/lost-server", "-o", tmp_path / "report.html")
+    assert "from other servers than the Raft log" in first_screen((tmp_path / "report.html").read_text())
 
 
 def test_python_gets_that_warning_too(weeks):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from snapkit._internal.display.text import listed
+from snapkit._internal.display.text import joined, listed
 from snapkit._internal.raftlog.continuity import is_jump
 from snapkit.analysis.actions.periods import Period, SeriesScope
 from snapkit.analysis.actions.selection import ALL
@@ -49,7 +49,8 @@ def without_discarded(snapshots: Sequence[Snapshot], on_note: Callable[[str], ob
 
 def describe_discarded(lost: Sequence[Snapshot]) -> str:
     """Name the snapshots that are left out, and say how to investigate them."""
-    names = listed([snapshot.meta.source for snapshot in lost], MAX_NAMED)
+    sources = [snapshot.meta.source for snapshot in lost]
+    names = joined(sources) if len(sources) <= MAX_NAMED else listed(sources, MAX_NAMED)
     verb, files = ("is", "this file") if len(lost) == 1 else ("are", "these files")
     return (
         f"{names} {verb} left out, because an earlier state was restored onto new servers. "
@@ -58,11 +59,17 @@ def describe_discarded(lost: Sequence[Snapshot]) -> str:
 
 
 def _may_reuse_indexes(last: Snapshot, following: Snapshot) -> bool:
-    """Whether the next backup of a cluster is from other servers, and nobody has raised their index."""
+    """Whether the next backup of a cluster is from new or emptied servers, and nobody has raised their index."""
     old, new = server_ids(last.meta.servers), server_ids(following.meta.servers)
-    if not old or not new or old & new or last.meta.cluster_id != following.meta.cluster_id:
+    since, until = last.meta.index or 0, following.meta.index or 0
+    if not old or not new or last.meta.cluster_id != following.meta.cluster_id or is_jump(since, until):
         return False
-    return not is_jump(last.meta.index or 0, following.meta.index or 0)
+    if old.isdisjoint(new):
+        return True
+    # A server keeps its ID if only its Raft directory is deleted. Then its index or its term falls.
+    if until < since:
+        return _went_back(following, last)  # or else it is a stale read of the same history
+    return (following.meta.term or 0) < (last.meta.term or 0)
 
 
 def _went_back(earlier: Snapshot, later: Snapshot) -> bool:

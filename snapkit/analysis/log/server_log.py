@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import cached_property
@@ -198,14 +198,14 @@ class Log:
         """Return a warning if one of these snapshots may be from another history of the cluster, or else ""."""
         return other_history(self._stored, self.snapshots, snapshots)
 
-    def _without(self, is_left_out: Callable[[int], bool]) -> Log:
+    def _without(self, indexes: Container[int]) -> Log:
         """Return the log without the entries and the states that have certain indexes."""
-        entries = tuple(entry for entry in self._stored.entries if not is_left_out(entry.index))
-        states = [snapshot for snapshot in self.snapshots if not is_left_out(snapshot.meta.index or 0)]
+        entries = tuple(entry for entry in self._stored.entries if entry.index not in indexes)
+        states = [snapshot for snapshot in self.snapshots if (snapshot.meta.index or 0) not in indexes]
         log = Log(replace(self._stored, entries=entries), states, self.notes, recovered=self._recovered)
         log._mask = self._mask
         log._borrowed = states
-        log._restores = [gap for gap in self._restores if not is_left_out(gap[1] + 1)]
+        log._restores = [gap for gap in self._restores if gap[1] + 1 not in indexes]
         return log
 
     def _last_restore(self, index: int) -> int:

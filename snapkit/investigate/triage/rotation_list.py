@@ -27,7 +27,6 @@ from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.investigate.triage.acl_review import AclReview
 from snapkit.investigate.triage.lock_out import RotationRow, RotationStep, lock_out_steps, unless_in_use
 from snapkit.snapshot import Snapshot, Snapshots, enter_series
-from snapkit.snapshot.series_arguments import OpenSeries
 
 #: The kinds of secrets, in the order of rotation.
 _KINDS = ("token", "root key", "variable", "job", "auth method", "CSI volume", "node")
@@ -93,7 +92,8 @@ def rotation_list(
     if not snapshots and log is None:
         raise SnapshotError("No snapshot is specified.", advice="Pass one from before the leak, and a current one.")
     with ExitStack() as stack:
-        given = enter_series(stack, [each._intact if isinstance(each, OpenSeries) else each for each in snapshots])
+        given = enter_series(stack, snapshots)
+        given += [lost for snapshot in given for lost in snapshot._discarded if lost not in given]
         lost = discarded(given)
         current = [snapshot for snapshot in given if snapshot not in lost]
         log = enter_log(stack, log, current)

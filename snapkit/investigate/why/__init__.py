@@ -167,6 +167,8 @@ def _explained(outage: Outage, last_notes: Iterable[str] = (), *, is_over: bool 
     obstacles = dict.fromkeys(obstacle.reason for job in at_risk for _, obstacle in job.obstacles)
     remarks = [f"The job would not start again because {reason}." for reason in obstacles]
     step = NextStep("") if is_over else next_step(outage, suspects, diagnosis)
+    if series.was_restored_since and step.command[:3] == ("nomad", "job", "revert"):
+        step = NextStep("The cluster was restored after the last snapshot. Save a new one, to see if the job works.")
     loss = None
     if obstacles and not step.text and not is_over:
         loss, step = prevention(outage)

@@ -14,9 +14,10 @@ from snapkit._internal.model.jobs import Job, JobKey
 from snapkit._internal.raftlog.verbs import BY_NOMAD, Verb
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.actions import Action, ActionFormatter, ActionTimes, Describer, mask_of, names_of_tokens
-from snapkit.analysis.actions.ledger import ledger
+from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.health.cluster_health import ClusterHealth
+from snapkit.analysis.log.versions import DELETIONS
 from snapkit.analysis.records.packed import Key
 from snapkit.investigate.why.observations import Observation, observe_jobs
 from snapkit.snapshot import Snapshot
@@ -65,8 +66,9 @@ class SnapshotSeries:
         self.times = ActionTimes(snapshots)
         self.latest = ClusterHealth(snapshots[-1])
         self.variables = VariableReader(snapshots)
-        self._indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
+        self._indexes = _indexes(snapshots)
         self.has_log = log is not None
+        self.was_restored_since = log is not None and log._is_restored_after(self._indexes[-1])
         self._log = None if log is None else _without_reverted(log, snapshots)
         self._reads_whole_ledger = whole_ledger or log is not None  # a log has to be read completely for any table
         self._all_actions: list[Action] | None = None
@@ -229,7 +231,7 @@ def _without_reverted(log: Log, snapshots: Sequence[Snapshot]) -> Log:
 
     A restore after the last snapshot has reverted nothing that the series shows.
     """
-    indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
+    indexes = _indexes(snapshots)
     spans = []
     for first_skipped, restore in log._restores:
         if restore <= indexes[-1]:
@@ -237,8 +239,24 @@ def _without_reverted(log: Log, snapshots: Sequence[Snapshot]) -> Log:
             spans.append(range(previous + 1, first_skipped))
     if not spans:
         return log
-    in_force = {action.index for action in ledger(snapshots, routine=True)}
-    return log._without(lambda index: index not in in_force and any(index in span for span in spans))
+    reverted = {index for index in (*log._entries, *_indexes(log.snapshots)) if any(index in span for span in spans)}
+    states = [each for each in all_snapshots(snapshots, log) if each.meta.index not in reverted]
+    deletions = defaultdict(list)  # Snapshots have no index for these.
+    for row in log.rows(people=True):
+        if row.write.action in DELETIONS:
+            deletions[row.write.table, row.write.key].append(row.entry.index)
+    for action in ledger(states, routine=True):
+        since, until = action.limits
+        candidates = [index for index in deletions[action.table, action.key] if since < index <= until]
+        if candidates and action.after is None:
+            reverted.discard(candidates[-1])
+        elif action.index is not None:
+            reverted.discard(action.index)
+    return log._without(reverted)
+
+
+def _indexes(snapshots: Sequence[Snapshot]) -> list[int]:
+    return [snapshot.meta.index or 0 for snapshot in snapshots]
 
 
 def _job(record: bytes | None) -> Job | None:
