@@ -155,14 +155,6 @@ def wait_until_idle(page: Any) -> None:
 
 
 def start_run_all(page: Any) -> None:
-    """Choose Run All after JupyterLab has rendered every cell.
-
-    Otherwise, JupyterLab scrolls to the last cell whenever it has rendered that one, even after an output has scrolled.
-    """
-    page.wait_for_function(
-        "() => window.jupyterapp.shell.currentWidget.content.widgets.every(cell => !cell.isPlaceholder())",
-        polling=100,
-    )
     page.get_by_role("menuitem", name="Run", exact=True).click()
     page.locator('[data-command="runmenu:run-all"]').click()
 

@@ -24,6 +24,15 @@ def copy_of(lab: Lab, runbook: str, name: str, parameters: str, *, with_extensio
     return f"{name}.ipynb"
 
 
+def run_all_when_rendered(page: Page) -> None:
+    """Run All scrolls to the last cell whenever JupyterLab has rendered it, even after a step has scrolled."""
+    page.wait_for_function(
+        "() => window.jupyterapp.shell.currentWidget.content.widgets.every(cell => !cell.isPlaceholder())",
+        polling=100,
+    )
+    start_run_all(page)
+
+
 def saved(page: Page) -> str:
     return json.dumps(page.evaluate("() => window.jupyterapp.shell.currentWidget.context.model.toJSON()"))
 
@@ -45,7 +54,7 @@ def test_each_runbook_begins_with_its_parameters(lab: Lab, browser: object) -> N
 def test_the_extension_shows_an_error_in_the_parameters(lab: Lab, browser: object) -> None:
     path = copy_of(lab, "recover-objects", "typo", "address = https://nomad", with_extension=True)
     with lab.page(browser, path) as page:
-        start_run_all(page)
+        run_all_when_rendered(page)
         error = page.locator(PANEL).get_by_text("SyntaxError")
         expect(error).to_be_attached()
         expect(error).to_be_in_viewport()
@@ -57,7 +66,7 @@ def test_a_failed_step_is_on_the_screen(lab: Lab, browser: object, with_extensio
     parameters = "backup = 'missing.snap'"
     path = copy_of(lab, "recover-objects", f"failing-{with_extension}", parameters, with_extension=with_extension)
     with lab.page(browser, path) as page:
-        start_run_all(page)
+        run_all_when_rendered(page)
         expect(page.locator(PANEL).get_by_text("The run has stopped here.")).to_be_in_viewport()
         wait_until_idle(page)
         assert "scrollIntoView" not in saved(page)
@@ -68,7 +77,7 @@ def test_a_failed_step_is_on_the_screen(lab: Lab, browser: object, with_extensio
 
 def test_a_successful_run_ends_at_its_summary(lab: Lab, browser: object) -> None:
     with lab.page(browser, copy_of(lab, "recover-objects", "passing", "", with_extension=True)) as page:
-        start_run_all(page)
+        run_all_when_rendered(page)
         expect(page.locator(PANEL).get_by_text("The practice run is complete.", exact=True)).to_be_in_viewport()
         wait_until_idle(page)
         picture(page, "summary")
@@ -78,7 +87,7 @@ def test_a_token_at_the_confirmation_is_not_saved(lab: Lab, browser: object) -> 
     with snapkit.serve(FRIDAY) as cluster:
         parameters = f"address, backup, work = '{cluster.address}', '{THURSDAY}', 'work'\nobjects = 'jobs/payments/*'"
         with lab.page(browser, copy_of(lab, "recover-objects", "prompts", parameters, with_extension=False)) as page:
-            start_run_all(page)
+            run_all_when_rendered(page)
             for question in ("Secret ID", "To confirm"):
                 prompt = page.locator(".jp-Stdin").filter(has_text=question).locator("input")
                 prompt.fill(cluster.token)
@@ -93,7 +102,7 @@ def test_without_objects_run_all_stops_at_the_line_to_paste(lab: Lab, browser: o
         parameters = f"address, backup, work = '{cluster.address}', '{THURSDAY}', 'unknown-objects'"
         parameters += f"\nimport os; os.environ['NOMAD_TOKEN'] = '{cluster.token}'"
         with lab.page(browser, copy_of(lab, "recover-objects", "empty", parameters, with_extension=True)) as page:
-            start_run_all(page)
+            run_all_when_rendered(page)
             expect(page.locator(PANEL).get_by_text("ACTION NEEDED").first).to_be_in_viewport()
             expect(page.locator(f"{PANEL} .jp-OutputArea pre").filter(has_text="objects = [").first).to_be_in_viewport()
             wait_until_idle(page)
