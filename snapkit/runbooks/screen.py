@@ -9,7 +9,7 @@ from snapkit.runbooks.inputs import in_notebook
 from snapkit.runbooks.verdict import StepFailedError, Verdict
 
 #: Jupyter runs this with the output as `element`. The delay lets it lay out the rest of the cell.
-#: It has no lasting effect while JupyterLab is still rendering a newly opened notebook. The extension covers that case.
+#: Without snapkit's extension, Run All can undo this scrolling while JupyterLab is still rendering the notebook.
 _SCROLL = """
 queueMicrotask(() => {
   const cell = element.closest?.(".jp-Cell");

@@ -25,7 +25,7 @@ def copy_of(lab: Lab, runbook: str, name: str, parameters: str, *, with_extensio
 
 
 def run_all_when_rendered(page: Page) -> None:
-    """Run All scrolls to the last cell whenever JupyterLab has rendered it, even after a step has scrolled."""
+    """Choose Run All after every cell is rendered. Otherwise, a late scroll to the last cell can hide a step."""
     page.wait_for_function(
         "() => window.jupyterapp.shell.currentWidget.content.widgets.every(cell => !cell.isPlaceholder())",
         polling=100,
