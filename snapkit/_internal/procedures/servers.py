@@ -111,7 +111,9 @@ INSTALL_PEERS = Procedure(
     "Install peers.json",
     "Use this if half of the servers or more are lost for good, or have new addresses. The runbook lost-quorum and "
     "`snapkit verify --peers` write the file. `snapkit verify DIR --against BACKUP` shows whether a backup is newer "
-    "than a server's disk.",
+    "than a server's disk.\n\n"
+    "Three steps always apply: **stop Nomad (step 3), copy the file (step 5), and start Nomad (step 7)**. Each other "
+    "step begins with its condition. Check these in their order, because they protect running tasks and their data.",
     (
         _SAVE_NEWER_DATA,
         _AVOID_DRAIN,
