@@ -189,8 +189,6 @@ def restore_plan(setup: Setup) -> Usage:
 
 Operation = Callable[[Setup], Usage]
 
-#: A grown state has other key IDs, which the preflight check would reject.
-RESTORE = f"-p backup {FRIDAY} -p practice True -p work work -y 'accept: [preflight.key-missing]'"
 MAIN: dict[str, Operation] = {
     "`inspect`": partial(command, f"inspect {FRIDAY}"),
     "`verify`": partial(command, f"verify {FRIDAY}"),
@@ -205,7 +203,6 @@ MAIN: dict[str, Operation] = {
     "notebook 06, 7 files, without its trends": partial(
         notebook, "06-fleet", "-p backups {}/week", without=("trend_chart", "alloc_resources")
     ),
-    "restore-cluster, with its served cluster": partial(notebook, "runbooks/restore-cluster", RESTORE),
     "`nomad operator snapshot inspect`": partial(nomad, f"operator snapshot inspect {FRIDAY}"),
 }
 #: Only the busy week has the inputs of these.
