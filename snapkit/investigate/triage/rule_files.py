@@ -229,7 +229,9 @@ def _rule(id: str, name: str, content: str) -> Rule:
         raise SnapshotError(f"Invalid TOML: {error}.", f"rule {name}") from error
     except KeyError as error:
         raise SnapshotError(f"The field {error} is missing.", f"rule {name}", EXAMPLE) from error
-    except (TypeError, ValueError) as error:
+    except RecursionError as error:
+        raise SnapshotError("A value is nested too deeply.", f"rule {name}", EXAMPLE) from error
+    except (TypeError, ValueError, OverflowError) as error:
         raise SnapshotError(f"A field has an invalid value ({error}).", f"rule {name}", EXAMPLE) from error
 
 
