@@ -57,13 +57,14 @@ class ConditionCheck:
     def notes(self, row: str, may_be_empty: Collection[str] = ()) -> list[str]:
         """Return a note for each comparison that can't work. No note has the values of a record.
 
-        `row` is the word for a record. The paths in `may_be_empty` get no note for having no value.
+        `row` is the word for a record. Tests for null and the paths in `may_be_empty` get no note for having no value.
         """
         notes = []
         for comparison, item in self._open.items():
             path = comparison.path
             if item is None:
-                if path not in may_be_empty:
+                is_test_for_null = comparison.sign == "=" and comparison.value is None
+                if path not in may_be_empty and not is_test_for_null:
                     notes.append(missing_path_note(path, row))
                 continue
             value = f"{json.dumps(comparison.value, ensure_ascii=False):.60}"

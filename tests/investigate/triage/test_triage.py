@@ -203,6 +203,9 @@ def test_words_for_true_and_false_are_understood(tmp_path: Path, written: str, i
     [
         ("needs_baseline", "need_baseline", "did you mean needs_baseline"),
         ("baseline = true", "baseline = 'maybe'", "'maybe' is neither true nor false"),
+        ("needs_baseline = true", "at_most = inf", "invalid value"),
+        ("needs_baseline = true", "weight = nan", "invalid value"),
+        pytest.param("= true", f"= {'[' * 5000}{']' * 5000}", "nested too deeply", id="nested"),
         ("Action = 'scaled'", "Action = 'Scaled'", "lowercase: 'scaled'"),
         ("Action = 'scaled'", "Table = 'job'", "Did you mean job"),
         ("'scaled'", "'updated'", "unknown action 'updated'. Did you mean changed"),
@@ -235,6 +238,13 @@ def test_a_rule_that_would_never_match_is_refused(tmp_path: Path, old: str, new:
 def test_a_rule_that_can_match_is_accepted(tmp_path: Path, when: str) -> None:
     (tmp_path / "a.toml").write_text(RULE.replace("Action = 'scaled'", when))
     assert [rule.id for rule in load_rules(tmp_path / "a.toml")] == ["a"]
+
+
+@pytest.mark.filterwarnings("error")
+def test_a_rule_that_tests_for_null_gets_no_warning(tmp_path: Path) -> None:
+    when = "Table = 'acl_tokens' and Action = 'created' and Object.ExpirationTime = null"
+    (tmp_path / "a.toml").write_text(RULE.replace("Action = 'scaled'", when).replace("= true", "= false"))
+    assert triage(path_of("who-did-it/friday"), rules=load_rules(tmp_path)).finding_list
 
 
 def test_rules_can_name_each_action() -> None:
