@@ -342,6 +342,7 @@ def _compile_re2(pattern: str) -> Any:
 
     options = re2.Options()
     options.log_errors = False
+    options.never_capture = True  # Nothing reads the groups, and thousands of them would exhaust the memory.
     try:
         return re2.compile(pattern.encode(), options)
     except re2.error as error:

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 import snapkit
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.schema.types import BY_TABLE
-from snapkit.snapshot.condition_operators import ConditionError
+from snapkit.snapshot.condition_operators import ConditionError, _compile_re2
 from snapkit.snapshot.conditions import parse_condition
 from snapkit.snapshot.paths import select
 from tests.support import samples
@@ -267,6 +267,12 @@ def test_an_unknown_field_is_an_error_with_a_suggestion(text: str, advice: str, 
 def test_a_slow_regular_expression_ends(pattern: str, length: int) -> None:
     """Python's own implementation would need years."""
     assert not parse_condition(f"Name ~ '{pattern}'").matches({"Name": "a" * length + "b"})
+
+
+def test_the_groups_of_a_pattern_are_not_captured() -> None:
+    """The captures of 20,000 groups would take gigabytes."""
+    assert _compile_re2("(((a)))").groups == 0
+    assert parse_condition("Name ~ '(((a)))(?P<name>b)'").matches({"Name": "ab"})
 
 
 @settings(max_examples=150, deadline=None)
