@@ -214,7 +214,7 @@ def _variables(snapshot: Snapshot, names: list[str] | None, items: pd.Series[Any
 @with_old_arguments
 def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, reveal: bool) -> pd.DataFrame:
     """Return the rows that meet a condition. It may use columns that the frame lacks."""
-    from snapkit.snapshot.condition_notes import notes_on
+    from snapkit.snapshot.condition_notes import notes_on, notes_on_negations
     from snapkit.snapshot.conditions import parse_condition
     from snapkit.snapshot.flat_tables import FLAT_TABLES
     from snapkit.snapshot.paths import is_path
@@ -230,8 +230,12 @@ def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, r
     values = plain.assign(**snapshot.table(table, needed, reveal=True))
     matches = condition.mask(values)
     note(*notes_on(condition, values))
-    if len(frame) and not matches.any():
-        note_unmatched(condition, plain.assign(**snapshot.table(table, needed, reveal=reveal)))
+    is_unmatched = len(frame) > 0 and not matches.any()
+    if is_unmatched or any(each.is_negated for each in condition.comparisons):
+        shown = plain.assign(**snapshot.table(table, needed, reveal=reveal))  # These notes must not depend on secrets.
+        note(*notes_on_negations(condition, shown))
+        if is_unmatched:
+            note_unmatched(condition, shown)
     return frame[matches]
 
 

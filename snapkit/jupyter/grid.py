@@ -162,7 +162,7 @@ class Grid:
         #: Whether each row of the frame matches the filter.
         self.matches: Mask = np.zeros(len(self.frame), dtype=bool)
         try:
-            self.matches, self._notes = apply_filter(self._columns, len(self.frame), self._filter)
+            self.matches, self._notes = apply_filter(self._columns, len(self.frame), self._filter, self._limit)
         except SnapshotError as error:
             self.error = plain_line(shorten(str(error)))
         order = np.arange(len(self.frame))

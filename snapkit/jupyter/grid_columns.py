@@ -27,9 +27,9 @@ from snapkit._internal.shortening import shorten_with_length
 from snapkit._internal.time_units import DAY, MICROSECOND, SECOND
 from snapkit.errors import SnapshotError, suggest
 from snapkit.investigate.overview.health_tables import TONES, Tone
-from snapkit.snapshot.condition_notes import notes_on, warn
+from snapkit.snapshot.condition_notes import notes_on, notes_on_negations, warn
 from snapkit.snapshot.condition_operators import quantity_of
-from snapkit.snapshot.conditions import FIELD, Condition, comparison_of, parse_condition
+from snapkit.snapshot.conditions import FIELD, Condition, all_of, comparison_of, parse_condition
 
 HEALTH = "Health"  # the column that comes first
 MAX_CELL = 200  # characters of a value in a cell
@@ -227,29 +227,43 @@ def matching(columns: Sequence[Column], count: int, filter: str) -> Mask:
     return matches
 
 
-def apply_filter(columns: Sequence[Column], count: int, filter: str) -> tuple[Mask, list[str]]:
+def apply_filter(
+    columns: Sequence[Column], count: int, filter: str, shown: Mask | None = None
+) -> tuple[Mask, list[str]]:
     """Return for each of `count` rows whether it matches a filter, and the notes on comparisons that can't work.
 
     - `web "my job" Priority>50`: the row has both strings, each in any column, and the comparison is true.
     - `Priority>50 or not Type=batch`: a condition, as in `snapkit show --where`.
+
+    A grid passes the rows that it can show as `shown`, and also gets the notes on `!=` and `!~` for these rows.
     """
     if is_condition(filter):
         condition = parse_condition(filter, [column.name for column in columns])
         frame = _frame_for(condition, columns)
         condition.require_unmasked(frame)
-        return condition.mask(frame), notes_on(condition, frame)
+        return condition.mask(frame), notes_on(condition, frame) + _negation_notes(condition, columns, shown)
     matches = np.ones(count, dtype=bool)
     notes = []
+    conditions = []
     for term in terms(filter):
         if not term.sign:
-            matches &= np.logical_or.reduce([column.contains(term.text) for column in columns])
+            has_word = np.logical_or.reduce([column.contains(term.text) for column in columns])
+            matches &= has_word
+            shown = None if shown is None else shown & has_word
             continue
         condition = condition_of(term, columns)
+        conditions.append(condition)
         frame = _frame_for(condition, columns)
         notes += condition.require_unmasked(frame, allow_some=True)  # A table of changes has both kinds of values.
         matches &= condition.mask(frame)
         notes += notes_on(condition, frame)
-    return matches, notes
+    return matches, notes + _negation_notes(all_of(conditions), columns, shown)
+
+
+def _negation_notes(condition: Condition, columns: Sequence[Column], shown: Mask | None) -> list[str]:
+    if shown is None or not any(each.is_negated for each in condition.comparisons):
+        return []
+    return notes_on_negations(condition, _frame_for(condition, columns)[shown])
 
 
 def _frame_for(condition: Condition, columns: Sequence[Column]) -> pd.DataFrame:

@@ -87,6 +87,7 @@ class FieldComparison:
         self.sign = sign  # `=`, `<`, `<=`, `>`, `>=` or `~`
         self.value = value  # the value, or the regular expression
         self.is_member = is_member  # whether it is written `VALUE in FIELD`, which also finds a key of a map
+        self.is_negated = False  # whether it is written with `!=` or `!~`. The parser puts a `not` around it
         self.quantity = quantity_of(value)
         self.moment = parse_time(value)  # the value in Unix nanoseconds. None if it is not a time
         self.precision = self._precision()

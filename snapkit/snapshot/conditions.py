@@ -113,7 +113,11 @@ class Condition:
 
     def mask(self, frame: pd.DataFrame) -> RowMask:
         """Return True for each row that meets the condition. Index levels count as columns."""
-        return self._node.mask(frame)
+        return self.combine({each: each.mask(frame) for each in self.comparisons})
+
+    def combine(self, masks: Mapping[FieldComparison, RowMask]) -> RowMask:
+        """Return True for each row that meets the condition, given the result of each comparison."""
+        return self._node.combine(masks)
 
 
 def parse_condition(text: str, names: Collection[str] = (), struct: str = "") -> Condition:
@@ -127,6 +131,11 @@ def parse_condition(text: str, names: Collection[str] = (), struct: str = "") ->
 def comparison_of(field: str, sign: str, value: Any, names: Collection[str]) -> Condition:
     """Return the condition that compares a field with a value, which needs no quoting here."""
     return _ConditionParser(field, names, "").compare_with(sign, value)
+
+
+def all_of(conditions: Sequence[Condition]) -> Condition:
+    """Return the condition that joins several with `and`."""
+    return Condition(_Junction("and", [each._node for each in conditions]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,10 +152,10 @@ class _Junction:
             return not self.parts[0].matches(record)
         return any(part.matches(record) for part in self.parts)
 
-    def mask(self, frame: pd.DataFrame) -> RowMask:
+    def combine(self, known: Mapping[FieldComparison, RowMask]) -> RowMask:
         import numpy as np
 
-        masks = [part.mask(frame) for part in self.parts]
+        masks = [known[part] if isinstance(part, FieldComparison) else part.combine(known) for part in self.parts]
         if self.word == "and":
             return np.logical_and.reduce(masks)  # type: ignore[no-any-return]
         result: RowMask = np.logical_or.reduce(masks)
@@ -291,6 +300,7 @@ class _ConditionParser:
             except ValueError as error:
                 raise self._error(f"The regular expression is not valid ({error})", offset) from error
         if sign in ("!=", "!~"):
+            comparison.is_negated = True
             return _Junction("not", [comparison])
         return comparison
 
