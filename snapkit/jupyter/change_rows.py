@@ -164,8 +164,10 @@ class LeadRows(ChangeRows):
         self._files = [(each.meta.index or 0, each.meta.source) for each in snapshots]
         rows = []
         for lead in self._leads:
-            first_action = lead.what.partition("\n")[0]  # `detail()` has the rest
-            rows.append((lead.severity, lead.named_title or lead.title, first_action))
+            how = lead.what.partition("\n")[0]  # the first action; `detail()` has the rest
+            if len(lead.entries) > 1:
+                how += " The finding has more changes."
+            rows.append((lead.severity, lead.named_title or lead.title, how))
         self.frame = pd.DataFrame(rows, columns=["Severity", "What", "How"], dtype=STR)
         paths = [lead.place.partition("/") for lead in self._leads]  # such as `jobs/shop/web`
         self.objects = [(name, split_key(name, key)) for name, _, key in paths]

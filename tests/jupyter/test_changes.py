@@ -307,6 +307,19 @@ def test_a_finding_leads_to_the_days_of_its_own_action(tmp_path: Path, monkeypat
     assert json.loads(file.read_text())["Job"]["TaskGroups"][0]["Count"] == 3
 
 
+@pytest.mark.parametrize(
+    ("days", "has_more"),
+    [(("tuesday", "wednesday"), False), (("tuesday", "wednesday", "thursday"), True)],
+    ids=["opened", "opened and closed"],
+)
+def test_the_row_of_a_finding_says_that_it_has_more_changes(days: tuple[str, ...], has_more: bool) -> None:
+    found = snapkit.triage(*(path_of(f"v2.0.5/{day}") for day in days))
+    rows = change_rows.LeadRows(found, [])
+    position = rows.objects.index(("acl_policies", ("anonymous",)))
+    assert "\n" in found.finding_list[position].what  # The details of a single change are not more changes.
+    assert ("more changes" in rows.frame["How"][position]) == has_more
+
+
 def test_a_changed_object_comes_back_as_it_was_before(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     browser = snapkit.browse(*copied(tmp_path, "tuesday", "wednesday"))
