@@ -40,7 +40,7 @@ import requests
 from snapkit.client.agents import merged
 from tests.containers import keeper
 from tests.containers.machine import ENVIRONMENT, TIMEOUT, Machine
-from tests.support.agents import RELEASES, installed
+from tests.support.agents import NO_DISK_LIMITS, RELEASES, installed
 
 #: The Debian packages, each with a file that shows that it is installed.
 PACKAGES = {
@@ -75,6 +75,7 @@ CLIENT = {
     "cpu_total_compute": 8000,
     "memory_total_mb": 8192,
     "gc_max_allocs": 1000,
+    **NO_DISK_LIMITS,
     "cni_path": "/opt/cni/bin",
     "chroot_env": {"/opt/image/bin": "/bin", "/opt/image/etc": "/etc"},
     "options": {

@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import subprocess
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -220,14 +221,27 @@ def test_a_lost_management_token_is_replaced(tmp_path: Path) -> None:
 
 
 def test_after_a_server_joined_the_advised_command_makes_a_save_possible(tmp_path: Path) -> None:
-    with servers(tmp_path, 1) as (server,):
+    # No new server meets this limit, so none becomes a voter. That change of the peers would start another refusal.
+    autopilot = {"last_contact_threshold": "1ns"}
+    with servers(tmp_path, 1, autopilot=autopilot) as (server,), ExitStack() as stack:
         client, token = begin(server)
-        with joined(server):
-            until(lambda: len(client.get("/v1/status/peers").value) == 2)
-            with pytest.raises(ServerError, match="cannot take snapshot now") as caught:
-                client.save(tmp_path / "a.snap")
-            nomad(server, token, advised(caught.value))
-            client.save(tmp_path / "a.snap")
+        for count in (2, 3, 4):  # Any write ends the refusal, and now and then the leader writes by itself.
+            stack.enter_context(joined(server, f"joined{count}"))
+            until(lambda count=count: len(client.get("/v1/status/peers").value) == count)
+            refusal = refusal_to_save(client, tmp_path / f"{count}.snap")
+            if refusal is not None:
+                break
+        assert "cannot take snapshot now" in str(refusal)
+        nomad(server, token, advised(refusal))
+        client.save(tmp_path / "a.snap")
+
+
+def refusal_to_save(client: Client, path: Path) -> ServerError | None:
+    try:
+        client.save(path)
+    except ServerError as error:
+        return error
+    return None
 
 
 def advised(error: SnapshotError) -> str:

@@ -1316,7 +1316,6 @@ def test_two_dead_servers_of_three_are_named(tmp_path: Path) -> None:
         secret = secret_of(FRIDAY)
         planned = plan(first, FRIDAY, token_after=secret)
         assert planned.errors() == []
-        until(first.members)  # The server checks the token itself. A follower gets it only while there is a leader.
         for server in running[1:]:
             server.process.kill()
             server.process.wait()
@@ -1336,8 +1335,6 @@ def test_a_killed_restore_continues_on_three_real_servers(tmp_path: Path, killed
     with servers(tmp_path, 3) as running:
         address, token, secret = running[0].address, bootstrapped(running[0].address), secret_of(FRIDAY)
         first, client = Client(address, token=token), Client(running[1].address, token=secret)
-        # The key changes the state, and an earlier plan would be refused.
-        until(lambda: first.get("/v1/operator/keyring/keys").value)
         apply(
             first,
             planned := plan(first, FRIDAY, token_after=secret),
@@ -1347,6 +1344,7 @@ def test_a_killed_restore_continues_on_three_real_servers(tmp_path: Path, killed
             token_after=secret,
             timeout=20,
         )
+        until(client.members)  # A follower gets the restored tokens later than the leader.
         thursday = plan(client, THURSDAY)
         thursday.save(tmp_path / "plan.json")
         about = (client.address, secret, tmp_path / "j", tmp_path / "plan.json")
@@ -1355,7 +1353,9 @@ def test_a_killed_restore_continues_on_three_real_servers(tmp_path: Path, killed
         outcome = resume(client, tmp_path / "j", timeout=20)
         assert (outcome.status, only_lost(outcome)) == ("restored", True), outcome.report and outcome.report.to_text()
         for server in running:  # All three have the new state.
-            with Client(server.address, token=secret).snapshot(stale=True) as live:
+            local = client.at(server.address)
+            until(lambda local=local: local.find("/v1/job/payments", namespace="payments", stale=True))
+            with local.snapshot(stale=True) as live:
                 assert live.get("jobs", "payments", "payments")
         back = rollback(client, tmp_path / "j", confirm=thursday.confirmation, timeout=20)
         assert (back.status, only_lost(back)) == ("rolled back", True), back.report and back.report.to_text()

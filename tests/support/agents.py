@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 import requests
 
+from snapkit import Client
 from snapkit.client.agents import Agent, Agents, merged
 from snapkit.client.cluster_errors import ClusterError
 from tests.support.ports import free_port
@@ -24,6 +25,8 @@ from tests.support.ports import free_port
 #: The releases that `make nomad` installs, the default first.
 RELEASES = ("1.11.3", "1.9.7", "1.7.7", "1.4.9")
 INSTALLED = Path(__file__).resolve().parents[2] / ".nomad"
+#: By default, a client collects ended allocations at once if the disk of this machine is over 80% full.
+NO_DISK_LIMITS = {"gc_disk_usage_threshold": 100, "gc_inode_usage_threshold": 100}
 RealServer = Agent
 
 
@@ -68,11 +71,12 @@ def agent(folder: Path, name: str, *, nomad: str | None = None, **settings: Any)
 
     `settings` are blocks of Nomad's configuration, such as `server={"enabled": True}`. ACLs are on by default.
     """
+    defaults = {"acl": {"enabled": True}, "client": NO_DISK_LIMITS}
     with (
         TemporaryDirectory(ignore_cleanup_errors=True) as sockets,  # `folder` is too long for the path of a socket
         Agents(folder, nomad or binary(), temporary=Path(sockets)) as agents,
     ):
-        running = agents.add(name, merged({"acl": {"enabled": True}}, settings))
+        running = agents.add(name, merged(defaults, settings))
         running.start()
         yield running
 
@@ -101,12 +105,12 @@ def servers(folder: Path, count: int, *, acls: bool = True, **settings: Any) -> 
         yield running
 
 
-def joined(server: RealServer) -> AbstractContextManager[RealServer]:
+def joined(server: RealServer, name: str) -> AbstractContextManager[RealServer]:
     """Start another server, which joins the cluster of this one."""
     join = {"retry_join": [f"127.0.0.1:{server.ports['serf']}"], "retry_interval": "1s"}
     acl = json.loads(server.config.read_text())["acl"]
     settings = {"enabled": True, "server_join": join}
-    return agent(server.config.parent, "joined", nomad=server.nomad, server=settings, acl=acl)
+    return agent(server.config.parent, name, nomad=server.nomad, server=settings, acl=acl)
 
 
 @contextmanager
@@ -170,11 +174,13 @@ def wait_for_key(address: str, token: str, seconds: float = 60) -> None:
 
 
 def bootstrap(address: str) -> str:
-    """Create the first management token, and return its secret."""
+    """Create the first management token, and return its secret once the server at this address accepts it."""
     for _ in range(50):
         secret = str(uuid.uuid4())
         answer = requests.put(f"{address}/v1/acl/bootstrap", json={"BootstrapSecret": secret}, timeout=10)
         if answer.ok:
+            # A follower gets the token after the leader has answered. It does not forward this request.
+            until(Client(address, token=secret).members)
             return secret
         time.sleep(0.2)  # A new leader is not ready immediately.
     raise AssertionError(answer.text)

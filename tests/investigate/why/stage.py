@@ -68,7 +68,7 @@ class Stage:
     def client(self, name, **settings):
         defaults = {
             "enabled": True, "servers": [f"127.0.0.1:{self.server.ports['rpc']}"], "cpu_total_compute": 4000,
-            "memory_total_mb": 2000, "gc_disk_usage_threshold": 99, "gc_max_allocs": 500,
+            "memory_total_mb": 2000, "gc_max_allocs": 500,
         }  # fmt: skip
         self.clients[name] = self.stack.enter_context(agents.agent(self.work, name, client=defaults | settings))
 

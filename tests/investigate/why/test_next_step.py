@@ -25,7 +25,7 @@ def world(tmp_path):
     with ExitStack() as stack:
         [server] = stack.enter_context(agents.servers(tmp_path, 1, server={"heartbeat_grace": "10m"}))
         token = agents.bootstrap(server.address)
-        client = {"cpu_total_compute": 4000, "gc_disk_usage_threshold": 100, "gc_inode_usage_threshold": 100}
+        client = {"cpu_total_compute": 4000}
         stack.enter_context(agents.real_client(tmp_path, f"127.0.0.1:{server.ports['rpc']}", client=client))
         world = World(server.address, token, tmp_path)
         world.request("PUT", f"namespace/{NAMESPACE}", {"Name": NAMESPACE})
