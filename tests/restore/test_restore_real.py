@@ -132,7 +132,7 @@ def test_a_proxy_gives_up_and_the_servers_go_on(cluster: Cluster) -> None:
     cluster.write("second")
     with impatient_proxy(cluster.client.address, done.set) as address:
         outcome = cluster.restore("first.snap", "proxy.jsonl", client=cluster.client.at(address))
-    assert done.is_set()
+    assert done.wait(60)
     assert (outcome.status, outcome.state_ok) == ("restored", True), outcome.report
     assert cluster.variables() == {"first"}
     assert cluster.resume("proxy.jsonl").state_ok

@@ -387,6 +387,11 @@ def keys(snap: snapkit.Snapshot) -> set[tuple[str, Any]]:
     return {(table, key) for table in tables for key in snap.records(table)}
 
 
+def are_gone(client: snapkit.Client, records: set[tuple[str, Any]]) -> bool:
+    with client.snapshot() as snap:
+        return records.isdisjoint(keys(snap))
+
+
 def settled(client: snapkit.Client) -> snapkit.Snapshot:
     """Return the state once it has no pending evaluation, and has had the same records for two seconds."""
     snap = client.snapshot()
@@ -458,8 +463,8 @@ def test_a_real_server_removes_what_was_listed(release: str, tmp_path: Path) -> 
             garbage = collectable(before)
             listed, existing = set(zip(garbage["Table"], garbage["Key"], strict=True)), keys(before)
         nomad("system", "gc")
-        agents.until(lambda: len(statuses()) < 5)
-        with settled(client) as after:
+        agents.until(lambda: are_gone(client, listed))
+        with settled(client) as after:  # The server may go on to remove more than was listed.
             removed = existing - keys(after)
     assert {table for table, _ in removed} >= {"jobs", "allocs", "evals", "deployments"}
     assert removed == listed
