@@ -1353,11 +1353,6 @@ def test_an_invalid_skip_verify_is_refused(value: str) -> None:
     assert "NOMAD_SKIP_VERIFY" in error.message
 
 
-@pytest.mark.parametrize("value", ["1", "t", "true", "TRUE", "0", "f", "false", "False"])
-def test_skip_verify_accepts_go_s_words_for_true_and_false(value: str) -> None:
-    Client.from_env({"NOMAD_SKIP_VERIFY": value, "NOMAD_ADDR": "https://a"})
-
-
 def test_proxy_variables_and_netrc_are_ignored(
     raw: Callable[..., Raw], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -365,7 +365,6 @@ def test_the_client_can_save_and_restore(target: Target, tmp_path: Path) -> None
     assert saved.digest_checked
     with snapkit.open(tmp_path / "saved.snap") as snap, snapkit.open(FRIDAY) as friday:
         for table in ("jobs", "nodes", "acl_tokens", "variables", "job_versions"):
-            assert snap[table].index.tolist()[: len(friday[table])] or table
             assert set(friday[table].index) <= set(snap[table].index)
     client.restore(tmp_path / "saved.snap")
     assert {job["ID"] for job in client.jobs()} >= {"web", "node-exporter"}

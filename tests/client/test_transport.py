@@ -152,6 +152,16 @@ def test_skip_verify_accepts_any_certificate(
     assert_works(Client(cluster.address, token=cluster.token, skip_verify=True), tmp_path)
 
 
+@pytest.mark.essential
+def test_only_go_s_words_for_true_turn_verification_off(served: Any, pem: Callable[[str], Path]) -> None:
+    cluster = served(tls_cert=pem("server.pem"))
+    environ = {"NOMAD_ADDR": cluster.address, "NOMAD_TOKEN": cluster.token}
+    for word in ("1", "t", "true", "TRUE"):
+        assert of_environment(environ | {"NOMAD_SKIP_VERIFY": word})
+    for word in ("0", "f", "false", "False", ""):
+        error_of(TLSError, partial(of_environment, environ | {"NOMAD_SKIP_VERIFY": word}))
+
+
 def test_environment_variables_name_certificates(served: Any, pem: Callable[[str], Path]) -> None:
     cluster = served(tls_cert=pem("named.pem"), tls_client_ca=pem("ca.pem"))
     environ = {
