@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import uuid
 from contextlib import ExitStack
 from dataclasses import replace
@@ -16,7 +17,10 @@ from snapkit.restore.sticky.disk_commands import HEADER, PASTED_FILE, NodeComman
 from snapkit.restore.sticky.script import StickyScript
 from tests.support.shells import each_shell, paste
 
-pytestmark = pytest.mark.skipif(not shutil.which("jq"), reason="jq is not installed")
+pytestmark = [
+    pytest.mark.skipif(sys.platform != "linux", reason="the commands for the nodes need GNU coreutils"),
+    pytest.mark.skipif(not shutil.which("jq"), reason="jq is not installed"),
+]
 
 NOW = "web 1"
 THEN = "it's $(touch wrong)"
