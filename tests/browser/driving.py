@@ -159,8 +159,17 @@ def start_run_all(page: Any) -> None:
     page.locator('[data-command="runmenu:run-all"]').click()
 
 
+def wait_until_rendered(page: Any) -> None:
+    """JupyterLab renders cells when the browser is idle. Until then, the page lacks their prompts and outputs."""
+    page.wait_for_function(
+        "() => window.jupyterapp.shell.currentWidget.content.widgets.every(cell => !cell.isPlaceholder())",
+        polling=100,
+    )
+
+
 def run_all(page: Any) -> None:
     start_run_all(page)
+    wait_until_rendered(page)
     page.wait_for_function(
         """() => {
             const panel = document.querySelector('.jp-NotebookPanel:not(.lm-mod-hidden)');

@@ -76,6 +76,10 @@ def test_a_notebook_runs_and_shows_the_expected_outputs(lab: Lab, browser, noteb
     with lab.page(browser, f"notebooks/{notebook}.ipynb") as page:
         run_all(page)
         panel = page.locator(PANEL)
+        # A widget appears later than its static version, and all() does not wait for it.
+        for cell in panel.locator(".jp-CodeCell:has(.snapkit-static)").all():
+            cell.scroll_into_view_if_needed()
+            expect(cell.locator(".snapkit-static:visible")).to_have_count(0)
         for widget in panel.locator(".snapkit-browser:has(.snapkit-grid)").all():
             widget.scroll_into_view_if_needed()
             expect(widget.locator(".snapkit-live").first).to_be_attached()

@@ -7,7 +7,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 import snapkit
-from tests.browser.driving import PANEL, Lab, picture, start_run_all, wait_until_idle
+from tests.browser.driving import PANEL, Lab, picture, start_run_all, wait_until_idle, wait_until_rendered
 from tests.restore.restoring import FRIDAY, THURSDAY
 from tests.runbooks.running import RUNBOOKS
 
@@ -26,10 +26,7 @@ def copy_of(lab: Lab, runbook: str, name: str, parameters: str, *, with_extensio
 
 def run_all_when_rendered(page: Page) -> None:
     """Choose Run All after every cell is rendered. Otherwise, a late scroll to the last cell can hide a step."""
-    page.wait_for_function(
-        "() => window.jupyterapp.shell.currentWidget.content.widgets.every(cell => !cell.isPlaceholder())",
-        polling=100,
-    )
+    wait_until_rendered(page)
     start_run_all(page)
 
 
