@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import re
 from pathlib import Path
 
@@ -11,7 +12,7 @@ import pytest
 import snapkit
 from snapkit import SnapshotError
 from snapkit._internal import procedures
-from snapkit._internal.manual import with_manual_paths
+from snapkit._internal.manual import manual_page, with_manual_paths
 from snapkit._internal.procedures import PROCEDURES, RESTART_AGENT, START_EMPTY_SERVER, Procedure
 from snapkit.checks.registry import CHECKS
 from snapkit.restore import messages
@@ -88,6 +89,16 @@ def test_each_replaced_passage_is_still_in_a_runbook(given):
     originals = "\n".join(markdown(nbformat.read(RUNBOOKS / f"{name}.ipynb", 4)) for name in CHOICES)
     patterns = passages(Round(given["servers"], given["work"]))
     assert [pattern for pattern in patterns if not re.search(pattern, originals)] == []
+
+
+def test_each_replaced_phrase_is_still_in_a_message(given):
+    package = Path(snapkit.__file__).parent
+    files = [file for folder in ("runbooks", "restore") for file in (package / folder).rglob("*.py")]
+    nodes = (node for file in files for node in ast.walk(ast.parse(file.read_text(encoding="utf-8"))))
+    texts = "\n".join(str(node.value) for node in nodes if isinstance(node, ast.Constant))
+    phrases = Round(given["servers"], given["work"]).replacements()
+    before_links = [phrase.partition(manual_page(""))[0] for phrase in phrases]
+    assert [phrase for phrase in before_links if phrase not in texts] == []
 
 
 @pytest.mark.parametrize("name", CHOICES)
