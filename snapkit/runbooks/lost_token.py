@@ -18,7 +18,7 @@ from snapkit._internal.manual import manual_page
 from snapkit._internal.model import acl
 from snapkit._internal.model.decoding import read
 from snapkit._internal.parameters import as_flag, as_list, as_text, is_number_of
-from snapkit.analysis.access.rotation import delete_command
+from snapkit.analysis.access.rotation import NOT_LISTED, delete_command
 from snapkit.analysis.records.packed import index_of
 from snapkit.archive.age_encryption import IdentityMissingError
 from snapkit.client.client import Client
@@ -93,7 +93,8 @@ _LOCK_OUT_FIRST = (
     f'Rotate nothing until the steps "{LOCK_OUT}" and "{CHECK_LOCK_OUT}" have passed. If this notebook lacks them, '
     "`snapkit lab --folder NEW_FOLDER` has a current copy."
 )
-_WHEN_TO_ROTATE = f'The step "{CHECK_LOCK_OUT}" says whether you may store new secrets.'
+_WHEN_TO_ROTATE = f'Before you rotate anything, do what the step "{CHECK_LOCK_OUT}" lists.'
+_RESTART_CLIENTS = "Restart the agent of each client, one at a time. Until then, a client can accept the deleted token."
 _SAY_IF_LEAKED = (
     "Decide whether somebody else may have the token. If so, set `leaked` to its name or accessor ID: until then, it "
     "keeps working. If not, set `leaked = False`. Then run all cells again."
@@ -263,17 +264,18 @@ class LostToken(Runbook):
             text = "The leak exposes all tokens, so deleting one is not enough."
             if record and is_locked_out:
                 text += f" A lock-out from this work directory finished at {record.finished} UTC."
-                return self.ok(text, _WHEN_TO_ROTATE, *tables, warn=any(row.when for row in to_review))
-            return self.ok(text, *tables, warn=True, todo=_LOCK_OUT_FIRST)
+                return self.ok(text, _WHEN_TO_ROTATE, *tables, NOT_LISTED, warn=any(row.when for row in to_review))
+            return self.ok(text, *tables, NOT_LISTED, warn=True, todo=_LOCK_OUT_FIRST)
         details: list[Detail] = []
         if incident.leaked and state is live:
             details.append(f"The leaked token {incident.leaked} still exists. Delete it before you rotate anything:")
             command = nomad_command("acl token delete", incident.leaked.accessor, address=self._shown_address)
             details.append(Code(command))
-        instructions = rotation_tables.instructions(rows, compared_with)
+        instructions = [*rotation_tables.instructions(rows, compared_with), NOT_LISTED]
         if todo := rotation_tables.rotation_tasks(rows):
             return self.ok("Deleting the leaked token is not enough.", *details, *instructions, warn=True, todo=todo)
-        return self.ok("The leaked token could read no other secret.", *details, *instructions, warn=details)
+        text = "No other secret was found that the leaked token could read."
+        return self.ok(text, *details, *instructions, warn=details)
 
     def _older_states(self, stack: ExitStack) -> Iterator[Snapshot]:
         """Yield the evidence and then the recent backups that can be opened, the newest first."""
@@ -667,7 +669,7 @@ class LostToken(Runbook):
 
     @step(CHECK, after=REVOKE)
     def check(self) -> Verdict:
-        """Check that the leaked token is rejected, and that no reset file lets anybody bootstrap the ACLs again."""
+        """Check that the servers reject the leaked token, and that no reset file allows another ACL bootstrap."""
         if not has_management_rights(self.client):
             self.fail("The cluster no longer accepts your token.", "Run all cells again.")
         leaked = self._incident.leaked
@@ -679,7 +681,9 @@ class LostToken(Runbook):
             try_secret = partial(leftovers.accepted_tokens, self.client, [leaked])
             if not is_accepted and self.wait_until_empty(try_secret):
                 self.fail(f"The cluster still accepts the leaked token {leaked}.", "Run all cells again.")
-            sentences.append(f"The token {leaked} {'still works' if is_accepted else 'is rejected'}.")
+            sentences.append(f"The token {leaked} {'still works' if is_accepted else 'is rejected by the servers'}.")
+            if not is_accepted and not self._incident.needs_lock_out:  # A lock-out's last tasks have the restart.
+                todo.append(_RESTART_CLIENTS)
             todo.append(SAVE_BACKUP)
         has_reset_file = self._has_reset_file()
         if has_reset_file:

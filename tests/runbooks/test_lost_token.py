@@ -61,7 +61,7 @@ def test_access_returns_and_the_cluster_stays_closed(release: str, tmp_path: Pat
             admin.with_token(leaked["SecretID"]).jobs()
         own = Path("leak/management-token").read_text()
         assert admin.with_token(own).self_token()["Name"] == "on-call"
-        assert "is rejected" in run.verdicts["Check the result"].text
+        assert "is rejected by the servers" in run.verdicts["Check the result"].text
         record = repr(run.verdicts) + Path("leak/timeline.jsonl").read_text()
         assert not [secret for secret in (own, first, leaked["SecretID"]) if secret in record]
         replacement = new_token(admin, "ci")["SecretID"]

@@ -9,9 +9,8 @@ CLOSE_PORTS = Procedure(
     (
         Step("First close the API (4646), and the servers' RPC port (4647), to all but your own machines."),
         Step(
-            "Somebody who polls the API can read your new token. Somebody who reaches the RPC port can act as a node, "
-            "also after the lock-out. So keep that port closed, unless it requires certificates (`tls.rpc` and "
-            "`verify_server_hostname`) that have not leaked."
+            "Somebody who polls the API can read your new token. Keep both ports closed to strangers afterwards, "
+            "because the lock-out does not revoke everything."
         ),
     ),
 )

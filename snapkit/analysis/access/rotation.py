@@ -52,8 +52,16 @@ _HOW = {
     ),
     "variable": f"{_ROTATE_VALUE} Store it after rotating the root key.",
     "job": "Rotate the passwords and keys in these fields, if there are any. If the job should run, submit it again.",
-    "node": "A node's secret is valid until the node is replaced and purged.",
+    "node": (
+        "First save the data of its sticky disks and host volumes: it returns as a new node, without its sticky disks "
+        "and dynamic host volumes. Then drain it, stop its agent, purge it, move `DATA_DIR/client` aside, and start "
+        "the agent."
+    ),
 }
+NOT_LISTED = (
+    "The list omits job files with their variables, the metadata of objects other than jobs, and what a job could read "
+    "on a client's host, in Consul or in Vault."
+)
 #: Fields in which the same version of a job differs between snapshots and tables. None of them is secret.
 _STATUS = ("Status", "Stable", "ModifyIndex")
 _BY_MANAGEMENT = "a management token can read it"
@@ -85,11 +93,12 @@ def secrets_to_rotate(
     now: datetime | None = None,
     identity: Identity | None = None,
 ) -> pd.DataFrame:
-    """List everything that a leaked token could read. No secret is shown.
+    """List the secrets that a leaked token could read. No secret is shown.
 
     A management token, or one that may save snapshots, exposes every secret: a snapshot has all tokens, and since
-    Nomad 1.9 the root keys. The list does not cover what a job could read on a client's host, or in Consul and Vault.
-    It has every masked field of a job. `rotation_list()` has only the probable secrets, after the steps of a lock-out.
+    Nomad 1.9 the root keys. The list has every masked field of a job. `rotation_list()` has only the probable secrets,
+    after the steps of a lock-out. Both omit job files with their variables, the metadata of objects other than jobs,
+    the leader's own token, and what a job could read on a client's host, in Consul or in Vault.
 
     Args:
         src: The state of the cluster, as recent as possible.

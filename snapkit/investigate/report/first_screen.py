@@ -8,6 +8,7 @@ from snapkit._internal.display.dates import format_clock, format_day, format_tim
 from snapkit._internal.display.html import as_ascii, page_style, render, style_sheet
 from snapkit._internal.display.incident_picture import key_of
 from snapkit._internal.display.text import counted, listed
+from snapkit.analysis.access.rotation import NOT_LISTED
 from snapkit.analysis.actions.discarded import describe_discarded
 from snapkit.analysis.actions.from_log import restores_in_log
 from snapkit.analysis.log import Log
@@ -46,6 +47,7 @@ def page_html(
         picture=_picture(incident, limit) if incident.snapshots else "",
         checklists=checklists(incident, files, lock_out, limit),
         rotation=lock_out.rotation.rows if incident.errors else (),
+        not_listed=NOT_LISTED,
         limit=limit,
         no_limit=NO_LIMIT,
         files=files,

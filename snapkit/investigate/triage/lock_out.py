@@ -87,9 +87,9 @@ _REVERT_OBJECT = 'snapkit recover "${BASELINE:?}" "${OBJECT:?}" --overwrite'
 _ANNOUNCE = RotationStep(
     "All automation stops: tell its owners",
     "Prefer the runbook lost-token, which performs these steps and checks the result. Logins, CI and backups stop. "
-    "Close the API to others: somebody who polls it can read each new token. Also close the servers' RPC port, on "
-    "which the nodes' secrets stay valid. If this lists several regions, stop here, because the steps delete the "
-    "replication token.",
+    "Close the API to others: somebody who polls it can read each new token. Also close the servers' RPC port. Keep "
+    "both closed afterwards, and restart every agent: assume that everything that these steps don't revoke still "
+    "works. If this lists several regions, stop here, because the steps delete the replication token.",
     "nomad server members",
 )
 _SAVE_EVIDENCE = RotationStep(

@@ -70,7 +70,10 @@ def rotation_list(
       tokens have a command: a person decides on policies, roles, auth methods and binding rules.
     - `rotate`: the secrets that the token could read. Of a job, only the fields whose name or value looks like a
       credential are listed.
-    - `check`: what the list leaves out. It counts the other masked fields, which `secrets_to_rotate()` names.
+    - `check`: the number of the jobs' other masked fields, which `secrets_to_rotate()` names.
+
+    The list omits job files with their variables, the metadata of objects other than jobs, the leader's own token, and
+    what a job could read on a client's host, in Consul or in Vault.
 
     Args:
         snapshots: Snapshots of a cluster, in any order. The oldest should be from before the leak, and the newest as

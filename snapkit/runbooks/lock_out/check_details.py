@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from snapkit._internal.display.text import counted, listed
+from snapkit._internal.manual import manual_page
 from snapkit._internal.model.acl import Token
 from snapkit.investigate.triage.net_differences import NetDifference
 from snapkit.restore.messages import nomad_command
@@ -20,6 +21,8 @@ from snapkit.runbooks.lock_out.work_files import LockOutRecord
 from snapkit.runbooks.verdict import Code, Detail, Table
 
 MAX_CLIENT_TOKENS = 20  # Each login creates one.
+AFTER_THE_LOCK_OUT = manual_page("investigate.md#after-the-lock-out")
+REPLACE_NODES = f"Upgrade the servers, or give each old node a new secret: see {AFTER_THE_LOCK_OUT}."
 _PUBLIC_KEYS = (
     "The new root key signs the identities of the new allocations. If Vault or a cloud provider has a copy of Nomad's "
     "public keys, update that copy first."
@@ -172,6 +175,20 @@ def health_part(ran: int, down: Sequence[DownJob], accepted: Collection[str]) ->
         "stop it, or add its first column to `accepted`.",
     ]
     return Part(state, [task], details)
+
+
+def nodes_part(names: Sequence[str], accept_id: str, accepted: Collection[str]) -> Part:
+    """Check the nodes that have kept their secrets."""
+    if not names:
+        return Part("")
+    state = (
+        "A server runs Nomad 1.5.0 to 1.8.0, where a node's secret gives control of the cluster through the API. "
+        f"The secret of {counted(len(names), 'node')} is from before the lock-out: {listed(names, MAX_NAMES)}."
+    )
+    if accept_id in accepted:
+        return Part(f"{state} You have accepted that.")
+    task = f"{REPLACE_NODES} If no stranger can reach the API, you can add `{accept_id}` to `accepted` instead."
+    return Part(state, [task], [state])
 
 
 def newer_tokens_part(newer: Sequence[AclObject], record: LockOutRecord) -> Part:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -16,7 +16,7 @@ from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.client.client import Client
 from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError
-from snapkit.restore.planning.preflight_inputs import oldest_release, region_servers, release
+from snapkit.restore.planning.preflight_inputs import RegionServer, oldest_release, region_servers, release
 from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.lock_out import check_details, differences, jobs, leftovers, root_keys
 from snapkit.runbooks.lock_out.check_details import ListedDifference, Part
@@ -32,21 +32,17 @@ from snapkit.snapshot import Snapshot
 SAVE_BACKUP = "Save a new backup, because a restore of an older one brings deleted tokens back."
 FOLLOWER_LAG = 3.0  # seconds for which a follower may still accept a deleted token
 REENCRYPTION_WAIT = 3.0  # seconds, which are enough for 300 variables
+# Sources: ResolveACL in nomad/acl.go up to 1.6, and AllowNamespaceOperation in acl/acl.go from 1.7.
+_NODES_CONTROL_FROM = (1, 5, 0)
+_NODES_CONTROL_TO = (1, 8, 0)
 _INHERITED_VARIABLES = (*TLS_VARIABLES.values(), "NOMAD_CAPATH")  # The command is shown, so none may hold a secret.
 NO_NEW_SECRETS = "Do NOT store new secrets yet."
-NEW_SECRETS = (
-    "You may store new secrets only while strangers can't reach the servers' RPC port (4647). snapkit has not tested "
-    "that."
-)
-# Sources: AuthenticateClientOnly and VerifyClaim in nomad/auth/auth.go, and GetAllocs in nomad/alloc_endpoint.go.
-NOT_REVOKED = (
-    "The nodes' secrets, signatures of old root keys, and introduction tokens (since Nomad 1.11). With one of these "
-    "and the RPC port, somebody can act as a node, and read what its jobs can read. An old root key can also sign the "
-    "identity of a running allocation, which the API accepts."
-)
+# These texts call nothing safe, and set no limit to what a leaked secret allows: that differs between Nomad's releases.
+NEW_SECRETS = "This does not prove that the intruder is out, or that new secrets are safe."
+NOT_REVOKED = "Assume that everything else that has leaked still works, such as the nodes' secrets and old root keys."
 LAST_TASKS = (
-    "Open the API (4646) again only to those who need it. Keep the RPC port (4647) closed to all but your own "
-    "machines, unless it requires certificates (`tls.rpc` and `verify_server_hostname`) that have not leaked.",
+    "Restart every agent, one at a time, and keep Nomad's ports closed to strangers. Full trust needs at least new "
+    f"nodes, new secrets, and the end of the old root keys: see {check_details.AFTER_THE_LOCK_OUT}.",
     "Run all cells again 30 minutes after the lock-out, or after your `max_identity_ttl` if that is longer. If the "
     "check lists a node that nobody knows, cut it off, and lock out again.",
 )
@@ -56,6 +52,7 @@ UNSEEN = Table(
     [
         ("whether somebody read your new token as it was created",),
         ("who can reach the API and the servers' RPC port",),
+        ("whether a client still accepts a deleted token, as it can until its agent restarts",),
         ("whether somebody has a shell on a host, a node's secret, an old root key, or an introduction token",),
         ("who has access to your identity provider, backups, Consul or Vault",),
         ("changes of variables, payloads of dispatched jobs, and the contents of images and artifacts",),
@@ -72,19 +69,23 @@ class Parts(NamedTuple):
     differences: Part
     allocations: Part
     reencryption: Part
+    nodes: Part
 
     @property
     def may_store_secrets(self) -> bool:
-        return not (self.keys.tasks or self.differences.tasks or self.allocations.tasks)
+        return not (self.keys.tasks or self.differences.tasks or self.allocations.tasks or self.nodes.tasks)
 
     @property
     def states(self) -> list[tuple[str, str]]:
         """The subjects with their states."""
-        return [
+        states = [
             ("Root keys", f"{self.keys.state} {self.reencryption.state}".strip()),
             ("Differences", self.differences.state),
             ("Jobs", f"{self.jobs.state} {self.allocations.state}"),
         ]
+        if self.nodes.state:
+            states.append(("Nodes", self.nodes.state))
+        return states
 
 
 def listed_differences(situation: Situation, backup: ListedBackup | None) -> list[ListedDifference]:
@@ -110,9 +111,12 @@ def try_old_access(client: Client, situation: Situation, record: LockOutRecord, 
     if working:
         names = listed(sorted(map(str, working)), MAX_NAMES)
         message = f"The cluster accepts {counted(len(working), 'old token')}: {names}. {NO_NEW_SECRETS}"
-        raise SnapshotError(message, "", "Run all cells, and start the lock-out again.")
+        advice = "Run all cells, and start the lock-out again."
+        if any(token.accessor == leftovers.LEADER for token in working):
+            advice = f"Restart the leader, which ends its own token. That token can read yours: a NEW leak. {advice}"
+        raise SnapshotError(message, "", advice)
     lists = ", ".join(leftovers.anonymous_lists(client)) or "no job, variable, node or namespace"
-    return f"The cluster rejects all old ACL tokens ({len(tokens):,} tried). Without a token, one can list {lists}."
+    return f"The servers reject the old ACL tokens ({len(tokens):,} tried). Without a token, one can list {lists}."
 
 
 def newer_tokens(live: Snapshot, record: LockOutRecord) -> list[AclObject]:
@@ -126,14 +130,15 @@ def newer_tokens(live: Snapshot, record: LockOutRecord) -> list[AclObject]:
 
 
 def check_parts(client: Client, situation: Situation, record: LockOutRecord, compared: Part) -> Parts:
-    """Check the root keys, the jobs and their allocations. `compared` is the part on the differences."""
+    """Check the root keys, the jobs, their allocations and the nodes. `compared` is the part on the differences."""
     keys, reencryption = _check_keys(situation, record)
     health = ClusterHealth(situation.live)
     old = leftovers.old_allocations(client, record.index, jobs.restart_obstacles(health))
     _, servers = region_servers(client)
     is_next = not keys.tasks and not compared.tasks
     allocations = check_details.allocations_part(old, release(oldest_release(servers)), is_next=is_next)
-    return Parts(keys, _check_jobs(situation, health), compared, allocations, reencryption)
+    nodes = _check_nodes(situation, record, servers)
+    return Parts(keys, _check_jobs(situation, health), compared, allocations, reencryption, nodes)
 
 
 def _check_keys(situation: Situation, record: LockOutRecord) -> tuple[Part, Part]:
@@ -153,6 +158,16 @@ def _check_jobs(situation: Situation, health: ClusterHealth) -> Part:
         return Part("Which jobs ran at the lock-out is unknown, because the work directory has no evidence.")
     ran = jobs.jobs_that_ran(situation.evidence)
     return check_details.health_part(len(ran), jobs.down_jobs(ran, health), situation.accepted)
+
+
+def _check_nodes(situation: Situation, record: LockOutRecord, servers: Sequence[RegionServer]) -> Part:
+    """Look for old secrets of nodes, if a server takes them for more than a node's."""
+    releases = [release(server.build) for server in servers if server.status == "alive"]
+    if not any(_NODES_CONTROL_FROM <= each <= _NODES_CONTROL_TO for each in releases):
+        return Part("")
+    earlier = [state for state in (situation.baseline, *situation.saved) if state is not None]
+    names = leftovers.old_nodes(situation.live, earlier)
+    return check_details.nodes_part(names, f"nodes/old@{record.index}", situation.accepted)
 
 
 def shell_setup(address: str, tls: Mapping[str, str], token_file: Path, *, practice: bool) -> Code:

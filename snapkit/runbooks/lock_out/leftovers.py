@@ -18,6 +18,7 @@ from snapkit.restore.messages import nomad_command
 from snapkit.runbooks.tokens import Token
 from snapkit.snapshot import Snapshot
 
+LEADER = "leader"  # the accessor ID that Nomad reports for the leader's own token
 _LISTS = {"jobs": "/v1/jobs", "variables": "/v1/vars", "nodes": "/v1/nodes", "namespaces": "/v1/namespaces"}
 _JOB_RESTART_SINCE = (1, 5, 4)
 _SYSTEM_RESTART_SINCE = (1, 7)
@@ -85,9 +86,26 @@ class OldAllocations(NamedTuple):
 
 
 def old_tokens(state: Snapshot, index: int) -> set[Token]:
-    """Return the tokens that were created before a Raft index."""
+    """Return the tokens that were stored before a Raft index."""
     records = read(state, "acl_tokens", acl.Token)
-    return {Token.of(record) for record in records if record.SecretID and record.CreateIndex < index}
+    tokens = {Token.of(record) for record in records if record.SecretID and record.CreateIndex < index}
+    # From Nomad 1.11.1 on, a re-encryption that takes over 30 seconds stores the leader's own management token.
+    for evaluation in state.objects("evals", {"LeaderACL": None, "CreateIndex": None}, reveal=True):
+        if evaluation.get("LeaderACL") and evaluation.get("CreateIndex", 0) < index:
+            tokens.add(Token(LEADER, "the leader's own token", evaluation["LeaderACL"]))
+    return tokens
+
+
+def old_nodes(live: Snapshot, earlier: Iterable[Snapshot]) -> list[str]:
+    """Return the names of the nodes whose secrets an earlier state has. A node can keep its secret with a new ID."""
+    old_secrets = {secret for state in earlier for secret in _node_names(state)}
+    return sorted(name for secret, name in _node_names(live).items() if secret in old_secrets)
+
+
+def _node_names(state: Snapshot) -> dict[str, str]:
+    """Return the name of each node, by its secret."""
+    nodes = state.objects("nodes", {"Name": None, "SecretID": None}, reveal=True)
+    return {node["SecretID"]: str(node.get("Name")) for node in nodes if node.get("SecretID")}
 
 
 def accepted_tokens(client: Client, tokens: Iterable[Token]) -> list[Token]:

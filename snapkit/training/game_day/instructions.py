@@ -23,6 +23,7 @@ from snapkit._internal.procedures.procedure import Condition, OtherSteps, Step, 
 from snapkit._internal.procedures.restart_agent import DRAINS
 from snapkit.errors import SnapshotError
 from snapkit.restore.messages import SAVE_THE_DATA
+from snapkit.runbooks.lock_out.check_details import REPLACE_NODES
 from snapkit.runbooks.lock_out.check_step import LAST_TASKS
 from snapkit.runbooks.runbook import Runbook
 from snapkit.runbooks.verdict import Code, Detail, Verdict
@@ -81,7 +82,8 @@ class Round:
             "Paste the commands that are marked": (
                 f"In a terminal with `export NOMAD_ADDR={self.addresses[0]}`, paste the commands that are marked"
             ),
-            LAST_TASKS[0]: f"In a real incident, you would now open the API again. {NO_FIREWALL}",
+            LAST_TASKS[0]: f"In a real incident, you would restart all agents, and replace the nodes. {NO_FIREWALL}",
+            REPLACE_NODES: f"In a real incident, you would upgrade the servers, or replace the nodes. {NO_FIREWALL}",
         }
 
     def adapt(self, runbook: type[Runbook]) -> type[Runbook]:

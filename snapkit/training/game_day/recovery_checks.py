@@ -57,7 +57,7 @@ class World:
             checks["Each registered address answers"] = self.addresses
             if self._goal.leaked:
                 checks["The stolen token is rejected"] = self.leaked_token
-                checks["The thief has no other way in"] = self.other_ways_in
+                checks["The thief's tokens and policy are gone"] = self.other_ways_in
         checks["Nobody can reset the ACL bootstrap"] = self.reset_files
         checks["The right processes run"] = self.processes
         return {title: _problems_of(check) for title, check in checks.items()}

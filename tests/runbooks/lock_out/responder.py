@@ -113,6 +113,11 @@ def new_secret(client, name, *policies, **fields):
     return client.put("/v1/acl/token", token).value["SecretID"]
 
 
+def stop_allocations(client):
+    for allocation in client.get("/v1/allocations", namespace="*").value:
+        client.put(f"/v1/allocation/{allocation['ID']}/stop", {}, namespace=allocation["Namespace"])
+
+
 def put_policy(client, name, rules, job=""):
     workload = {"Namespace": "default", "JobID": job} if job else None
     client.put(f"/v1/acl/policy/{name}", {"Name": name, "Rules": rules, "JobACL": workload})

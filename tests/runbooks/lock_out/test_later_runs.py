@@ -22,6 +22,7 @@ from tests.runbooks.lock_out.responder import (
     obey,
     put_policy,
     rows_of,
+    stop_allocations,
     token_names,
 )
 from tests.runbooks.running import run_cells
@@ -63,11 +64,6 @@ def delete_token(client, name):
     client.delete(f"/v1/acl/token/{token['AccessorID']}")
 
 
-def stop_allocations(client):
-    for allocation in client.get("/v1/allocations", namespace="*").value:
-        client.put(f"/v1/allocation/{allocation['ID']}/stop", {}, namespace=allocation["Namespace"])
-
-
 def reviews_newer_token(admin, baseline=BASELINE):
     new_secret(admin, "newer")
     run = snapkit.LostToken(address=admin.address, work="work", baseline=baseline, backup=BASELINE)
@@ -86,15 +82,20 @@ def selectors(client):
     return {client.get(f"/v1/acl/binding-rule/{rule['ID']}").value["Selector"] for rule in rules}
 
 
-def test_a_passed_check_states_its_condition_and_what_is_not_revoked(admin):
+def test_a_passed_check_claims_only_what_it_has_tried(admin):
     admin.save(BASELINE)
     stop_allocations(run_all(admin).client)
-    summary = run_all(admin).finish()
+    run = run_all(admin)
+    assert "may store" not in repr(run.verdicts)
+    assert "The list omits job files" in repr(run.verdicts[LIST])
+    summary = run.finish()
     assert summary.status == "ok"
-    assert "only while strangers can't reach the servers' RPC port" in summary.text
-    assert "introduction tokens" in dict(rows_of(summary, "State"))["Not revoked"]
+    assert "does not prove that the intruder is out, or that new secrets are safe" in summary.text
+    state = dict(rows_of(summary, "State"))
+    assert re.match(r"The servers reject the old ACL tokens \(\d+ tried\)", state["Old tokens"])
+    assert "everything else that has leaked still works" in state["Not revoked"]
     assert summary.details[0].always_open
-    assert "verify_server_hostname" in str(summary.todo)
+    assert "Restart every agent" in str(summary.todo)
     assert "max_identity_ttl" in str(summary.todo)
 
 

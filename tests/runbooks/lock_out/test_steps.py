@@ -119,7 +119,7 @@ def test_an_old_lock_out_counts_only_if_a_person_says_that_the_leak_is_the_same(
         verdict = run.lock_out()
         assert ("You said" in verdict.text) == (answer == "same leak")
         has_passed = verdict.status == "ok"
-        assert ("rejects all old ACL tokens" in run.check_lock_out(THURSDAY).text) == has_passed
+        assert ("reject the old ACL tokens" in run.check_lock_out(THURSDAY).text) == has_passed
         return has_passed
 
     run.lock_out()
