@@ -214,9 +214,10 @@ def _variables(snapshot: Snapshot, names: list[str] | None, items: pd.Series[Any
 @with_old_arguments
 def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, reveal: bool) -> pd.DataFrame:
     """Return the rows that meet a condition. It may use columns that the frame lacks."""
-    from snapkit.snapshot.condition_notes import notes_on, notes_on_negations
+    from snapkit.snapshot.condition_notes import notes_on
     from snapkit.snapshot.conditions import parse_condition
     from snapkit.snapshot.flat_tables import FLAT_TABLES
+    from snapkit.snapshot.negation_notes import notes_on_negations
     from snapkit.snapshot.paths import is_path
 
     kind = table_type(table)

@@ -27,9 +27,10 @@ from snapkit._internal.shortening import shorten_with_length
 from snapkit._internal.time_units import DAY, MICROSECOND, SECOND
 from snapkit.errors import SnapshotError, suggest
 from snapkit.investigate.overview.health_tables import TONES, Tone
-from snapkit.snapshot.condition_notes import notes_on, notes_on_negations, warn
+from snapkit.snapshot.condition_notes import notes_on, warn
 from snapkit.snapshot.condition_operators import quantity_of
 from snapkit.snapshot.conditions import FIELD, Condition, all_of, comparison_of, parse_condition
+from snapkit.snapshot.negation_notes import notes_on_negations
 
 HEALTH = "Health"  # the column that comes first
 MAX_CELL = 200  # characters of a value in a cell

@@ -1,0 +1,133 @@
+"""Counts the rows that `!=` and `!~` select or reject in a surprising way, and suggests the other question."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+from snapkit._internal.display.text import counted
+from snapkit._internal.schema.credentials import MASKED
+from snapkit._internal.schema.types import TYPES, Type
+from snapkit.errors import NotInSnapshotError
+from snapkit.snapshot.condition_operators import FieldComparison
+from snapkit.snapshot.paths import locate, resolve
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+    from snapkit.snapshot.condition_operators import RowMask
+    from snapkit.snapshot.conditions import Condition
+
+#: The start of a path -> the flat table that has a row for each of its items, and the struct of an item.
+_FLAT_TABLES = {
+    "TaskGroups.Tasks.": ("tasks", "Task"),
+    "TaskGroups.": ("task_groups", "TaskGroup"),
+    "TaskStates.Events.": ("task_events", "TaskEvent"),
+    "TaskStates.": ("task_states", "TaskState"),
+}
+_STRUCTS = ("Task", "TaskGroup", "TaskState", *(kind.struct for kind in TYPES))  # those that a row can stand for
+
+
+def notes_on_negations(condition: Condition, frame: pd.DataFrame) -> list[str]:
+    """Return notes on the rows whose result would change if `!=` and `!~` meant "some value differs"."""
+    masks = {each: each.mask(frame) for each in condition.comparisons}
+    notes = [*_notes_on_missing(condition, frame, masks), *_notes_on_items(condition, frame, masks)]
+    compared = [each for each in condition.comparisons if each.value not in (None, "")]
+    items = (item for each in compared for item in each.present_items(frame))
+    if notes and any(isinstance(item, str) and MASKED.search(item) for item in items):
+        return []  # The counts would be wrong.
+    return notes
+
+
+def _notes_on_missing(
+    condition: Condition, frame: pd.DataFrame, masks: dict[FieldComparison, RowMask]
+) -> Iterator[str]:
+    """Count the rows that are selected only for lack of a number or boolean."""
+    others = {each: _other_value(each, frame) for each in masks if each.is_negated and _is_quantity(each)}
+    # All change at once, because in `ExitCode != 0 or Signal != 0`, either one selects a row without values.
+    strict = {each: masks[each] | ~differs for each, (_, differs) in others.items()}
+    lost = condition.combine(masks) & ~condition.combine(masks | strict)
+    if lost.any():
+        causes = [each for each in others if (lost & strict[each] & ~masks[each]).any()]
+        changes = " and ".join(f"`{others[each][0]}` instead of `{_written(each)}`" for each in causes)
+        rows = counted(int(lost.sum()), "row")
+        yield f"`!=` selected {rows} only for lack of a number or boolean. To leave out such rows, write {changes}."
+
+
+def _notes_on_items(condition: Condition, frame: pd.DataFrame, masks: dict[FieldComparison, RowMask]) -> Iterator[str]:
+    """Count the rows that are rejected only because some of their objects fail a comparison that others meet."""
+    rejected = ~condition.combine(masks)
+    for each in masks:
+        if not each.is_negated or each.path == each.top_field:
+            continue
+        no_row = masks[each] & False
+        gained = rejected & condition.combine(masks | {each: no_row})
+        table, field = _flat_field(each.path)
+        advice = f"To see the values, add the column {each.path}."
+        if _is_quantity(each):
+            question, differs = _other_value(each, frame)
+            gained &= differs
+            advice = f"To ask for any item, write `{question}` instead."
+        elif table and "Version" not in frame.index.names:  # Flat tables lack the earlier versions of jobs.
+            question = _written(each).replace(each.path, field, 1)
+            advice = f"To ask about each item, use the flat table {table} with `{question}`."
+        count = sum(not all(each.matches({each.path: item}) for item in row) for row in _items(each, frame[gained]))
+        if count:
+            rows = counted(count, "row")
+            yield f"`{_written(each)}` must hold for all items, so it rejected {rows} where only some meet it. {advice}"
+
+
+def _is_quantity(comparison: FieldComparison) -> bool:
+    return comparison.sign == "=" and isinstance(comparison.value, bool | int | float)
+
+
+def _written(comparison: FieldComparison) -> str:
+    """Return a comparison with `!=` or `!~` as a user writes it."""
+    value = json.dumps(comparison.value)
+    if isinstance(comparison.value, str):
+        value = "'" + comparison.value.replace("'", "\\'") + "'"
+    return f"{comparison.path} !{comparison.sign} {value}"
+
+
+def _other_value(comparison: FieldComparison, frame: pd.DataFrame) -> tuple[str, RowMask]:
+    """Return the condition that asks for another number or boolean, and the rows that meet it."""
+    path = comparison.path
+    value = comparison.value
+    if isinstance(value, bool):
+        return f"{path} = {json.dumps(not value)}", FieldComparison(path, "=", not value).mask(frame)
+    below = FieldComparison(path, "<", value).mask(frame)
+    above = FieldComparison(path, ">", value).mask(frame)
+    if below.any():
+        return f"({path} < {value} or {path} > {value})", below | above
+    return f"{path} > {value}", above
+
+
+def _items(comparison: FieldComparison, frame: pd.DataFrame) -> list[list[Any]]:
+    """Return for each row the value in each object on the path. A list of plain values is one value."""
+    from snapkit.snapshot.arrow_frames import json_values  # it imports pandas, which is slow
+
+    column = comparison.column_in(frame)
+    path = comparison.path
+    # If the column has the whole path, only the schema shows where its lists come from.
+    if column.name == path and (_flat_field(path)[0] or any(_parent_kind(each, path) == "list" for each in _STRUCTS)):
+        return [value for value in json_values(column) if isinstance(value, list)]
+    return [locate({str(column.name): value}, path) for value in json_values(column)]
+
+
+def _flat_field(path: str) -> tuple[str, str]:
+    """Return the flat table that has a row for each value at a path, and the path in that table. Otherwise ""."""
+    for start, (table, struct) in _FLAT_TABLES.items():
+        field = path.removeprefix(start)
+        if field != path and _parent_kind(struct, field) not in ("", "list"):
+            return table, field
+    return "", ""
+
+
+def _parent_kind(struct: str, path: str) -> str:
+    """Return the kind of the value that has the last field of a path in a struct. Empty if there is no such path."""
+    parent = path.rpartition(".")[0]
+    try:
+        return resolve(Type("struct", struct=struct), parent).type.kind if parent else "struct"
+    except NotInSnapshotError:
+        return ""
