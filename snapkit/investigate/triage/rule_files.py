@@ -220,7 +220,7 @@ def _rule(id: str, name: str, content: str) -> Rule:
             condition=_condition(fields["when"]),
             needs_baseline=_is_true(fields.get("needs_baseline", False)),
             at_most=int(fields.get("at_most", 0)),
-            weight=int(fields.get("weight", 0)),
+            weight=int(float(fields.get("weight", 0))),  # Points are floats, so it must fit into one.
             named_title=str(fields.get("named_title", "")).strip(),
             next=_valid_command(str(fields["next"]).strip()),
             **{field: str(fields[field]).strip() for field in ("title", "why", "innocent")},

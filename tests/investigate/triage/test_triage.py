@@ -204,6 +204,7 @@ def test_words_for_true_and_false_are_understood(tmp_path: Path, written: str, i
         ("needs_baseline", "need_baseline", "did you mean needs_baseline"),
         ("baseline = true", "baseline = 'maybe'", "'maybe' is neither true nor false"),
         ("needs_baseline = true", "at_most = inf", "invalid value"),
+        pytest.param("needs_baseline = true", f"weight = {10**400}", "invalid value", id="huge weight"),
         ("needs_baseline = true", "weight = nan", "invalid value"),
         pytest.param("= true", f"= {'[' * 5000}{']' * 5000}", "nested too deeply", id="nested"),
         ("Action = 'scaled'", "Action = 'Scaled'", "lowercase: 'scaled'"),
