@@ -49,8 +49,11 @@ def _notes_on_missing(
     strict = {each: masks[each] | ~differs for each, (_, differs) in others.items()}
     lost = condition.combine(masks) & ~condition.combine(masks | strict)
     if lost.any():
-        causes = [each for each in others if (lost & strict[each] & ~masks[each]).any()]
-        changes = " and ".join(f"`{others[each][0]}` instead of `{_written(each)}`" for each in causes)
+        causes: dict[str, FieldComparison] = {}  # One change for each path is enough.
+        for each in others:
+            if (lost & strict[each] & ~masks[each]).any():
+                causes.setdefault(each.path, each)
+        changes = " and ".join(f"`{others[each][0]}` instead of `{_written(each)}`" for each in causes.values())
         rows = counted(int(lost.sum()), "row")
         yield f"`!=` selected {rows} only for lack of a number or boolean. To leave out such rows, write {changes}."
 
@@ -58,24 +61,37 @@ def _notes_on_missing(
 def _notes_on_items(condition: Condition, frame: pd.DataFrame, masks: dict[FieldComparison, RowMask]) -> Iterator[str]:
     """Count the rows that are rejected only because some of their objects fail a comparison that others meet."""
     rejected = ~condition.combine(masks)
-    for each in masks:
-        if not each.is_negated or each.path == each.top_field:
-            continue
-        no_row = masks[each] & False
-        gained = rejected & condition.combine(masks | {each: no_row})
-        table, field = _flat_field(each.path)
-        advice = f"To see the values, add the column {each.path}."
-        if _is_quantity(each):
-            question, differs = _other_value(each, frame)
-            gained &= differs
-            advice = f"To ask for any item, write `{question}` instead."
-        elif table and "Version" not in frame.index.names:  # Flat tables lack the earlier versions of jobs.
-            question = _written(each).replace(each.path, field, 1)
-            advice = f"To ask about each item, use the flat table {table} with `{question}`."
-        count = sum(not all(each.matches({each.path: item}) for item in row) for row in _items(each, frame[gained]))
-        if count:
+    nested = [each for each in masks if each.is_negated and each.path != each.top_field]
+    mixed = {each: _mixed_rows(each, frame, rejected & masks[each]) for each in nested}
+    lenient = {each: masks[each] & ~mixed[each] for each in nested}
+    gained = rejected & condition.combine(masks | lenient)
+    for each in nested:
+        if count := int((gained & mixed[each]).sum()):
             rows = counted(count, "row")
+            advice = _advice_on_items(each, frame)
             yield f"`{_written(each)}` must hold for all items, so it rejected {rows} where only some meet it. {advice}"
+
+
+def _mixed_rows(comparison: FieldComparison, frame: pd.DataFrame, failed: RowMask) -> RowMask:
+    """Return those of the rows that have failed a negated comparison in which some object meets it."""
+    if _is_quantity(comparison):
+        _, differs = _other_value(comparison, frame)
+        failed = failed & differs
+    mixed = failed.copy()
+    rows = _items(comparison, frame[failed])
+    mixed[failed] = [not all(comparison.matches({comparison.path: item}) for item in row) for row in rows]
+    return mixed
+
+
+def _advice_on_items(comparison: FieldComparison, frame: pd.DataFrame) -> str:
+    if _is_quantity(comparison):
+        question, _ = _other_value(comparison, frame)
+        return f"To ask for any item, write `{question}` instead."
+    table, field = _flat_field(comparison.path)
+    if table and "Version" not in frame.index.names:  # Flat tables lack the earlier versions of jobs.
+        question = _written(comparison).replace(comparison.path, field, 1)
+        return f"To ask about each item, use the flat table {table} with `{question}`."
+    return f"To see the values, add the column {comparison.path}."
 
 
 def _is_quantity(comparison: FieldComparison) -> bool:
@@ -111,7 +127,7 @@ def _items(comparison: FieldComparison, frame: pd.DataFrame) -> list[list[Any]]:
     path = comparison.path
     # If the column has the whole path, only the schema shows where its lists come from.
     if column.name == path and (_flat_field(path)[0] or any(_parent_kind(each, path) == "list" for each in _STRUCTS)):
-        return [value for value in json_values(column) if isinstance(value, list)]
+        return [value if isinstance(value, list) else [] for value in json_values(column)]
     return [locate({str(column.name): value}, path) for value in json_values(column)]
 
 
@@ -126,8 +142,10 @@ def _flat_field(path: str) -> tuple[str, str]:
 
 def _parent_kind(struct: str, path: str) -> str:
     """Return the kind of the value that has the last field of a path in a struct. Empty if there is no such path."""
+    root = Type("struct", struct=struct)
     parent = path.rpartition(".")[0]
     try:
-        return resolve(Type("struct", struct=struct), parent).type.kind if parent else "struct"
+        resolve(root, path)
+        return resolve(root, parent).type.kind if parent else "struct"
     except NotInSnapshotError:
         return ""
