@@ -565,7 +565,7 @@ class LostToken(Runbook):
         if todo := [task for part in parts for task in part.tasks]:
             return self.ok(text, *details, warn=True, outcome=secrets, todo=todo)
         # People rightly issue tokens again, so newer ones don't keep the check open.
-        follow_ups = [*newer_tokens.tasks, *incident.rotation_tasks, SAVE_BACKUP, *check_step.LAST_TASKS]
+        follow_ups = [*check_step.LAST_TASKS, *newer_tokens.tasks, *incident.rotation_tasks, SAVE_BACKUP]
         passed = Table("What has passed", ("Subject", "State"), parts.states)
         return self.ok(f"The check has passed. {text}", passed, *details, outcome=secrets, todo=follow_ups)
 

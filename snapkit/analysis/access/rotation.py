@@ -50,7 +50,7 @@ _HOW = {
         f"First delete the tokens. Then: {_ROTATE_KEY} -now (before {_NOW_SINCE}, omit -now). "
         f"Then remove the prepublished keys, or one becomes active: {_REMOVE_PREPUBLISHED}"
     ),
-    "variable": f"{_ROTATE_VALUE} Store it after rotating the root key.",
+    "variable": f"{_ROTATE_VALUE} Don't store it until the root key and the nodes' secrets are new.",
     "job": "Rotate the passwords and keys in these fields, if there are any. If the job should run, submit it again.",
     "node": (
         "First save the data of its sticky disks and host volumes: it returns as a new node, without its sticky disks "
@@ -59,8 +59,8 @@ _HOW = {
     ),
 }
 NOT_LISTED = (
-    "The list omits job files with their variables, the metadata of objects other than jobs, and what a job could read "
-    "on a client's host, in Consul or in Vault."
+    "The list omits job files with their variables, the metadata of objects other than jobs, the leader's own token, "
+    "and what a job could read on a client's host, in Consul or in Vault."
 )
 #: Fields in which the same version of a job differs between snapshots and tables. None of them is secret.
 _STATUS = ("Status", "Stable", "ModifyIndex")
@@ -109,7 +109,8 @@ def secrets_to_rotate(
 
     Returns:
         Kind (str; token, root key, variable, job, auth method, CSI volume or node), Name (str), What (str; the secret
-        or its fields), Why (str), How (str; how to rotate it). Rotate them in the order of the rows.
+        or its fields), Why (str), How (str; how to rotate it). Rotate them in the order of the rows, but give the nodes
+        new secrets before you store any new value.
 
     Raises:
         NotInSnapshotError: There is no such token.

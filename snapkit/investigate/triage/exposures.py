@@ -74,7 +74,7 @@ class Exposures:
             rule = replace(rule, next=NEXT_STEPS["who_can_read_job"]["command"])
         if exposure.is_revoked or self._is_removed(action):
             predicate = f"exposed a {_TOKEN_TYPES[rule.id]} token"
-            predicate += " that no longer works" if exposure.is_revoked else " that still works"
+            predicate += " that is no longer valid" if exposure.is_revoked else " that still works"
             rule = replace(rule, title=f"A job or variable {predicate}", named_title=f"{{object}} {predicate}")
         if exposure.is_history:
             rule = replace(rule, level="warning" if rule.level == "error" else "note", why=_WHY_REVOKED)

@@ -54,7 +54,7 @@ def exposure_lines(exposure: Exposure) -> Iterator[str]:
     if exposure.readers is not None:
         yield f"Who could read the secret: {listed([*exposure.readers, 'management tokens'], MAX_NAMES)}."
     for token in exposure.tokens[-MAX_NAMES:]:
-        state = "no longer works" if token.is_revoked else "still works"
+        state = "is no longer valid" if token.is_revoked else "still works"
         use = f"was used for {counted(len(token.uses), 'recorded action')}" if token.uses else "was not seen in use"
         yield f'Token "{token.name}" {use} after the exposure, and {state} in the last snapshot.'
 

@@ -62,7 +62,9 @@ class Triage(Report):
             title = first.named_title or first.title
             return plain_line(f"Start with finding {self._first_to_review} ({first.severity}{age}): {title}.")
         if any(finding.is_history for finding in self.finding_list):
-            return "The exposed tokens no longer work. The rules can miss an attack, so review the changes."
+            return (
+                "The exposed tokens were deleted or have expired. The rules can miss an attack, so review the changes."
+            )
         if self.lines:
             return "No security rule gave a warning. The rules can miss an attack, so review the changes."
         if self.routine_lines:

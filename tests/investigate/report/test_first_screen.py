@@ -503,7 +503,7 @@ def test_a_flagged_batch_job_shows_its_purge():
 def test_a_busy_week_with_a_revoked_token_is_not_urgent_and_deletes_nothing():
     page = snapkit.handout(*sorted(DATA.parent.glob("tests/investigate/report/quiet/*.snap"))).to_html()
     text = above_the_evidence(page)
-    assert "exposed a management token that no longer works" in text
+    assert "exposed a management token that is no longer valid" in text
     assert "Error" not in text
     assert "runbook lost-token" in text
     assert "nomad acl" not in page

@@ -95,7 +95,8 @@ def test_a_passed_check_claims_only_what_it_has_tried(admin):
     assert re.match(r"The servers reject the old ACL tokens \(\d+ tried\)", state["Old tokens"])
     assert "everything else that has leaked still works" in state["Not revoked"]
     assert summary.details[0].always_open
-    assert "Restart every agent" in str(summary.todo)
+    assert run.verdicts["Check the lock-out"].todo[0].startswith("Restart every agent")
+    assert "Restart every agent" in str(summary.todo).partition("Rotate")[0]
     assert "max_identity_ttl" in str(summary.todo)
 
 
