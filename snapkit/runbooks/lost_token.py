@@ -18,6 +18,7 @@ from snapkit._internal.manual import manual_page
 from snapkit._internal.model import acl
 from snapkit._internal.model.decoding import read
 from snapkit._internal.parameters import as_flag, as_list, as_text, is_number_of
+from snapkit._internal.procedures import RESTART_AGENT
 from snapkit.analysis.access.rotation import NOT_LISTED, delete_command
 from snapkit.analysis.records.packed import index_of
 from snapkit.archive.age_encryption import IdentityMissingError
@@ -94,7 +95,9 @@ _LOCK_OUT_FIRST = (
     "`snapkit lab --folder NEW_FOLDER` has a current copy."
 )
 _WHEN_TO_ROTATE = f'Before you rotate anything, do what the step "{CHECK_LOCK_OUT}" lists.'
-_RESTART_CLIENTS = "Restart the agent of each client, one at a time. Until then, a client can accept the deleted token."
+_RESTART_CLIENTS = (
+    f"Restart the agent of each client. Until then, a client can accept the deleted token. {RESTART_AGENT.reference}"
+)
 _SAY_IF_LEAKED = (
     "Decide whether somebody else may have the token. If so, set `leaked` to its name or accessor ID: until then, it "
     "keeps working. If not, set `leaked = False`. Then run all cells again."

@@ -113,7 +113,10 @@ def try_old_access(client: Client, situation: Situation, record: LockOutRecord, 
         message = f"The cluster accepts {counted(len(working), 'old token')}: {names}. {NO_NEW_SECRETS}"
         advice = "Run all cells, and start the lock-out again."
         if any(token.accessor == leftovers.LEADER for token in working):
-            advice = f"Restart the leader, which ends its own token. That token can read yours: a NEW leak. {advice}"
+            advice = (
+                "Restart the leader, which ends its own token. Whoever has that token may have read your new one, so "
+                f"treat this as a NEW leak. {advice}"
+            )
         raise SnapshotError(message, "", advice)
     lists = ", ".join(leftovers.anonymous_lists(client)) or "no job, variable, node or namespace"
     return f"The servers reject the old ACL tokens ({len(tokens):,} tried). Without a token, one can list {lists}."
@@ -161,7 +164,7 @@ def _check_jobs(situation: Situation, health: ClusterHealth) -> Part:
 
 
 def _check_nodes(situation: Situation, record: LockOutRecord, servers: Sequence[RegionServer]) -> Part:
-    """Look for old secrets of nodes, if a server takes them for more than a node's."""
+    """Look for nodes with old secrets, if a server's release lets such a secret control the cluster."""
     releases = [release(server.build) for server in servers if server.status == "alive"]
     if not any(_NODES_CONTROL_FROM <= each <= _NODES_CONTROL_TO for each in releases):
         return Part("")

@@ -175,6 +175,7 @@ def test_tokens_are_reviewed_only_if_the_leaked_one_may_have_created_them(admin)
     run = run_all(admin, leaked="reader")
     assert to_review(run) == []
     assert "not finished" not in run.finish().text
+    assert re.search(r"Restart the agent of each client.*procedures.md#restart-an-agent", str(run.finish().todo))
     put_policy(admin, "demoted", READS_NODES)
     assert to_review(run_all(admin, leaked="demoted")) == ["demoted", "newer"]
 
