@@ -11,7 +11,7 @@ import pytest
 from tests.conftest import DATA
 
 #: Add a new release at the end. An unchanged notebook then keeps its name in `RESULTS` and in the IDs of the tests.
-RELEASES = ["4979528b", "943e0e47", "ab110b6b", "bfa7edd3", "c201ed13", "d3273888", "18f047f9"]
+RELEASES = ["4979528b", "943e0e47", "ab110b6b", "bfa7edd3", "c201ed13", "d3273888", "18f047f9", "80883029"]
 FILES = {file.stem.removeprefix("notebooks-"): file for file in Path(__file__).parent.glob("notebooks-*.json")}
 
 
@@ -72,6 +72,8 @@ RESULTS = {
     "d3273888/06-fleet": {"len(catalog.backups)": 3},
     "d3273888/07-who-did-it": {"len(log.writes) > 0": True},
     "18f047f9/08-why-is-it-down": {"len(down) > 0 < len(was_down)": True, "answer.earlier_outages is not None": True},
+    "80883029/02-explore-state": {"'Datacenters' in answer": True, "len(elsewhere) > 0": True},
+    "80883029/04-restore": {"outcome.status": "restored"},
 }
 PARAMETERS = {"06-fleet": {"backups": "../data/v2.0.5/[tw]*.snap"}}  # its sample takes long to write
 

@@ -2,7 +2,6 @@
 
 import csv
 import json
-import re
 import shutil
 import sys
 from pathlib import Path
@@ -12,7 +11,7 @@ import pytest
 import snapkit
 from tests.cli import run
 
-from .work_directories import plan_in, unpack
+from .work_directories import cells_of, entries_of, plan_in, restore, script_calls, unpack
 
 HERE = Path(__file__).parent
 ACCEPT_LOSS = ("--accept", "preflight.data-lost")  # No served node confirms that its disk is saved.
@@ -24,24 +23,6 @@ pytestmark = pytest.mark.slow
 def stored(tmp_path, monkeypatch):
     """Work in a copy, because some commands write."""
     monkeypatch.chdir(shutil.copytree(HERE / "stored-18f047f9", tmp_path / "stored"))
-
-
-def restore(*options):
-    return run("restore", "night.snap", *options, "--json")
-
-
-def script_calls(ran):
-    """Return the calls of a script for sticky data that a command asks for."""
-    return set(re.findall(r"[\w.-]+\.disks\.txt (?:save|put-back)", ran.out + ran.err))
-
-
-def entries_of(journal):
-    return [json.loads(line) for line in Path(journal).read_bytes().splitlines()]
-
-
-def cells_of(notebook):
-    unpack("notebooks.tar.xz")
-    return ["".join(cell["source"]) for cell in json.loads(Path(f"notebooks/{notebook}.ipynb").read_bytes())["cells"]]
 
 
 def test_a_restore_takes_over_the_list_of_saved_disks(serve):
