@@ -177,8 +177,8 @@ def check(text: str, where: str) -> None:
 def check_file(path: Path) -> None:
     """Check a file that somebody opens with another program."""
     content = path.read_bytes()
-    if content.startswith(b"\x1f\x8b"):
-        return  # a snapshot, which has everything
+    if content.startswith(b"\x1f\x8b") or path.with_name("state.bin").exists():
+        return  # a snapshot, packed or unpacked, which has everything
     if content.startswith(b"PAR1"):
         check(ascii(pyarrow.parquet.read_table(path).to_pylist()), str(path))
         return
@@ -224,6 +224,7 @@ def known(folder: Path) -> dict[str, list[object]]:
         "FILE": [earlier, later],
         "EARLIER": [earlier],
         "IN": [later],
+        "ARCHIVE": [later],
         "BACKUPS": [folder / "*.snap"],
         "DIR": [folder / "raft"],
         "TABLE": [table],
@@ -273,7 +274,7 @@ def ways(command: Any, known: dict[str, list[object]], works: Callable[..., bool
     works()
     together(list(options(command, known)), works)
     writes = any(param.name == "output" for param in command.params)
-    if writes and works("-o", "out.csv") and Path("out.csv").read_text("utf-8").startswith('"'):
+    if writes and works("-o", "out.csv") and Path("out.csv").read_bytes().startswith(b'"'):
         works("-o", "out.jsonl")  # here the suffix says the format
 
 

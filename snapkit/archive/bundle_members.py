@@ -7,12 +7,14 @@ from contextlib import suppress
 
 from snapkit.archive.model import DEFAULT_LIMITS, META, STATE, SUMS
 from snapkit.archive.other_files import describe_content, one_line
+from snapkit.archive.path_shapes import shape_of
 from snapkit.archive.targz import TarReader
 from snapkit.errors import ArchiveError, SnapshotError
 
 _CHECKSUM_LINE = re.compile(rb"[0-9a-f]{64} [ *](?P<file>[^\r\n]+)\r?\n")
 _JSON_KEY = re.compile(rb'"([^"]+)"\s*:')
 _META_KEYS = (b"ID", b"Index", b"Term", b"Version")
+_PACKING_SUFFIXES = re.compile(r"(\.(gz|xz|zst|bz2|age))+$", re.IGNORECASE)
 _SNAPSHOT_NAME = re.compile(r"(?!.*(consul|vault)).*\.snap(shot)?", re.IGNORECASE)
 
 
@@ -34,6 +36,11 @@ def _first_member(tar: bytes) -> tuple[str, bytes]:
         for name, _, content in TarReader(iter([tar]), DEFAULT_LIMITS).members():
             return name, bytes(next(content, b""))
     return "", b""
+
+
+def is_another_run(path: str, backup: str) -> bool:
+    """Whether only a date, a number or the compression tells a member's path from that of a backup."""
+    return shape_of(_PACKING_SUFFIXES.sub("", path)) == shape_of(_PACKING_SUFFIXES.sub("", backup))
 
 
 def failed_save_error(name: str, head: bytes) -> ArchiveError | None:

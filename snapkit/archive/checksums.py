@@ -1,4 +1,4 @@
-"""Checks the members of an archive against its SHA256SUMS, as a server does."""
+"""Checks the members of an archive against its SHA256SUMS, as a server does, and reads that of an unpacked one."""
 
 from __future__ import annotations
 
@@ -60,13 +60,28 @@ def _line_error(number: int, line: str, hashes: Mapping[str, str]) -> ArchiveErr
         advice = "Use the original archive if this one was repacked."
         nomad = f"{INTEGRITY}list missing hash for {json.dumps(name)}"
         return ArchiveError(message, SUMS, advice, nomad, "archive.sums")
-    actual = hashes[name]
-    if digest != actual:
-        message = f"The hash check failed. SHA-256: {actual}, in SHA256SUMS: {digest:.80}."
-        advice = "The content was altered or damaged. Fetch the file again, or use another copy."
-        nomad = f"{INTEGRITY}hash check failed for {json.dumps(name)}"
-        return ArchiveError(message, name, advice, nomad, "archive.hash")
+    if digest != hashes[name]:
+        return hash_error(name, hashes[name], digest)
     return None
+
+
+def hash_error(name: str, actual: str, listed: str) -> ArchiveError:
+    """Return the error for a member whose SHA-256 differs from that in SHA256SUMS."""
+    message = f"The hash check failed. SHA-256: {actual}, in SHA256SUMS: {listed:.80}."
+    advice = "The content was altered or damaged. Fetch the file again, or use another copy."
+    nomad = f"{INTEGRITY}hash check failed for {json.dumps(name)}"
+    return ArchiveError(message, name, advice, nomad, "archive.hash")
+
+
+def listed_hashes(sums: bytes, name: str) -> set[str]:
+    """Return the hashes that the SHA256SUMS of a directory has for a file.
+
+    No server reads this one. So an editor may have saved it, or `sha256sum` with further files.
+    """
+    encoding = "utf-16" if sums.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig"
+    line = rf"^(\S+)[ \t]+\*?(?:\./)?{re.escape(name)}[ \t]*$"
+    text = sums.decode(encoding, "replace").replace("\r", "\n")
+    return {digest.lower() for digest in re.findall(line, text, re.MULTILINE)}
 
 
 def _missing_member(name: str, sums: str) -> ArchiveError:

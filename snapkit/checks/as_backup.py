@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from snapkit.findings import PackingFinding, Report
 
-_ADVICE = "snapkit reads and restores it as it is. For the nomad command, unpack it first."
+_ADVICE = "snapkit reads and restores it as it is. For the nomad command, remove the wrapper first: Nomad rejects it."
 
 
 def as_backup(report: Report) -> Report:

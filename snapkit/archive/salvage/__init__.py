@@ -17,6 +17,7 @@ from typing import Any
 from snapkit._internal.files import path_exists, path_is_dir
 from snapkit._internal.schema.codec import is_map
 from snapkit.archive import unwrapping
+from snapkit.archive.checksums import listed_hashes
 from snapkit.archive.model import (
     BLOCK,
     CHUNK,
@@ -31,6 +32,7 @@ from snapkit.archive.model import (
     parse_meta,
 )
 from snapkit.archive.raft_directory import find_raft_snapshot
+from snapkit.archive.raft_snapshots import read_sums
 from snapkit.archive.salvage.damaged_container import DamagedState, from_archive, from_state
 from snapkit.archive.salvage.damaged_gzip import deflate_begin
 from snapkit.archive.salvage.proof import find_intact
@@ -99,7 +101,10 @@ def _find_state(source: RereadableSource, limits: Limits, stack: ExitStack) -> D
         if not path_exists(copy / STATE):
             copy, _ = find_raft_snapshot(copy)
         state = stack.enter_context(RereadableSource(copy / STATE, limits).view())
-        return from_state("raft directory", str(copy), state, _meta_of(copy, limits))
+        damaged = from_state("raft directory", str(copy), state, _meta_of(copy, limits))
+        if listed_hashes(read_sums(copy, limits), STATE) == {hashlib.sha256(state).hexdigest()}:
+            return replace(damaged, total=len(state), checksum_ok=True)
+        return damaged
     outer = stack.enter_context(source.view())
     data = _unwrapped(outer, limits, stack)
     if len(data) > len(outer):  # the limit is relative to the file, not to the decompressed wrapper

@@ -11,7 +11,7 @@
 
 (() => {
   const NAME = "Nomad snapshot"; // the name of the file type, and of the viewer under "Open With"
-  const SNAPSHOT = /\.snap(\.age)?$/i;
+  const SNAPSHOT = /\.(snap(\.age)?|tgz)$/i; // The example in the documentation of the API saves `snapshot.tgz`.
   const STORIES = { actions: "Compare snapshots", first: "What happened" }; // a view of changes -> its title
   const WIDGET_MANAGER = "@jupyter-widgets/jupyterlab-manager";
   const ICON = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 24 24" width="16">
@@ -239,7 +239,7 @@
       docRegistry.addFileType({
         name: "nomad-snapshot",
         displayName: NAME,
-        extensions: [".snap", ".snap.age"],
+        extensions: [".snap", ".snap.age", ".tgz"],
         mimeTypes: [],
         contentType: "file",
         fileFormat: "base64",

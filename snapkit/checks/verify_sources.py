@@ -1,0 +1,119 @@
+"""Decides which sources the command `verify` checks, given files, patterns, directories and URLs."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from snapkit.archive import describe
+from snapkit.archive.backup_search import listed_names, why_not_decrypted
+from snapkit.archive.locations import Location, has_backup_suffix
+from snapkit.archive.model import NOT_READ
+from snapkit.archive.neighbours import neighbours, states_in
+from snapkit.archive.raft_snapshots import newest_copy
+from snapkit.archive.series_files import OnNote, backups_below, is_pattern, paths_matching
+from snapkit.checks.as_backup import as_backup
+from snapkit.errors import SourceError
+from snapkit.findings import Report, UnreadableSource
+
+
+@dataclass(slots=True)
+class Sources:
+    """What the arguments refer to."""
+
+    to_verify: list[str] = field(default_factory=list)
+    backups: set[str] = field(default_factory=set)  # the files among them that were found in directories
+    states: set[str] = field(default_factory=set)  # the directories among them that were found beside other sources
+    searched: set[str] = field(default_factory=set)  # the directories whose other content is verified, or in a note
+    unread: list[UnreadableSource] = field(default_factory=list)
+    #: The files in directories that can't be decrypted. Beside a good backup, they only get a note.
+    encrypted: list[UnreadableSource] = field(default_factory=list)
+
+    def in_context(self, source: str, report: Report) -> Report:
+        """Adapt the report on a source to how it was found."""
+        if source in self.backups:
+            return as_backup(report)
+        if source in self.searched:
+            return replace(report, finding_list=tuple(each for each in report.finding_list if each.check != NOT_READ))
+        return report
+
+
+def find_sources(
+    names: list[str], identity: str | None, on_note: OnNote, *, needs_one: bool, needs_snapshot: bool
+) -> Sources:
+    """Return the sources. A directory stands for its backups, and for the server or the unpacked snapshots in it.
+
+    Args:
+        names: The arguments.
+        identity: The age identity.
+        on_note: Receives sentences about what is left out.
+        needs_one: Whether an option works with only one source. A `*.snap` then takes the place of a state beside it.
+        needs_snapshot: Whether an option would fail for a server that has only its Raft log.
+    """
+    sources = Sources()
+    for name in names:
+        # The URL of a file needs no permission to list the bucket.
+        is_remote_file = "://" in name and (name.startswith("http") or has_backup_suffix(name.partition("?")[0]))
+        try:
+            files = [] if is_remote_file and "*" not in name else backups_below(name, identity, on_note, to_verify=True)
+            states = states_in(name)
+        except SourceError as error:
+            if not name:  # a usage error, and no file to report on
+                raise
+            sources.unread.append(UnreadableSource(describe(name), str(error)))
+            continue
+        if not files and len(states) < 2:
+            _add_name(sources, name)
+            continue
+        if states:
+            files, states = _select(Path(name), files, states, on_note, needs_one, needs_snapshot)
+            sources.searched.add(name)
+        _add_files(sources, files)
+        sources.to_verify += states
+        sources.states.update(map(describe, states))
+    sources.to_verify = list(dict.fromkeys(sources.to_verify))
+    return sources
+
+
+def _select(
+    folder: Path, files: list[Location], states: list[str], on_note: OnNote, needs_one: bool, needs_snapshot: bool
+) -> tuple[list[Location], list[str]]:
+    """Return those of a directory's backups and states that the options work with. Note all that is left out."""
+    own = states[0]
+    if needs_one:
+        files = [file for file in files if file.found_by == "suffix" and Path(file.address).parent == folder]
+        states = [] if files else [own]
+    elif needs_snapshot and newest_copy(folder)[0] is None:
+        states = []
+    if own not in states:
+        on_note(f"With these options, the Raft data or the unpacked snapshot in {own} is not read.")
+    paths = [*map(Path, states), *(Path(file.address) for file in files)]
+    covered = {part for path in paths for part in (path, *path.parents)}
+    if others := [path for path in neighbours(folder) if path not in covered]:
+        on_note(f"Not read: {listed_names(others)}. Verify each backup among them by its name.")
+    return files, states
+
+
+def _add_name(sources: Sources, name: str) -> None:
+    matches = paths_matching(name) if is_pattern(name) else [name]
+    sources.to_verify += matches
+    if not matches:
+        unmatched = SourceError("matches no file; check the pattern").with_directory(name)
+        sources.unread.append(UnreadableSource(name, f"{name}: {unmatched.message}"))
+
+
+def _add_files(sources: Sources, files: list[Location]) -> None:
+    not_decrypted = []
+    for file in files:
+        if file.found_by != "name":
+            sources.backups.add(file.address)
+            with suppress(SourceError):  # verifying it reports the error
+                if reason := why_not_decrypted(file):
+                    not_decrypted.append(UnreadableSource(file.file, f"{file.file}: {reason}"))
+                    continue
+        sources.to_verify.append(file.address)
+    if len(not_decrypted) == len(files):  # a good backup in another argument is not beside them
+        sources.unread += not_decrypted
+    else:
+        sources.encrypted += not_decrypted
