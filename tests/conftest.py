@@ -4,24 +4,20 @@ from __future__ import annotations
 
 import gc
 import json
-import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import cache
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
 import hypothesis
 import pytest
-from jupyter_client.connect import LocalPortCache
 
 import snapkit
 from snapkit.errors import SnapshotError
 from tests.client.raw import Raw, listening
 from tests.support import agents
-from tests.support.ports import free_port
 
 ROOT = Path(__file__).resolve().parent.parent
 DATA = ROOT / "data"
@@ -47,22 +43,6 @@ hypothesis.settings.register_profile(
     suppress_health_check=[hypothesis.HealthCheck.too_slow, hypothesis.HealthCheck.function_scoped_fixture],
 )
 hypothesis.settings.load_profile("snapkit")
-
-SETTINGS_OF_TESTS = ("NOMAD_BIN", "SNAPKIT_VERDICTS", "SNAPKIT_SCREENSHOTS", "SNAPKIT_WEB_UI")
-
-
-def pytest_configure(config: pytest.Config) -> None:
-    """Keep the shell's cluster and secrets from all tests and kernels, and IPython's files in a temporary folder."""
-    for name in list(os.environ):
-        if name.startswith(("NOMAD_", "SNAPKIT_")) and name not in SETTINGS_OF_TESTS:
-            del os.environ[name]
-    # Commands of the docs run in a shell, as after `. .venv/bin/activate`.
-    os.environ["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
-    folder = TemporaryDirectory(ignore_cleanup_errors=True)
-    os.environ["IPYTHONDIR"] = folder.name
-    config.add_cleanup(folder.cleanup)
-    # Kernels get their ports like all other servers of the tests. Jupyter's own choice can be taken before it binds.
-    LocalPortCache.find_available_port = lambda self, ip: free_port()
 
 
 def pytest_collection_finish() -> None:

@@ -68,7 +68,7 @@ def test_every_function_takes_bytes_and_a_file_with_any_name(tmp_path):
             assert shape_of(call(name, series.files[-1].read_bytes(), tmp_path)) == expected, name
 
 
-@pytest.mark.essential
+@pytest.mark.slow
 def test_every_function_takes_the_path_of_a_log(tmp_path):
     series = series_named("task-writes-1.11.3")
     names = [name for name in snapkit.__all__ if "log" in parameters_of(name)]

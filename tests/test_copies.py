@@ -47,6 +47,7 @@ def cluster(monkeypatch):
         yield client
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("source", ["b", "b/*.snap"])
 @pytest.mark.parametrize(
     "command",

@@ -57,6 +57,7 @@ FILES = {
 }
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("name", FILES)
 def test_too_many_values_are_refused(name):
     data = FILES[name]()
@@ -65,6 +66,7 @@ def test_too_many_values_are_refused(name):
     assert "state.limit" in {finding.check for finding in snapkit.verify(data).finding_list}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["between samples", "short records", "one list"])
 def test_inspect_refuses_too_many_values(name, tmp_path):
     (tmp_path / "a.snap").write_bytes(FILES[name]())

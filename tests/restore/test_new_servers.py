@@ -42,7 +42,7 @@ def leave_files(client, *suffixes):
         Path(f"sticky-disks-{script.sha256[:8]}{suffix}").touch()
 
 
-@pytest.mark.essential
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     "files",
     [(), (".v2.tsv", ".v2.tsv.unfinished"), (".v2.tsv.done",), (".tsv", ".v2.tsv.done")],

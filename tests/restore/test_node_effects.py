@@ -294,6 +294,7 @@ def test_only_the_parameter_accept_gives_up_a_disk_in_the_runbook(friday, tmp_pa
     assert state_of(read(run.journal)) == ("rolled back" if confirm else "restored")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("all_sticky")
 @pytest.mark.parametrize("front_end", ["runbook", "wizard"])
 def test_an_interrupted_upload_can_be_repeated_with_the_acceptance(friday, tmp_path, monkeypatch, front_end):

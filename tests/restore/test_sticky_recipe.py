@@ -168,7 +168,7 @@ def test_a_failed_transfer_leaves_the_target_as_it_was(site):
     assert [path.name for path in site.path(THEN, "").iterdir()] == [OLD]
 
 
-@pytest.mark.essential
+@pytest.mark.slow
 def test_a_copy_within_one_node_stays_there_and_shares_no_file_with_the_saved_disk(tmp_path):
     site = Site(tmp_path, then=NOW)
     site.path(NOW, "new/my task").chmod(0o751)
@@ -184,7 +184,7 @@ def test_a_copy_within_one_node_stays_there_and_shares_no_file_with_the_saved_di
     assert site.rows(NOW, "new.keep") == ["new", "new"]
 
 
-@pytest.mark.essential
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("then", [NOW, THEN], ids=["one node", "two nodes"])
 def test_a_copy_that_lacks_an_unreadable_file_is_not_put_in_place(tmp_path, then):
     site = Site(tmp_path, then)
@@ -287,7 +287,7 @@ def test_a_save_that_failed_does_not_look_like_one_without_disks(site, missing):
     assert "NOT FOUND" in site.run("put-back", status=1)
 
 
-@pytest.mark.essential
+@pytest.mark.slow
 @pytest.mark.parametrize("has_new_servers", [False, True])
 def test_a_running_allocation_without_a_directory_is_an_error_until_a_link_leads_to_it(site, has_new_servers):
     site.script = replace(site.script, has_new_servers=has_new_servers)

@@ -226,7 +226,7 @@ def checked(client, backup, objects):
     return " ".join(task for task in tasks if "deploy them again" not in task), summary.text
 
 
-@pytest.mark.essential
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("objects", "words", "file"),
     [

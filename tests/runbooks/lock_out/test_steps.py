@@ -68,6 +68,7 @@ def test_nothing_is_written_without_the_phrase_the_lock_or_the_evidence(cluster,
     assert cluster.changes == 0
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("has_token", [True, False], ids=["lock-out", "own token"])
 def test_another_cluster_never_replaces_the_only_token(run, has_token):
     run.lock_out()
@@ -97,6 +98,7 @@ def test_the_name_of_a_token_does_not_prove_a_lock_out(run):
     assert run.lock_out().status == run.check_lock_out(THURSDAY).status == "warning"
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("name", "error"), [("again", "5 rounds"), ("lock-out 0123abcd (running)", "Another lock-out")]
 )
@@ -176,6 +178,7 @@ def test_the_check_passes_only_when_nothing_is_left(run, monkeypatch):
             run.check_lock_out(baseline)
 
 
+@pytest.mark.slow
 def test_the_check_fails_after_a_restore_has_brought_old_tokens_back(cluster, run):
     run.lock_out()
     run.client.restore(THURSDAY)
@@ -203,6 +206,7 @@ def test_the_prompt_names_the_surviving_grants_that_the_baseline_lacks(cluster, 
     assert "through 4 policies: moved, planted, unguarded, widened." in " ".join(prompts[0].split())
 
 
+@pytest.mark.slow
 def test_a_repeated_run_offers_the_check_and_one_after_a_restore_the_lock_out(cluster, run, monkeypatch):
     run.lock_out()
     prompts = []
@@ -234,6 +238,7 @@ def test_another_address_names_the_directory_with_the_token(cluster, monkeypatch
     assert str(work) in repr(failure.value.verdict)
 
 
+@pytest.mark.slow
 def test_the_leaked_tokens_differences_come_first_and_stay_in_the_timeline(cluster, monkeypatch):
     admin = Client(cluster.address, token=cluster.token)
     job = admin.get("/v1/job/payments", namespace="payments").value
@@ -260,6 +265,7 @@ def test_a_stopped_system_allocation_is_replaced():
     assert commands == ["nomad alloc stop -namespace=shop a", "nomad job eval -detach -namespace=shop logs"]
 
 
+@pytest.mark.slow
 def test_a_backup_without_management_tokens_serves_for_practice(monkeypatch):
     monkeypatch.setattr("snapkit.runbooks.lost_token.management_tokens", lambda *_: [])
     assert run_cells("lost-token").finish().text.startswith("The practice run is complete.")
