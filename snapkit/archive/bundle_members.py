@@ -40,6 +40,8 @@ def _first_member(tar: bytes) -> tuple[str, bytes]:
 
 def is_another_run(path: str, backup: str) -> bool:
     """Whether only a date, a number or the compression tells a member's path from that of a backup."""
+    if not re.search(r"\.snap|\.tgz|\.tar\.gz", backup, re.IGNORECASE):  # `5432.gz` can be a dump beside `4646.gz`
+        return False
     return shape_of(_PACKING_SUFFIXES.sub("", path)) == shape_of(_PACKING_SUFFIXES.sub("", backup))
 
 

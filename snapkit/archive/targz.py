@@ -56,6 +56,7 @@ class TarReader:
         self._chunk = memoryview(b"")
         self._extended = 0  # bytes of extension headers
         self.offset = 0  # bytes that were read
+        self.is_link = False  # whether the current member is a symbolic or a hard link
 
     def members(self) -> Iterator[tuple[str, int, Iterator[memoryview]]]:
         """Yield the name, size and content of each member. Read the content before advancing to the next member."""
@@ -86,6 +87,7 @@ class TarReader:
                 raise LimitError(message, f"tar byte {start:,}", "Unpack it, and use the snapshot in it.")
             if len(name) > self._limits.name:
                 raise LimitError(f"The archive has a member with a name of {len(name):,} bytes.", f"tar byte {start:,}")
+            self.is_link = header.issym() or header.islnk()
             yield name, size, self._content(name, size)
             self._read_exactly(-size % BLOCK)  # the padding
 

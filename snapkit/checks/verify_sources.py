@@ -25,7 +25,6 @@ class Sources:
     to_verify: list[str] = field(default_factory=list)
     backups: set[str] = field(default_factory=set)  # the files among them that were found in directories
     states: set[str] = field(default_factory=set)  # the directories among them that were found beside other sources
-    searched: set[str] = field(default_factory=set)  # the directories whose other content is verified, or in a note
     unread: list[UnreadableSource] = field(default_factory=list)
     #: The files in directories that can't be decrypted. Beside a good backup, they only get a note.
     encrypted: list[UnreadableSource] = field(default_factory=list)
@@ -34,13 +33,19 @@ class Sources:
         """Adapt the report on a source to how it was found."""
         if source in self.backups:
             return as_backup(report)
-        if source in self.searched:
+        if report.source in self.states:  # Their neighbours are verified too, or named in a note.
             return replace(report, finding_list=tuple(each for each in report.finding_list if each.check != NOT_READ))
         return report
 
 
 def find_sources(
-    names: list[str], identity: str | None, on_note: OnNote, *, needs_one: bool, needs_snapshot: bool
+    names: list[str],
+    identity: str | None,
+    on_note: OnNote,
+    *,
+    needs_one: bool,
+    needs_snapshot: bool,
+    needs_server: bool,
 ) -> Sources:
     """Return the sources. A directory stands for its backups, and for the server or the unpacked snapshots in it.
 
@@ -50,6 +55,7 @@ def find_sources(
         on_note: Receives sentences about what is left out.
         needs_one: Whether an option works with only one source. A `*.snap` then takes the place of a state beside it.
         needs_snapshot: Whether an option would fail for a server that has only its Raft log.
+        needs_server: Whether an option works only with data directories. The backups in them are then only named.
     """
     sources = Sources()
     for name in names:
@@ -63,12 +69,13 @@ def find_sources(
                 raise
             sources.unread.append(UnreadableSource(describe(name), str(error)))
             continue
-        if not files and len(states) < 2:
+        if needs_server or (not files and len(states) < 2):
             _add_name(sources, name)
             continue
         if states:
             files, states = _select(Path(name), files, states, on_note, needs_one, needs_snapshot)
-            sources.searched.add(name)
+            if not any(_is_at_top(file, Path(name)) for file in files):
+                sources.to_verify += states  # The first report is about what other commands read.
         _add_files(sources, files)
         sources.to_verify += states
         sources.states.update(map(describe, states))
@@ -82,7 +89,7 @@ def _select(
     """Return those of a directory's backups and states that the options work with. Note all that is left out."""
     own = states[0]
     if needs_one:
-        files = [file for file in files if file.found_by == "suffix" and Path(file.address).parent == folder]
+        files = [file for file in files if _is_at_top(file, folder)]
         states = [] if files else [own]
     elif needs_snapshot and newest_copy(folder)[0] is None:
         states = []
@@ -93,6 +100,11 @@ def _select(
     if others := [path for path in neighbours(folder) if path not in covered]:
         on_note(f"Not read: {listed_names(others)}. Verify each backup among them by its name.")
     return files, states
+
+
+def _is_at_top(file: Location, folder: Path) -> bool:
+    """Whether a file is a `*.snap` directly in a directory."""
+    return file.found_by == "suffix" and Path(file.address).parent == folder
 
 
 def _add_name(sources: Sources, name: str) -> None:

@@ -76,6 +76,8 @@ def from_archive(name: str, data: memoryview, begin: int, spool: Spool, limits: 
 
     # The tar header and meta.json both record the size of the state. If they differ, the checksum decides.
     sizes = [size for size in dict.fromkeys([tar_size, meta.get("Size")]) if size is not None]
+    if digest is None and "CRC" in meta and stream.ending == "complete":  # Somebody has packed a Raft snapshot.
+        return from_state("archive", name, state[:tar_size], meta)
     # Without SHA256SUMS, gzip's own checksum is the proof.
     gzip_proves_state = stream.ending == "complete" and tar.error is None and digest is None
     if gzip_proves_state:
