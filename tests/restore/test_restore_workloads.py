@@ -116,16 +116,16 @@ def test_lost_jobs_are_reported_and_restarted(cluster: Cluster, tmp_path: Path) 
         assert (outcome.status, cluster.listed(), cluster.processes()) == ("restored", set(TYPES), {"kept"})
         return outcome
 
-    def check_again() -> Outcome | None:
-        """Return None while the client has received the allocations again, and has not reported that yet."""
+    def check_again() -> list[Outcome]:
+        """Return no outcome while the client has received the allocations again, and has not reported that yet."""
         try:
             outcome = resume(client, tmp_path / "first.jsonl", timeout=5)
         except snapkit.SnapshotError as error:  # until() would wait through it
             pytest.fail(str(error))
-        return outcome if {states(outcome)[job] for job in gone} == {"lost"} else None
+        return [outcome] if {states(outcome)[job] for job in gone} == {"lost"} else []
 
     restore(tmp_path / "first.jsonl")
-    outcome = until(check_again)
+    [outcome] = until(check_again)
     assert not outcome.ok
     assert outcome.report is not None
     assert states(outcome)["kept"] in ("running", "unknown")
