@@ -10,8 +10,7 @@ from snapkit.archive import describe
 from snapkit.archive.backup_search import listed_names, why_not_decrypted
 from snapkit.archive.locations import Location, has_backup_suffix
 from snapkit.archive.model import NOT_READ
-from snapkit.archive.neighbours import neighbours, states_in
-from snapkit.archive.raft_snapshots import newest_copy
+from snapkit.archive.neighbours import neighbours, own_state, states_in
 from snapkit.archive.series_files import OnNote, backups_below, is_pattern, paths_matching
 from snapkit.checks.as_backup import as_backup
 from snapkit.errors import SourceError
@@ -91,7 +90,7 @@ def _select(
     if needs_one:
         files = [file for file in files if _is_at_top(file, folder)]
         states = [] if files else [own]
-    elif needs_snapshot and newest_copy(folder)[0] is None:
+    elif needs_snapshot and own_state(folder) is None:
         states = []
     if own not in states:
         on_note(f"With these options, the Raft data or the unpacked snapshot in {own} is not read.")

@@ -54,7 +54,7 @@ def require_local(destination: str) -> None:
         return
     url = describe(destination)
     if is_listable(destination.lower()):
-        advice = remedy("read_or_save_url", url=url, word=shlex.quote(url))
+        advice = remedy("read_or_save_url", word=shlex.quote(url))
     else:
         address = url.rstrip("/").removesuffix(SNAPSHOT)
         advice = remedy("fetch_from", url=address, word=shlex.quote(address))

@@ -4,6 +4,7 @@ import ast
 import json
 import os
 import re
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -75,6 +76,7 @@ RESULTS = {
     "80883029/02-explore-state": {"'Datacenters' in answer": True, "len(elsewhere) > 0": True},
     "80883029/04-restore": {"outcome.status": "restored"},
 }
+WITH_TRUTH_TEST = {"943e0e47/07-who-did-it"}  # It has `if found`, which still works, with a warning.
 PARAMETERS = {"06-fleet": {"backups": "../data/v2.0.5/[tw]*.snap"}}  # its sample takes long to write
 
 
@@ -125,7 +127,8 @@ def test_every_imported_name_exists(name):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", RESULTS)
 def test_a_notebook_runs(name):
-    values = execute(name) | {"os": os}
+    with pytest.warns(RuntimeWarning, match="This Triage") if name in WITH_TRUTH_TEST else nullcontext():
+        values = execute(name) | {"os": os}
     assert {line: eval(line, values) for line in RESULTS[name]} == RESULTS[name]
 
 
