@@ -46,7 +46,7 @@ def shape_of(result):
     return frame.shape if isinstance(frame, pd.DataFrame) else type(result)
 
 
-@pytest.mark.essential
+@pytest.mark.slow
 def test_every_function_takes_the_path_of_a_snapshot(tmp_path):
     series = series_named("task-writes-1.11.3")
     names = [name for name in snapkit.__all__ if any(map(takes_snapshot, parameters_of(name).values()))]

@@ -57,7 +57,7 @@ FILES = {
 }
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FILES)
 def test_too_many_values_are_refused(name):
     data = FILES[name]()

@@ -39,6 +39,7 @@ def test_each_damage_is_found_first_by_its_own_check(name: str) -> None:
     assert all(finding.place and finding.message for finding in found)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [damage.name for damage in DAMAGES])
 def test_verify_reports_an_error_where_a_real_server_refuses(name: str) -> None:
     report = verify(damaged(BY_NAME[name]), TARGET)

@@ -107,6 +107,7 @@ def test_a_snapshot_has_no_differences_from_itself(name: str) -> None:
     assert not changes.finding_list
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(("a", "b"), PAIRS)
 def test_swapping_the_snapshots_reverses_all_changes(a: str, b: str) -> None:
     forth, back = (compare(path_of(x), path_of(y), noise=True, reveal=True) for x, y in ((a, b), (b, a)))

@@ -71,6 +71,7 @@ def ask(cluster: ServedCluster, path: str) -> Any:
     return answer.json()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("archive", with_oracle("api"))
 @pytest.mark.parametrize("endpoint", LISTS)
 def test_lists_equal_those_of_the_live_cluster(

@@ -8,7 +8,7 @@ from snapkit.runbooks import repair_steps, restore_steps, upload_step
 PARTS = ("open_wanted", "choose_successor", "options", "judge_state", "switch_token", "check_again", "save_new_backup")
 
 
-@pytest.mark.essential
+@pytest.mark.slow
 def test_the_steps_call_the_methods_that_a_subclass_overrides():
     called = set()
 

@@ -192,6 +192,7 @@ class NullClient(snapkit.Client):
         return ApiResponse(with_null_leaves(response.value), response.index, response.known_leader, response.status)
 
 
+@pytest.mark.slow
 def test_a_whole_restore_ends_although_each_field_of_each_response_is_null(tmp_path):
     backup = path_of("v2.0.5/thursday")
     with snapkit.serve(path_of("v2.0.5/friday")) as server:

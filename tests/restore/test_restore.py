@@ -513,6 +513,7 @@ def test_without_a_live_state_there_is_no_plan(friday: ServedCluster) -> None:
 MATRIX = ["v0.12.12/tuesday", "v1.4.14/tuesday", "v1.8.4/tuesday", "v2.0.5/friday", "every-table/every-table"]
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(("live", "wanted"), [*zip(MATRIX, MATRIX[1:] + MATRIX[:1], strict=True)])
 def test_every_archive_can_be_planned_into_every_cluster(live: str, wanted: str, tmp_path: Path) -> None:
     with serving(path_of(live)) as cluster, snapkit.open(path_of(live)) as now, snapkit.open(path_of(wanted)) as then:

@@ -168,6 +168,7 @@ def test_the_id_of_a_job_in_a_printed_key_can_have_a_slash(tmp_path: Path) -> No
     assert found.name == "job_versions shop/web/api/3"
 
 
+@pytest.mark.slow
 def test_a_history_has_a_text_and_an_html_representation(week: Catalog) -> None:
     found = week.history("jobs", "shop", "web")
     assert repr(found) == "<History of jobs shop/web: 4 states>"
@@ -421,6 +422,7 @@ def test_archives_in_s3_have_a_history(s3: Storage, week: Catalog, tmp_path: Pat
 # -- growth
 
 
+@pytest.mark.slow
 def test_sizes_equal_those_of_the_snapshots(week: Catalog) -> None:
     for measure, column in (("bytes", "Bytes"), ("count", "Count")):
         sizes = week.sizes(measure=measure)  # type: ignore[arg-type]

@@ -267,12 +267,14 @@ def test_each_action_after_the_first_snapshot_is_listed_or_counted_once(name: st
     assert expected - Counter((action.action, action.table, action.key) for action in listed) == Counter()
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("name", ORDINARY)
 def test_ordinary_work_is_not_among_the_first_findings(name: str) -> None:
     first = acts_in_findings(name, 10)
     assert [work for work in ORDINARY[name] if work in first] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FOUND)
 def test_no_finding_is_about_a_rollback_by_nomad(name: str) -> None:
     assert not [
@@ -280,6 +282,7 @@ def test_no_finding_is_about_a_rollback_by_nomad(name: str) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_a_finding_names_what_is_new_around_it() -> None:
     first = report("miner").findings.set_index("Place").loc["jobs/nomad-system/node-health"]
     assert first["Who"] == '"nomad-client-sync" (new management token, created 2026-12-24 01:54:50)'
