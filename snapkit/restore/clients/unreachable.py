@@ -30,14 +30,17 @@ class Orphan(NamedTuple):
     node_name: str
 
 
+def removed_allocations(replaced: Snapshot, restored: Snapshot) -> list[Alloc]:
+    """Return the live allocations that an upload has removed from the state."""
+    known = restored.records("allocs")
+    return [alloc for alloc in read(replaced, "allocs", Alloc) if alloc.is_live and (alloc.ID,) not in known]
+
+
 def find_orphans(client: Client, replaced: Snapshot, restored: Snapshot, synced_nodes: Collection[str]) -> list[Orphan]:
     """Return the orphans. The clients in `synced_nodes` have accepted a probe since the upload, and so have none."""
-    known = restored.records("allocs")
     nodes = {node.ID: node for node in read(replaced, "nodes", Node)}
-    removed = []
-    for alloc in read(replaced, "allocs", Alloc):
-        if alloc.is_live and (alloc.ID,) not in known and alloc.NodeID in nodes and alloc.NodeID not in synced_nodes:
-            removed.append(alloc)
+    unsynced = nodes.keys() - synced_nodes
+    removed = [alloc for alloc in removed_allocations(replaced, restored) if alloc.NodeID in unsynced]
     if not removed:
         return []
     silent = _silent_nodes(client, {alloc.NodeID for alloc in removed}, nodes)

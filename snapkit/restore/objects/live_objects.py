@@ -82,7 +82,7 @@ def lacks_variable(client: Client, namespace: str, path: str) -> bool:
     """Whether the cluster responds that a variable does not exist. False if the token may not read it."""
     try:
         return client.find(_path("variables", path), namespace=namespace) is None
-    except ServerError:
+    except PermissionDeniedError:
         return False
 
 
@@ -90,7 +90,7 @@ def lacks_csi_volume(client: Client, namespace: str, volume_id: str) -> bool:
     """Whether the cluster responds that a CSI volume is not registered. False if the token may not read it."""
     try:
         return client.find(f"/v1/volume/csi/{quote(volume_id, safe='')}", namespace=namespace) is None
-    except ServerError:
+    except PermissionDeniedError:
         return False
 
 
@@ -98,7 +98,7 @@ def offered_host_volumes(client: Client) -> dict[str, list[str]] | None:
     """Return the IDs of the host volumes that nodes report, by name. A static one has the ID "". None: unreadable."""
     try:
         nodes = get_as(client, "/v1/nodes", list[NodeStub])
-    except ServerError:
+    except PermissionDeniedError:
         return None
     offered = defaultdict(list)
     for node in nodes:
@@ -118,7 +118,7 @@ def lacks_host_volume(client: Client, namespace: str, offered_ids: Sequence[str]
         try:
             if client.find(f"/v1/volume/host/{quote(volume_id, safe='')}", namespace=namespace) is not None:
                 return False
-        except ServerError:
+        except PermissionDeniedError:
             return False
     return True
 

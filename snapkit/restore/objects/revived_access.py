@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from snapkit._internal.schema.credentials import names_credential
 from snapkit.analysis.access.rotation import text_fields
 from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ClusterError
 from snapkit.restore.objects.recovery_result import Step
 from snapkit.restore.planning.lock_outs import later_lock_out, listed_tokens
 from snapkit.snapshot import Snapshot
@@ -20,7 +21,13 @@ def note_lock_out(client: Client, snapshot: Snapshot, steps: Sequence[Step], fol
     reviving = [step for step in steps if step.action in ("create", "update", "keep") and _revives(step)]
     if not reviving:
         return
-    evidence = later_lock_out(snapshot, listed_tokens(client), folder)
+    try:
+        tokens = listed_tokens(client)
+    except ClusterError as error:
+        tokens = ()
+        for step in reviving:
+            step._add_unchecked("the object is from before a lock-out", error)
+    evidence = later_lock_out(snapshot, tokens, folder)
     for step in reviving:
         step._lock_out = evidence
 

@@ -12,7 +12,7 @@ from snapkit._internal.files import open_regular
 from snapkit._internal.model.acl import Token
 from snapkit.analysis.access.lock_out_tokens import newest_lock_out, tokens_of
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.client.typed_reads import get_as
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.findings import Finding
@@ -66,11 +66,13 @@ def later_lock_out(backup: Snapshot, live_tokens: Tokens, folder: str | os.PathL
 
 
 def listed_tokens(client: Client) -> Tokens:
-    """Return the live tokens without their secrets. Empty if the client can't list them."""
+    """Return the live tokens without their secrets. Empty without ACLs, or without a management token."""
     try:
         return get_as(client, "/v1/acl/tokens", list[Token])
-    except ClusterError:
-        return ()
+    except ServerError as error:
+        if isinstance(error, PermissionDeniedError) or "ACL support disabled" in error.body:
+            return ()
+        raise
 
 
 def is_locked_out_again(restored: Snapshot, live_tokens: Tokens) -> bool:

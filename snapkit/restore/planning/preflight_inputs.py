@@ -243,8 +243,10 @@ def _query_servers(inputs: PreflightInputs) -> None:
         inputs.regions = get_as(client, "/v1/regions", list[str], stale=stale)
         if len(inputs.regions) > 1:
             inputs.authoritative = get_as(client, "/v1/agent/self", AgentSelf).config.Server.AuthoritativeRegion
-    except ClusterError:
-        pass  # the quorum and federation checks then report less
+    except PermissionDeniedError:
+        pass  # the token check reports it
+    except ClusterError as error:
+        inputs.add("preflight.untold", f"The quorum and the federation were not checked completely. {error.message}")
 
 
 def autopilot_settings(client: Client, *, stale: bool = False) -> dict[str, Any]:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
+from snapkit.client.cluster_errors import ClusterError
 from snapkit.findings import Finding
 from snapkit.restore.planning.lock_outs import (
     WOULD_UNDO,
@@ -17,8 +20,9 @@ def undone_lock_out(session: RestoreSession) -> list[Finding]:
     """Return the warning for the outcome, if it applies."""
     if not _has_undone(session):
         return []
-    if is_locked_out_again(session.sent, listed_tokens(session.run.find_client())):
-        return []
+    with suppress(ClusterError):  # The warning then stays.
+        if is_locked_out_again(session.sent, listed_tokens(session.run.find_client())):
+            return []
     return [undone_finding()]
 
 
