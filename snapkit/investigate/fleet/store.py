@@ -18,7 +18,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from snapkit._internal.files import atomic, lock, path_exists, temporary_folder
+from snapkit._internal.files import DISK_FULL, atomic, lock, path_exists, temporary_folder
 from snapkit._internal.formats import STORE, STORE_KEY_CHECK
 from snapkit.errors import SourceError, TargetExistsError, requires
 from snapkit.investigate.fleet import store_migration
@@ -181,6 +181,8 @@ class Store:
         except (duckdb.Error, OSError) as error:
             reason = " ".join(str(getattr(error, "strerror", None) or error).split())[:200]
             advice = "Free up disk space, or use another store"
+            if isinstance(error, OSError) and error.errno not in DISK_FULL:
+                advice = "Use a directory in which you can write, lock and chmod files"
             raise StoreError(f"The store can't be written ({reason})", str(self.path), advice) from error
 
     @contextmanager
