@@ -47,8 +47,13 @@ class Ran(NamedTuple):
     err: str
 
 
-def run(*arguments: object, stdin: bytes = b"", columns: int = 200, stdout: int | None = None) -> Ran:
-    """Run `snapkit` with these arguments in this process. `stdout` is a file descriptor to print to."""
+def run(
+    *arguments: object, stdin: bytes = b"", columns: int = 200, stdout: int | None = None, is_terminal: bool = False
+) -> Ran:
+    """Run `snapkit` with these arguments in this process.
+
+    `stdout` is a file descriptor to print to. `is_terminal` applies to standard input.
+    """
     status: Any = 0
     with ExitStack() as stack:
         # Real files, because the command may close the one behind stdout. The other handle still works then.
@@ -59,6 +64,7 @@ def run(*arguments: object, stdin: bytes = b"", columns: int = 200, stdout: int 
         streams = [stack.enter_context(open(each, "w", encoding="utf-8", newline="")) for each in handles]  # noqa: PTH123
         stack.enter_context(mock.patch.object(sys, "argv", ["snapkit", *map(str, arguments)]))
         stack.enter_context(mock.patch.object(sys, "stdin", io.TextIOWrapper(io.BytesIO(stdin))))
+        stack.enter_context(mock.patch.object(sys.stdin, "isatty", return_value=is_terminal))
         stack.enter_context(mock.patch.dict(os.environ, {"COLUMNS": str(columns)}))
         get_command = mock.patch(
             "typer.main.get_command", lambda app: _built(app, len(app.registered_commands + app.registered_groups))

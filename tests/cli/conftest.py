@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -33,3 +34,11 @@ def friday(monkeypatch: pytest.MonkeyPatch) -> Iterator[ServedCluster]:
     """Serve Friday's snapshot, and set NOMAD_ADDR and NOMAD_TOKEN."""
     with named("v2.0.5/friday", monkeypatch) as cluster:
         yield cluster
+
+
+@pytest.fixture
+def closed_pipe() -> Iterator[int]:
+    there, here = os.pipe()
+    os.close(there)
+    yield here
+    os.close(here)

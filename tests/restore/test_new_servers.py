@@ -15,6 +15,7 @@ from snapkit.restore.sticky.script import StickyScript
 from tests.cli import run
 from tests.conftest import ROOT
 from tests.restore.restoring import client_of
+from tests.support.failed_requests import UNKNOWN, fail_requests
 
 STORED = ROOT / "tests/released/stored-d3273888"
 BACKUP = STORED / "night.snap"  # It has the sticky job db.
@@ -114,3 +115,13 @@ def test_the_runbook_prints_its_parameter_raise_index_as_the_option(client):
     with pytest.raises(snapkit.SnapshotError):
         runbook.wait_for_clients()
     assert "--raise-index" in runbook.outcome.next_steps[-1].command
+
+
+@pytest.mark.essential(cases=1)
+@pytest.mark.parametrize("path", ["/v1/client/stats", "/v1/allocations"])
+def test_a_failed_read_does_not_allow_the_rollback_to_empty_servers(client, monkeypatch, path):
+    outcome = restore(client, Dialog())
+    fail_requests(monkeypatch, f"GET {path}", UNKNOWN)
+    with pytest.raises(snapkit.SnapshotError, match="unknown whether a rollback would stop"):
+        snapkit.resume_restore(client, JOURNAL, rollback=True, confirm=outcome.confirmation, timeout=0)
+    assert client.jobs()

@@ -8,6 +8,7 @@ from snapkit.restore.objects.api_objects import ApiObject
 from snapkit.restore.objects.job_notes import note_variables
 from snapkit.restore.recover import Step
 from tests.conftest import path_of
+from tests.support.failed_requests import BUSY, fail_requests
 
 READ = '{{ with nomadVar "%s" }}{{ .url }}{{ end }}'
 
@@ -74,3 +75,8 @@ def test_the_dry_run_and_the_write_both_warn():
                 client, path_of("outage/friday"), "jobs/default/checkout", namespace="shop", dry_run=dry_run
             )
             assert "will wait for variables/shop/shared/db" in recovery.steps["Note"].iloc[0]
+
+
+def test_a_variable_whose_request_fails_is_named_as_unchecked(client, monkeypatch):
+    fail_requests(monkeypatch, "GET /v1/var/gone", BUSY)
+    assert "could not be checked whether the cluster has variables/payments/gone" in note_of(client, READ % "gone")

@@ -47,6 +47,7 @@ class Inventory:
         self.found = Found([], {}, [])  #: The result of the listing, with the files that are not backups
         self.read_now: set[str] = set()  #: The paths of the files that were read, or skipped after errors
         self.errors: list[str] = []  #: The error messages
+        self.has_store_error = False  #: Whether one of them is about a store that can't be written
         self.flat_errors: dict[str, str] = {}  #: By path: why the flat tables of a file can't be computed
         self._verified: dict[str, Backup] = {}  # verdicts that the store may lack, by path
         self._safety_snapshots: frozenset[str] = frozenset()  # their paths
@@ -154,6 +155,7 @@ class Inventory:
                 self.known.backups.update(self._verified)
                 self._refresh(again, tables, writer)
         except StoreError as error:
+            self.has_store_error = True
             self.errors.append(str(error))
             # Some files may have been read before the error. Their metadata is valid, but only the store
             # records which tables were extracted.

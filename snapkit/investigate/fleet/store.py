@@ -169,7 +169,8 @@ class Store:
                 directory = stack.enter_context(temporary_folder(self.folder))
             except SourceError as error:
                 raise StoreError(error.message, error.place, "Free up disk space, or use another store") from error
-            yield directory
+            with self._write_errors():  # The directory would report a full disk as another kind of error.
+                yield directory
 
     @contextmanager
     def _write_errors(self) -> Iterator[None]:

@@ -71,11 +71,11 @@ def _progress_in(client: Client, disk: SavedDisk, allocation: Allocation) -> Pro
     if allocation.id == disk.target and allocation.state in ("lost", "failed", "unknown"):
         return "ready" if has_data else "waiting"
     is_pending = allocation.state == "starting" and allocation.sign != "alive"
+    if has_data is False and allocation.id == disk.source:  # A rollback can come before the client has stopped it.
+        has_data = uses_saved_directory(client, allocation.id)
     if is_pending or has_data is None:
         return "unknown"
-    # A rollback can come before the client has noticed the restore.
-    has_never_stopped = allocation.id == disk.source and uses_saved_directory(client, allocation.id)
-    return "arrived" if has_data or has_never_stopped else "missing"
+    return "arrived" if has_data else "missing"
 
 
 def arrival_findings(arrivals: Sequence[Arrival], record: DiskRecord, held: Collection[str]) -> Iterator[Finding]:

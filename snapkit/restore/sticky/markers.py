@@ -81,12 +81,12 @@ def has_saved_data(client: Client, allocation: str, disk: SavedDisk) -> bool | N
         return None
 
 
-def uses_saved_directory(client: Client, allocation: str) -> bool:
-    """Whether the directory of an allocation is still a link to its `ID.keep`."""
+def uses_saved_directory(client: Client, allocation: str) -> bool | None:
+    """Whether the directory of an allocation is still a link to its `ID.keep`. None if that can't be read."""
     try:
         return SAVED in _names(client, allocation, "/")
     except ClusterError:
-        return False
+        return None
 
 
 def _names(client: Client, allocation: str, directory: str, *, can_be_empty: bool = True) -> list[str]:
