@@ -97,6 +97,11 @@ def test_a_mandatory_lock_stops_neither_a_save_nor_a_log():
     assert len(Path("case.jsonl").read_text().splitlines()) == 2
 
 
+def test_a_mount_that_can_not_hold_a_log_is_named():
+    with mock.patch.object(hash_chain, "pread", side_effect=PermissionError(errno.EPERM, "Operation not permitted")):
+        assert "case.jsonl: The file can't be locked and read" in failed(run("case", "case.jsonl", "--note", "first"))
+
+
 def test_a_new_log_is_not_truncated():
     """s3fs rejects that until the file is uploaded."""
     with mock.patch("os.ftruncate", side_effect=FileNotFoundError):
