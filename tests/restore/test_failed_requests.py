@@ -117,3 +117,9 @@ def test_a_failed_request_shows_neither_a_full_node_nor_a_missing_disk(runs, mon
     with pytest.raises(snapkit.SnapshotError, match="502"):
         client_probe.accepts_allocations(runs.client, runs.client.nodes()[0]["ID"])
     assert uses_saved_directory(runs.client, "an-allocation") is None
+
+
+def test_servers_that_could_not_be_listed_do_not_count_as_compared(runs, monkeypatch):
+    runs.apply()
+    fail_requests(monkeypatch, "GET /v1/agent/members")
+    assert found(runs.resume().report, "check.server-not-compared")

@@ -10,7 +10,7 @@ from snapkit._internal.model.jobs import Job
 from snapkit._internal.model.json_values import from_api
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.restore import procedure
-from snapkit.restore.clients import client_probe
+from snapkit.restore.clients import client_probe, singleton_wait
 from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.singleton_wait import MIN_STOP_TIMEOUT, NewerTasks
 from snapkit.restore.clients.stop_times import CLEANUP, POSTSTOP, queue_time, stop_time
@@ -85,6 +85,21 @@ def test_a_job_that_takes_too_long_is_left_down_unless_it_is_named(recovery, has
     assert repair.command == REPAIR
     recovery.check(FOLLOWS, named=["single"])
     assert recovery.restarted == {"single"}
+
+
+def test_one_failed_request_does_not_end_the_wait_for_an_overdue_client(recovery, monkeypatch):
+    failures = [ClusterError("The server closed the connection.")]
+
+    def profile(cluster, node):
+        if time.monotonic() > 60 and failures:
+            raise failures.pop()
+        return cluster.goroutine_profile(node)
+
+    monkeypatch.setattr(singleton_wait, "goroutine_profile", profile)
+    recovery.release("single", kill_timeout=5)
+    recovery.cluster.stopping_until["n1"] = 90
+    assert first_stop(recovery) >= 90
+    assert not failures
 
 
 def test_the_time_counts_from_the_first_probe(recovery):

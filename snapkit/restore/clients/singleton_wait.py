@@ -29,7 +29,7 @@ from snapkit._internal.nomad_releases import NEWEST_FOR_GOROUTINE_CHECK, OLDEST_
 from snapkit._internal.progress import phase
 from snapkit.client.agent_profile import goroutine_profile
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.cluster_errors import ClusterError, ClusterTimeoutError, PermissionDeniedError, is_answer
 from snapkit.client.served import is_served_snapshot
 from snapkit.client.typed_reads import list_nodes
 from snapkit.restore.clients.client_probe import wait_for_connections
@@ -206,10 +206,7 @@ class NewerTasks:
         client = with_short_timeout(self._client)
 
         def ask(node: str) -> Collector:
-            try:
-                profile = goroutine_profile(client, node)
-            except ClusterError:
-                return "unknown"
+            profile = _profile(client, node)
             if COLLECTING in profile:
                 return "busy"
             return "idle" if node in trusted and COLLECTOR in profile else "unknown"
@@ -231,6 +228,19 @@ class NewerTasks:
             duration = f"{math.ceil(task.seconds):,} s"
         nodes = listed(task.nodes, MAX_LISTED)
         return f"Waiting {duration} for the running tasks of {_names(awaited)} to stop on {nodes}."
+
+
+def _profile(client: Client, node: str) -> bytes:
+    """Return a client's goroutine profile. Without one, the time decides, so a failed request is repeated."""
+    for attempt in range(ATTEMPTS):
+        if attempt:
+            time.sleep(RETRY_PAUSE)
+        try:
+            return goroutine_profile(client, node)
+        except ClusterError as error:
+            if is_answer(error) or isinstance(error, PermissionDeniedError | ClusterTimeoutError):
+                break
+    return b""
 
 
 def _ending_before(tasks: Mapping[JobKey, NewerTask], limit: float) -> dict[JobKey, NewerTask]:

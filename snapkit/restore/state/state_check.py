@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -131,9 +130,12 @@ def compare_named_servers(session: RestoreSession) -> Iterator[Finding]:
     client = session.run.find_client()
     servers: list[RegionServer] = []
     leader = ""
-    with suppress(ClusterError):  # The list then stays empty.
+    try:
         _, servers = region_servers(client)
         leader = client.leader()
+    except ClusterError as error:
+        if not servers:
+            yield CHECKS["check.server-not-compared"].finding("the servers", f"They can't be listed. {error.message}")
     compared = {server.name for server in servers if leader and server.address == leader}
     for address in session.run.options.servers:
         name = ""
