@@ -58,3 +58,8 @@ def test_a_plan_that_nobody_has_read_can_not_be_confirmed(friday, closed_pipe):
     assert run(*words, stdin=typed, is_terminal=True, stdout=closed_pipe).status == 2
     assert friday.changes == changes
     assert run(*words, stdin=typed, is_terminal=True).status == 0
+
+
+def test_a_server_whose_address_nobody_has_read_ends(closed_pipe):
+    with mock.patch("snapkit.emulator.server.ServedCluster.wait", side_effect=AssertionError("it goes on serving")):
+        assert run("serve", THURSDAY, stdout=closed_pipe).status == 0

@@ -6,6 +6,7 @@ import os
 import resource
 import shutil
 import subprocess
+import sys
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -139,8 +140,9 @@ def file_size_limit(size):
     return partial(resource.setrlimit, resource.RLIMIT_FSIZE, (size, size))
 
 
-def test_a_duckdb_export_without_room_keeps_the_old_file():
+def test_a_duckdb_export_without_room_keeps_the_old_file(monkeypatch):
     """The write-ahead log fits, and the first block of the database does not."""
+    monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")  # The limit would truncate a large .pyc file.
     Path("x.duckdb").write_text("old")
     ran = spawn("export", MONDAY, "x.duckdb", "--table", "jobs", "--overwrite", preexec_fn=file_size_limit(200_000))
     assert "checkpoint" in failed(ran)
@@ -151,17 +153,27 @@ def test_a_duckdb_export_without_room_keeps_the_old_file():
 def test_a_partial_write_to_unbuffered_standard_output_is_no_backup():
     Path("out").write_bytes(bytes(999_000))
     with Path("out").open("ab") as out:
-        options = {"env": environment(PYTHONUNBUFFERED=1), "preexec_fn": file_size_limit(1_000_000)}
+        options = {
+            "env": environment(PYTHONUNBUFFERED=1, PYTHONDONTWRITEBYTECODE=1),
+            "preexec_fn": file_size_limit(1_000_000),
+        }
         done = subprocess.run(command("save", "-"), stdout=out, stderr=subprocess.PIPE, check=False, **options)
     assert (done.returncode, b"there is no backup" in done.stderr) == (2, True)
 
 
 def test_a_lab_that_ran_out_of_room_is_completed_by_the_next_run():
-    assert spawn("lab", "--copy-only", "--folder", "lab", preexec_fn=file_size_limit(5_000)).status == 2
+    script = "import pathlib, snapkit._internal.bundled as bundled; bundled.copy_shared(pathlib.Path('lab'))"
+    options = {"env": environment(), "preexec_fn": file_size_limit(5_000), "capture_output": True}
+    assert b"File too large" in subprocess.run([sys.executable, "-Bc", script], check=False, **options).stderr
     copy_shared(Path("lab"))
     sizes = [path.stat().st_size for path in Path("lab").rglob("*.ipynb")]
     assert sizes
     assert 5_000 not in sizes
+
+
+def test_an_io_error_names_the_output():
+    with mock.patch("os.fsync", side_effect=OSError(errno.EIO, "")):
+        assert "jobs.csv: The file can't be written" in failed(run("export", MONDAY, "jobs.csv", "--table", "jobs"))
 
 
 def test_a_full_temporary_directory_is_named():

@@ -3,10 +3,10 @@
 import pytest
 
 import snapkit
-from snapkit.restore.recover import RecoverError
+from snapkit.restore.recover import RecoverError, prepare_recovery, write_recovery
 from snapkit.runbooks.verdict import StepFailedError
 from tests.cli import run
-from tests.restore.restoring import THURSDAY, client_of
+from tests.restore.restoring import CONFIRM, THURSDAY, client_of
 from tests.support.failed_requests import BUSY, FAILURES, LEADER_LOST, UNKNOWN, fail_requests
 
 JOB = "jobs/payments/payments"
@@ -63,12 +63,17 @@ def test_an_object_that_the_preview_has_skipped_is_not_written(client, monkeypat
     assert items_of(client)
 
 
-def test_the_runbook_keeps_an_object_that_changes_during_its_prompt(client, monkeypatch):
-    book = snapkit.RecoverObjects(address=client.address, backup=THURSDAY, timeout=0)
+def planned_runbook(client, objects):
+    book = snapkit.RecoverObjects(address=client.address, backup=THURSDAY, confirm=CONFIRM, timeout=0)
     book.connect()
     book.choose_backup()
-    book.list_missing(VARIABLE)
-    book.plan(VARIABLE, overwrite=True)
+    book.list_missing(objects)
+    book.plan(objects, overwrite=True)
+    return book
+
+
+def test_the_runbook_keeps_an_object_that_changes_during_its_prompt(client, monkeypatch):
+    book = planned_runbook(client, VARIABLE)
     monkeypatch.setattr(book, "require_confirmation", lambda _: put_variable(client))
     with pytest.raises(StepFailedError, match="has changed since the preview"):
         book.recover()
@@ -104,3 +109,22 @@ def test_a_check_that_failed_gets_a_note_unless_the_token_may_never_run_it(clien
     fail_requests(monkeypatch, f"GET {path}", response)
     (note,) = snapkit.recover(client, THURSDAY, [VARIABLE], dry_run=True).steps["Note"]
     assert ("could not be checked" in note) == (response in FAILURES)
+
+
+def test_a_write_is_unclear_if_its_read_back_fails_too(client, monkeypatch):
+    with snapkit.open(THURSDAY) as backup:
+        recovery = prepare_recovery(client, backup, [VARIABLE, JOB], dry_run=False, overwrite=False)
+        fail_requests(monkeypatch, f"(PUT|GET) {PATH}", UNKNOWN)
+        with pytest.raises(RecoverError):
+            write_recovery(client, backup, recovery)
+    assert list(recovery.steps["Result"]) == ["unclear", "not tried"]
+
+
+@pytest.mark.parametrize("step", ["recover", "check"])
+def test_the_runbook_does_not_count_an_unreadable_object_as_recovered(client, monkeypatch, step):
+    book = planned_runbook(client, [VARIABLE, JOB])
+    if step == "check":
+        book.recover()
+    fail_requests(monkeypatch, f"GET {PATH}", UNKNOWN)
+    with pytest.raises(StepFailedError, match=VARIABLE):
+        getattr(book, step)()

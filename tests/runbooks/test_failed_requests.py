@@ -6,7 +6,7 @@ import snapkit
 from snapkit.runbooks.verdict import StepFailedError
 from tests.restore.restoring import CONFIRM, FRIDAY, client_of
 from tests.runbooks.running import run_cells
-from tests.support.failed_requests import FAILURES, NO_GATEWAY, NO_LEADER, fail_requests
+from tests.support.failed_requests import BUSY, FAILURES, NO_GATEWAY, NO_LEADER, fail_requests
 
 
 @pytest.fixture
@@ -65,3 +65,12 @@ def test_lost_quorum_advises_no_peers_json_that_it_has_not_written(client, monke
     with pytest.raises(StepFailedError, match=text) as caught:
         run.check()
     assert "Install" not in str(caught.value)
+
+
+def test_a_busy_server_does_not_count_as_absent_before_a_rescue(client, monkeypatch):
+    run = snapkit.ServerWillNotStart(address=client.address, data_dir=".")
+    fail_requests(monkeypatch, "GET /v1/status/peers", BUSY)
+    with pytest.raises(snapkit.SnapshotError, match="429"):
+        run._live_peers()
+    fail_requests(monkeypatch, "GET /v1/status/peers", NO_GATEWAY)
+    assert run._live_peers() == []

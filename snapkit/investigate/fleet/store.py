@@ -181,7 +181,7 @@ class Store:
             yield
         except (duckdb.Error, OSError) as error:
             reason = " ".join(str(getattr(error, "strerror", None) or error).split())[:200]
-            advice = "Free up disk space, or use another store"
+            advice = "Free up disk space, or use another store, on a local disk"
             if isinstance(error, OSError) and error.errno not in DISK_FULL:
                 advice = "Use a directory in which you can write, lock and chmod files"
             raise StoreError(f"The store can't be written ({reason})", str(self.path), advice) from error

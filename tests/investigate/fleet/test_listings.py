@@ -102,3 +102,9 @@ def test_backups_that_moved_to_the_recycle_bin_are_reported_as_deleted(tmp_path,
     assert run(*check, "--keep", "last=1", "--prune").status != 0
     assert run("verify", "share/*").status == 2
     assert len(list(Path("share/#recycle").iterdir())) == 2
+
+
+@pytest.mark.parametrize("folder", ["#recycle", ".Trash"])
+def test_a_deleted_unpacked_snapshot_does_not_stand_for_its_share(tmp_path, folder):
+    assert run("unpack", path_of("v2.0.5/monday"), tmp_path / folder).status == 0
+    assert [run("verify", path).status for path in (tmp_path, tmp_path / folder)] == [2, 0]
