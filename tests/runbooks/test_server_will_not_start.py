@@ -57,7 +57,7 @@ def test_a_new_directory_needs_a_confirmation_and_is_one_that_starts(tmp_path: P
     with pytest.raises(StepFailedError, match="nothing was written"):
         run_cells(NAME, **parameters)
     assert not (work / "server").exists()
-    with pytest.raises(StepFailedError, match="There is no leader"):
+    with pytest.raises(StepFailedError, match="unknown whether there is a leader"):
         run_cells(NAME, **parameters, confirm=cluster_id(disk))
     status = snapkit.verify(work).server
     assert (status.starts, status.index, status.loss) == ("yes", 89, "")
@@ -69,7 +69,7 @@ def test_the_step_that_waits_does_not_repeat_the_instructions(tmp_path: Path, mo
     shown = []
     monkeypatch.setattr("snapkit.runbooks.server_will_not_start.show", shown.append)
     disk = damaged_disk("1.11.3", "state-cut", tmp_path / "disk")
-    with pytest.raises(StepFailedError, match="There is no leader"):
+    with pytest.raises(StepFailedError, match="unknown whether there is a leader"):
         run_cells(NAME, data_dir=disk, address=closed_address(), timeout=0, confirm=cluster_id(disk))
     (waiting,) = shown
     assert (waiting.label, waiting.details) == ("ACTION NEEDED", ())
@@ -139,7 +139,7 @@ def test_the_runbook_leads_from_a_panic_to_a_running_server(
         parameters = {"data_dir": disk, "address": server.address, "work": tmp_path / "work", "message": message}
         first = papermill(NAME, tmp_path, environment, **parameters, confirm=cluster_id(disk), timeout=0)
         assert "of the log's database is damaged" in first.text
-        assert "There is no leader after 0 seconds" in first.text, first.text
+        assert "unknown whether there is a leader" in first.text, first.text
         paste(re.search(r"mv -T .*\n.*\n.*chown .*", first.text)[0], check=True)
         server.start()
         second = papermill(NAME, tmp_path, environment, **parameters, timeout=90)

@@ -138,6 +138,7 @@ def test_the_summary_closes_only_when_no_copied_secret_works(tmp_path, monkeypat
         assert "Do NOT store" in run.finish().text
         Path("export.end").touch()
         Path("patch.end").touch()
+        until(lambda: not rows_of(run.check_lock_out(baseline, accepted), "Jobs with old allocations"))
         until(lambda: len(run.check_lock_out(baseline, accepted).todo) == 1)
         ((down, _),) = rows_of(run.verdicts["Check the lock-out"], "Jobs that are down")
         assert (down, run.finish().status) == ("jobs/default/orphan@down", "warning")
