@@ -23,6 +23,7 @@ class Dialog:
     was_prompted = False  # whether a person typed the confirmation
     counts_down = False  # whether that person sees a long wait, and can end it
     offers_restart = False  # whether that person is to be asked about the jobs
+    only_looks = False  # whether nobody has asked for this check, so that it must not stop a task
 
     def passed(self, stage: Stage, detail: str) -> None:
         """Show that a stage is over."""
@@ -39,3 +40,9 @@ class NotebookDialog(Dialog):
     """A person confirms in the wizard or in a runbook, which show the progress themselves."""
 
     was_prompted = True
+
+
+class ReopenedDialog(NotebookDialog):
+    """The wizard shows a finished restore because its cell has run, and nobody has clicked a button."""
+
+    only_looks = True

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 import snapkit
+from snapkit.jupyter.wizard import RestoreWizard
 from snapkit.restore.clients import client_probe
 from snapkit.restore.sticky.markers import uses_saved_directory
 from tests.restore.restoring import FRIDAY, THURSDAY, check, errors, failing, found, late
@@ -123,3 +124,16 @@ def test_servers_that_could_not_be_listed_do_not_count_as_compared(runs, monkeyp
     runs.apply()
     fail_requests(monkeypatch, "GET /v1/agent/members")
     assert found(runs.resume().report, "check.server-not-compared")
+
+
+@pytest.mark.essential
+def test_a_reopened_wizard_wakes_a_client_only_after_a_click(runs, clients):
+    clients.ineligible = set(clients.busy)
+    runs.apply()
+    clients.ineligible, clients.probed = set(), []
+    wizard = RestoreWizard(runs.client, THURSDAY, runs.journal, timeout=0)
+    assert clients.probed == []
+    assert found(wizard.outcome.report, ASLEEP)
+    assert (wizard.go_on_button.description, wizard.go_on_button.layout.display != "none") == ("Check again", True)
+    wizard.go_on_button.click()
+    assert (clients.probed, found(wizard.outcome.report, ASLEEP)) == ([clients.busy], [])
