@@ -7,7 +7,7 @@ import time
 from functools import lru_cache
 from typing import Any
 
-SENDING_TIME = 0.5  # seconds in which JupyterLab sends the remaining cells of Run All
+SENDING_TIME = 1.0  # seconds in which JupyterLab sends the remaining cells of Run All
 
 
 def _request() -> dict[str, Any]:

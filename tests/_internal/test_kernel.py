@@ -21,4 +21,4 @@ def test_each_failed_cell_of_a_person_pauses_once(allow_stdin, count, monkeypatc
         error = SnapshotError("The file is missing.")
         error._render_traceback_()  # for the screen
         error._render_traceback_()  # for IPython's history
-    assert len(pauses) == count
+    assert pauses == [1.0] * count

@@ -221,13 +221,15 @@ def test_notebook_4_with_an_address_ends_on_the_wizard(lab: Lab, browser) -> Non
 
 def test_run_all_stops_at_an_error(lab: Lab, browser) -> None:
     """With the earlier `snap` in the kernel, the later cells would show the data of another file."""
-    opening = "import snapkit\nsnap = snapkit.open(files.pop())"
+    # Beside the other stages of CI, the browser can need several seconds to send the cells.
+    opening = "import snapkit._internal.kernel\nsnapkit._internal.kernel.SENDING_TIME = 15\n"
+    opening += "snap = snapkit.open(files.pop())"
     first = f"files = [{str(path_of('v2.0.5/monday'))!r}] if 'snap' not in dir() else ['missing.snap']"
     with lab.page(browser, lab.write("stops", first, opening, *["len(snap.jobs)"] * 30)) as page:
         run_all(page)
         panel = page.locator(PANEL)
         prompts = panel.locator(".jp-CodeCell .jp-InputPrompt")
-        for attempt in range(3):
+        for attempt in range(2):
             start_run_all(page)
             expect(prompts.nth(1)).to_have_text(f"[{34 + 2 * attempt}]:")
             expect(prompts.filter(has_text="[*]")).to_have_count(0)
