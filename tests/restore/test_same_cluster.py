@@ -1,6 +1,7 @@
 """A plan or a journal works only on its own servers, and one rule decides what confirms a write."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -8,8 +9,12 @@ import snapkit
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.restore import ConfirmationError, PlanChangedError, RestoreError, plan
 from tests.cli import run
+from tests.conftest import path_of
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, build_archive, client_of, found, state, state_of
 from tests.support import damage
+from tests.support.failed_requests import fail_requests
+
+IDENTITY = "GET /v1/operator/(raft/configuration|snapshot)"  # Either response identifies the servers.
 
 
 def test_a_clone_is_refused_for_a_plan_a_resume_and_a_rollback(runs):
@@ -67,3 +72,37 @@ def test_a_busier_source_that_has_added_a_server_is_refused_too(runs):
     source = build_archive(damage.meta(ConfigurationIndex=10_000))
     with snapkit.serve(source) as served, pytest.raises(RestoreError, match="other servers"):
         require_cluster_of_journal(client_of(served), planned, runs.journal, "")
+
+
+@pytest.mark.essential(cases=1)
+@pytest.mark.parametrize("other", [FRIDAY, path_of("nightly/intrusion/monday")], ids=["clone", "other cluster"])
+def test_a_rollback_sends_nothing_to_servers_that_it_could_not_identify(runs, monkeypatch, other):
+    with monkeypatch.context() as patch:
+        patch.setattr("snapkit.restore.procedure.check_state", Mock(side_effect=KeyboardInterrupt))
+        with pytest.raises(KeyboardInterrupt):
+            runs.apply()
+    with snapkit.serve(other) as served:
+        fail_requests(monkeypatch, IDENTITY)
+        uploads = fail_requests(monkeypatch, "PUT /v1/operator/snapshot", (403, "Permission denied"))
+        with pytest.raises(snapkit.SnapshotError) as caught:
+            runs.resume(client=client_of(served), rollback=True, confirm=CONFIRM)
+    assert uploads == []
+    assert "unknown whether these are the servers" in caught.value.message
+
+
+@pytest.mark.parametrize(("failures", "text"), [(2, "other servers"), (4, "unknown whether")])
+def test_failed_requests_do_not_let_a_plan_restore_a_clone(runs, monkeypatch, failures, text):
+    with snapkit.serve(FRIDAY) as clone:
+        fail_requests(monkeypatch, IDENTITY, times=failures)
+        with pytest.raises(snapkit.SnapshotError, match=text):
+            runs.apply(client=client_of(clone))
+        assert state(clone) == state_of(FRIDAY)
+    assert not runs.journal.exists()
+
+
+def test_a_rollback_works_again_when_its_servers_respond(runs, monkeypatch):
+    runs.apply()
+    fail_requests(monkeypatch, IDENTITY, times=4)
+    with pytest.raises(snapkit.SnapshotError, match="unknown whether"):
+        runs.resume(rollback=True, confirm=CONFIRM)
+    assert runs.resume(rollback=True, confirm=CONFIRM).status == "rolled back"

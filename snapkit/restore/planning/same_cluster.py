@@ -6,10 +6,11 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from snapkit._internal.files import path_exists
 from snapkit._internal.remedies import remedy
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
-from snapkit.errors import SnapshotError
+from snapkit.errors import SnapshotError, as_sentence
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, Plan, PlanChangedError, RestoreError
 from snapkit.restore.planning.preflight_inputs import live_server_ids, region_servers
 from snapkit.snapshot import open_snapshot
@@ -23,12 +24,15 @@ def require_cluster_of_plan(client: Client, plan: Plan) -> None:
         raise PlanChangedError(message, "", f"Check {remedy('address')} and NOMAD_REGION. {remedy('new_plan')}")
 
 
-def require_cluster_of_journal(client: Client, plan: Plan, journal: Path, safety: str) -> None:
+def require_cluster_of_journal(
+    client: Client, plan: Plan, journal: Path, safety: str, *, must_know: bool = False
+) -> None:
     """Raise RestoreError if the client leads to another cluster than the restore in a journal.
 
-    `plan` is the journal's plan, and `safety` the path of its safety snapshot, if any.
+    `plan` is the journal's plan, and `safety` the path of its safety snapshot, if any. With `must_know`, it is
+    also an error if the servers can't be identified.
     """
-    live = _other_cluster(client, plan, _planned(plan, safety), may_be_restored=True)
+    live = _other_cluster(client, plan, _planned(plan, safety), may_be_restored=True, must_know=must_know)
     if live is None:
         return
     found = _named(live.cluster_id, live.region)
@@ -37,7 +41,7 @@ def require_cluster_of_journal(client: Client, plan: Plan, journal: Path, safety
         f"{client.address} now leads to {found}, which has none of them. Nothing was sent."
     )
     advice = f"Check {remedy('address')}, NOMAD_REGION and the journal."
-    if safety:
+    if safety and path_exists(safety):
         advice += f" To give this cluster the saved state anyway, restore it as a backup: {safety}"
     raise RestoreError(message, str(journal), advice)
 
@@ -61,7 +65,7 @@ def _planned(plan: Plan, safety: str) -> ClusterIdentity:
 
 
 def _other_cluster(
-    client: Client, plan: Plan, planned: ClusterIdentity, *, may_be_restored: bool
+    client: Client, plan: Plan, planned: ClusterIdentity, *, may_be_restored: bool, must_know: bool = False
 ) -> ClusterIdentity | None:
     """Return the live cluster if it is not the planned one. None if it is, or if that is unknown."""
     live = ClusterIdentity(servers=live_server_ids(client))
@@ -69,10 +73,16 @@ def _other_cluster(
         return None
     with suppress(ClusterError):
         live = replace(live, region=region_servers(client)[0])
-    with suppress(SnapshotError), client.snapshot(stale=True) as state:
-        live = replace(live, cluster_id=state.meta.cluster_id or "")
-        if not live.servers or "server_ids" not in plan.live:
-            live = replace(live, servers=live.servers | server_ids(state.meta.servers))
+    try:
+        with client.snapshot(stale=True) as state:
+            live = replace(live, cluster_id=state.meta.cluster_id or "")
+            if not live.servers or "server_ids" not in plan.live:
+                live = replace(live, servers=live.servers | server_ids(state.meta.servers))
+    except SnapshotError as error:
+        if must_know and not live.servers:
+            doubt = f"It is unknown whether these are the servers of {_described(plan)}, so nothing was sent."
+            error.message = f"{doubt} {as_sentence(error.message)}"
+            raise
     if may_be_restored and live.cluster_id == plan.archive["cluster_id"]:
         planned = replace(planned, cluster_id=live.cluster_id)
     sameness = compare(planned, live)
