@@ -92,6 +92,7 @@ def test_a_write_that_was_applied_despite_an_error_is_read_back(client, monkeypa
     [
         (LEADER_LOST, ["unclear", "not tried"]),
         ((500, "<html>Internal error</html>"), ["unclear", "not tried"]),
+        ((500, "rpc error: connection reset"), ["unclear", "not tried"]),
         (BUSY, ["failed", "not tried"]),
         ((500, "failed to parse: unexpected EOF"), ["failed", "written"]),
     ],
@@ -128,3 +129,26 @@ def test_the_runbook_does_not_count_an_unreadable_object_as_recovered(client, mo
     fail_requests(monkeypatch, f"GET {PATH}", UNKNOWN)
     with pytest.raises(StepFailedError, match=VARIABLE):
         getattr(book, step)()
+
+
+def test_the_runbook_warns_if_it_could_not_look_for_a_lock_out(client, monkeypatch):
+    book = planned_runbook(client, VARIABLE)
+    assert book.verdicts["Plan"].status == "ok"
+    fail_requests(monkeypatch, "GET /v1/acl/tokens")
+    assert book.plan(VARIABLE).status == "warning"
+    assert book.recover().status == "warning"
+    assert any(VARIABLE in task and "before a lock-out" in task for task in book.finish().todo)
+
+
+def test_the_check_of_the_runbook_warns_until_it_has_seen_the_variables_of_a_job(client, monkeypatch):
+    book = planned_runbook(client, JOB)
+    book.recover()
+    put_variable(client)
+    monkeypatch.setattr(
+        "snapkit.restore.objects.job_notes._required_variables", lambda _: [("payments", "psp/credentials")]
+    )
+    fail_requests(monkeypatch, "GET /v1/var.*", times=1)
+    verdict = book.check()
+    assert verdict.status == "warning"
+    assert any(f"whether the cluster has {VARIABLE}" in task for task in verdict.todo)
+    assert book.check().status == "ok"
