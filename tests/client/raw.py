@@ -15,6 +15,8 @@ from typing import NamedTuple
 from tests.support import forge
 
 Answer = bytes | Callable[["Raw", socket.socket], None]
+#: The JupyterLab of the browser tests keeps connecting to the ports of stopped kernels, and a server may get one.
+ZEROMQ_GREETING = b"\xff"
 
 
 class Heard(NamedTuple):
@@ -99,6 +101,8 @@ class Raw:
                 if self.over.is_set():
                     return
                 sock.settimeout(30)
+                if sock.recv(1, socket.MSG_PEEK) == ZEROMQ_GREETING:
+                    continue
                 self.connections += 1
                 self._converse(sock)
 

@@ -34,7 +34,7 @@ from snapkit.errors import ArchiveError, SnapshotError
 from tests.client.raw import http, listening
 from tests.conftest import error_of, path_of
 from tests.support import forge
-from tests.support.ports import closed_address
+from tests.support.ports import closed_address, free_port
 
 MONDAY = path_of("v2.0.5/monday")
 #: The host name in the certificate of some tests.
@@ -236,7 +236,7 @@ def test_a_tls_alert_about_the_client_certificate_is_explained(
             while underneath.recv(1 << 16):
                 pass
 
-    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as threads:
+    with socket.create_server(("127.0.0.1", free_port())) as listener, ThreadPoolExecutor(1) as threads:
         shaken = threads.submit(shake_hands, listener)
         address = f"https://127.0.0.1:{listener.getsockname()[1]}"
         client = Client(address, ca_cert=pem("ca.pem"), client_cert=pem(cert) if cert else None)

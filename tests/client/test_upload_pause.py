@@ -14,6 +14,7 @@ from snapkit import Client
 from snapkit.client.cluster_errors import ClusterTimeoutError, RestoreUnclearError
 from tests.conftest import error_of
 from tests.support import samples
+from tests.support.ports import free_port
 
 each_scheme = pytest.mark.parametrize("scheme", ["http", "https"])
 
@@ -48,7 +49,7 @@ def pausing_server(scheme, seconds, folder):
             self.end_headers()
             self.wfile.write(body)
 
-    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+    with HTTPServer(("127.0.0.1", free_port()), Handler) as server:
         server.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2**16)
         options = {}
         if scheme == "https":

@@ -16,7 +16,7 @@ import threading
 import traceback
 from contextlib import closing, redirect_stdout
 from functools import partial
-from http.server import HTTPServer, SimpleHTTPRequestHandler
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import snapkit
@@ -107,7 +107,7 @@ class Bucket(SimpleHTTPRequestHandler):
 
 
 def s3() -> None:
-    with HTTPServer(("127.0.0.1", 0), partial(Bucket, directory=".")) as server:
+    with ThreadingHTTPServer(("127.0.0.1", 0), partial(Bucket, directory=".")) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         options = {"key": "test", "secret": "test", "endpoint_url": f"http://127.0.0.1:{server.server_port}"}
         options |= {"client_kwargs": {"region_name": "us-east-1"}}
