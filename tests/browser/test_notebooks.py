@@ -229,7 +229,7 @@ def test_run_all_stops_at_an_error(lab: Lab, browser) -> None:
         run_all(page)
         panel = page.locator(PANEL)
         prompts = panel.locator(".jp-CodeCell .jp-InputPrompt")
-        for attempt in range(2):
+        for attempt in range(3):
             start_run_all(page)
             expect(prompts.nth(1)).to_have_text(f"[{34 + 2 * attempt}]:")
             expect(prompts.filter(has_text="[*]")).to_have_count(0)

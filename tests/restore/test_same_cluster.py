@@ -7,7 +7,7 @@ import pytest
 
 import snapkit
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
-from snapkit.restore.restore import ConfirmationError, PlanChangedError, RestoreError, plan
+from snapkit.restore.restore import ConfirmationError, PlanChangedError, RestoreError, SafetySaveError, plan
 from tests.cli import run
 from tests.conftest import path_of
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, build_archive, client_of, found, state, state_of
@@ -84,17 +84,17 @@ def test_a_rollback_sends_nothing_to_servers_that_it_could_not_identify(runs, mo
     with snapkit.serve(other) as served:
         fail_requests(monkeypatch, IDENTITY)
         uploads = fail_requests(monkeypatch, "PUT /v1/operator/snapshot", (403, "Permission denied"))
-        with pytest.raises(snapkit.SnapshotError) as caught:
+        with pytest.raises(RestoreError) as caught:
             runs.resume(client=client_of(served), rollback=True, confirm=CONFIRM)
     assert uploads == []
     assert "unknown whether these are the servers" in caught.value.message
 
 
-@pytest.mark.parametrize(("failures", "text"), [(2, "other servers"), (4, "unknown whether")])
+@pytest.mark.parametrize(("failures", "text"), [(2, "other servers"), (4, "live state can't be read")])
 def test_failed_requests_do_not_let_a_plan_restore_a_clone(runs, monkeypatch, failures, text):
     with snapkit.serve(FRIDAY) as clone:
         fail_requests(monkeypatch, IDENTITY, times=failures)
-        with pytest.raises(snapkit.SnapshotError, match=text):
+        with pytest.raises(RestoreError, match=text):
             runs.apply(client=client_of(clone))
         assert state(clone) == state_of(FRIDAY)
     assert not runs.journal.exists()
@@ -102,7 +102,20 @@ def test_failed_requests_do_not_let_a_plan_restore_a_clone(runs, monkeypatch, fa
 
 def test_a_rollback_works_again_when_its_servers_respond(runs, monkeypatch):
     runs.apply()
-    fail_requests(monkeypatch, IDENTITY, times=4)
-    with pytest.raises(snapkit.SnapshotError, match="unknown whether"):
-        runs.resume(rollback=True, confirm=CONFIRM)
+    with monkeypatch.context() as patch:
+        fail_requests(patch, IDENTITY)
+        with pytest.raises(ConfirmationError):
+            runs.resume(rollback=True)
+        with pytest.raises(SafetySaveError):
+            runs.resume(rollback=True, confirm=CONFIRM)
     assert runs.resume(rollback=True, confirm=CONFIRM).status == "rolled back"
+
+
+def test_a_clone_that_responds_only_from_the_save_on_is_not_rolled_back(runs, monkeypatch):
+    runs.apply()
+    with snapkit.serve(THURSDAY) as clone:
+        fail_requests(monkeypatch, IDENTITY, times=4)
+        with pytest.raises(RestoreError, match="other servers"):
+            runs.resume(client=client_of(clone), rollback=True, confirm=CONFIRM)
+        assert state(clone) == state_of(THURSDAY)
+    assert runs.resume().status == "restored"

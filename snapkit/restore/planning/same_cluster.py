@@ -9,7 +9,7 @@ from pathlib import Path
 from snapkit._internal.files import path_exists
 from snapkit._internal.remedies import remedy
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, Plan, PlanChangedError, RestoreError
 from snapkit.restore.planning.preflight_inputs import live_server_ids, region_servers
@@ -80,9 +80,10 @@ def _other_cluster(
                 live = replace(live, servers=live.servers | server_ids(state.meta.servers))
     except SnapshotError as error:
         if must_know and not live.servers:
+            if isinstance(error, PermissionDeniedError):
+                raise
             doubt = f"It is unknown whether these are the servers of {_described(plan)}, so nothing was sent."
-            error.message = f"{doubt} {as_sentence(error.message)}"
-            raise
+            raise RestoreError(f"{doubt} {as_sentence(error.message)}", error.place, error.advice) from error
     if may_be_restored and live.cluster_id == plan.archive["cluster_id"]:
         planned = replace(planned, cluster_id=live.cluster_id)
     sameness = compare(planned, live)
