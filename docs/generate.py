@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import textwrap
 import tomllib
@@ -28,6 +29,12 @@ def with_links(text: str, directory: str = "") -> str:
     return text
 
 
+def section_link(match: re.Match[str]) -> str:
+    """Return a link to a section of another page. The match has its path and its anchor."""
+    title = match[2].replace("-", " ").capitalize()
+    return f"[{title}]({match[1]})"
+
+
 def procedure_sections() -> str:
     """Return a section for each procedure, with all its conditions."""
     lines = []
@@ -37,7 +44,7 @@ def procedure_sections() -> str:
             lines += ["", f"{number}. {text.replace(manual_page(''), 'docs/')}"]
             if command:
                 lines += ["", textwrap.indent(f"```text\n{command}\n```", "   ")]
-    return with_links("\n".join(lines)) + "\n"
+    return re.sub(r"docs/([\w-]+\.md#([\w-]+))", section_link, with_links("\n".join(lines))) + "\n"
 
 
 @advice_for("command")

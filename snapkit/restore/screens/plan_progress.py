@@ -7,7 +7,7 @@ from snapkit.restore.screens.outcome_layout import short_names
 from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.disk_list import read_record
-from snapkit.restore.sticky.saved_data import sticky_jobs, without_saved_disk
+from snapkit.restore.sticky.saved_data import unsaved_jobs
 
 MAX_LISTED = 5  # jobs in a sentence
 
@@ -28,14 +28,15 @@ def plans_sticky_disks(session: RestoreSession) -> bool:
 
 def about_save(session: RestoreSession, checked: CheckResult) -> str:
     assert checked.workloads is not None
-    silent = [allocation for allocation in checked.workloads.allocations if allocation.sign == "silent"]
-    unsaved = sticky_jobs(session, without_saved_disk(session, [*checked.workloads.to_restart(), *silent]))
+    unsaved = unsaved_jobs(session, checked.workloads)
     saved = saved_disks(session)
     fact = f"the script has saved {counted(saved, 'sticky disk')}"
     if saved and unsaved:
         return f"Not confirmed: {fact}, but not one for each replica of {short_names(unsaved, MAX_LISTED)}."
     if saved:
         return f"Done: {fact}."
+    if not unsaved and session.sticky_script.has_finished_save():
+        return "Done: the script has found no sticky disk that is newer than the backup."
     if unsaved or plans_sticky_disks(session):
         return "Not confirmed: snapkit knows of no saved sticky disk."
     return "Done for the backup's jobs: the plan lists no sticky disk to save. snapkit can't see newer jobs."

@@ -25,6 +25,8 @@ MAX_LISTED = 5  # objects or findings in one warning
 WATCHERS = "preflight.watchers"
 #: Their messages name the node, and their location would only add its ID.
 _WITH_NODE_NAME = ("preflight.node-vanishes", "preflight.node-secret", "preflight.node-ghost")
+#: The fields of a node that its client sends each time that it registers.
+_SET_BY_CLIENT = ("Meta", "Name", "NodeClass", "Datacenter", "NodePool")
 
 
 def not_shown(findings: Iterable[Finding], jobs: Sequence[JobEffect], effects: Iterable[Effect]) -> list[Finding]:
@@ -155,6 +157,9 @@ def _node_warning(changes: Sequence[Effect]) -> Iterator[Line]:
         yield Line(f"{_name(change)} ({change.text})", "item")
     if others := changes[MAX_LISTED:]:
         yield Line(f"and {counted(len(others), 'more node')}", "item")
+    if any(path.startswith(_SET_BY_CLIENT) for change in changes for path in change.what.split("; ")):
+        text = "A client sets its metadata, name, class, datacenter and pool again, so also revert these on the node."
+        yield Line(text, "detail")
 
 
 def _changes(effects: Sequence[Effect], most: int) -> str:

@@ -1,0 +1,72 @@
+"""Reports the sticky disks that Nomad has replaced, because their nodes did not reach new servers in time.
+
+`save` skips the allocations that the backup has, so nothing else tracks these disks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from snapkit._internal.display.text import key_text
+from snapkit._internal.model.allocations import Alloc, AllocStub
+from snapkit._internal.model.decoding import read
+from snapkit.client.typed_reads import list_allocations, list_nodes
+from snapkit.findings import JOB_DATA, Finding, Severity
+from snapkit.restore.clients.liveness import has_data_directory
+from snapkit.restore.clients.running_jobs import Workloads
+from snapkit.restore.messages import CHECKS, RUNS_WITHOUT_DATA
+from snapkit.restore.state.session import RestoreSession
+from snapkit.restore.sticky.save_check import has_given_up_disks
+
+
+def replaced_disks(session: RestoreSession, workloads: Workloads, *, is_repair: bool) -> Iterator[Finding]:
+    """Yield a warning for each. The first repair after the node is back makes it an error, if the data is still there.
+
+    Only a repair does that, because a runbook has several outcomes, and fails only on that of the repair.
+    """
+    lost = _lost_allocations(session, workloads) if session.has_new_servers else []
+    if not lost:
+        return
+    client = session.run.find_client()
+    ready = {node.ID for node in list_nodes(client) if node.Status == "ready"}
+    earlier_errors = _earlier_errors(session)
+    for alloc in lost:
+        directory = f"$DATA_DIR/alloc/{alloc.ID} on {alloc.NodeName}"
+        if alloc.NodeID not in ready:
+            if not has_given_up_disks(session):
+                advice = "If that machine still has the directory, copy it before you start its client"
+                yield _finding(alloc, f"Its data was in {directory}.", advice)
+        elif has_data_directory(client, alloc.ID):
+            advice = f"Copy that directory NOW, before Nomad deletes it. Then follow {RUNS_WITHOUT_DATA}"
+            is_error = is_repair and alloc.ID not in earlier_errors
+            yield _finding(alloc, f"Its data is in {directory}.", advice, "error" if is_error else "warning")
+        else:
+            advice = "If it needs its data, load the application's own dump"
+            yield _finding(alloc, f"The client shows no data in {directory}.", advice)
+
+
+def _lost_allocations(session: RestoreSession, workloads: Workloads) -> list[AllocStub]:
+    """Return the backup's sticky allocations that were lost with their nodes. `arrival.py` has those with a save."""
+    others = {allocation.id for allocation in workloads.allocations if allocation.state != "failed"}
+    if session.disk_record is not None:
+        others.update(disk.target for disk in session.disk_record.disks)
+    ended = [alloc for alloc in read(session.sent, "allocs", Alloc) if alloc.is_live and alloc.ID not in others]
+    sticky = {alloc.ID for alloc in ended if alloc.has_sticky_disk}
+    if not sticky:
+        return []
+    return [alloc for alloc in list_allocations(session.run.find_client()) if alloc.ID in sticky and alloc.is_lost]
+
+
+def _earlier_errors(session: RestoreSession) -> str:
+    """Return the text of the errors about sticky data that the journal has for this upload."""
+    findings: list[str] = []
+    for check in session.done_since_upload(session.steps.check):
+        findings += check.about.get("findings", ())
+    return " ".join(line for line in findings if line.startswith(f"error: {JOB_DATA}"))
+
+
+def _finding(alloc: AllocStub, about_data: str, advice: str, severity: Severity = "warning") -> Finding:
+    message = f"Nomad has counted {alloc.NodeName} as down, so {alloc.Name} gets an EMPTY disk. {about_data}"
+    finding = CHECKS[JOB_DATA].finding(f"job {key_text(alloc.job_key)}", message, advice, severity)
+    return replace(finding, job=alloc.job_key)
