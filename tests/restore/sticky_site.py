@@ -39,19 +39,24 @@ def sticky_site(folder, monkeypatch, *names, **settings):
             client = {"enabled": True, "servers": [f"127.0.0.1:{server.ports['rpc']}"]}
             client |= {"gc_disk_usage_threshold": LIMITS[name], "gc_max_allocs": 50} | settings
             nodes[name] = stack.enter_context(agent(folder, name, client=client, **common))
-        tools = folder / "bin"
-        tools.mkdir()
-        cases = " ".join(f"{name}) cd {shlex.quote(str(node.data))};;" for name, node in nodes.items())
-        (tools / "ssh").write_text(f'#!/bin/sh\ncase "${{1#root@}}" in {cases} *) exit 255;; esac\nexec sh -c "$2"\n')
-        (tools / "ssh").chmod(0o755)
-        (tools / "nomad").symlink_to(binary())
-        monkeypatch.setenv("PATH", f"{tools}:{Path(sys.executable).parent}", prepend=":")
-        monkeypatch.setenv("NOMAD_ADDR", server.address)
-        monkeypatch.setenv("DATA_DIR", ".")
-        monkeypatch.chdir(folder)
-        site = StickySite(server, nodes)
-        until(lambda: sum(node["Status"] == "ready" for node in site.client.nodes()) == len(names))
-        yield site
+        yield site_of(folder, monkeypatch, server, nodes)
+
+
+def site_of(folder, monkeypatch, server, nodes):
+    """Let the commands reach these agents, and wait for the clients. `nodes` has them by name."""
+    tools = folder / "bin"
+    tools.mkdir()
+    cases = " ".join(f"{name}) cd {shlex.quote(str(node.data))};;" for name, node in nodes.items())
+    (tools / "ssh").write_text(f'#!/bin/sh\ncase "${{1#root@}}" in {cases} *) exit 255;; esac\nexec sh -c "$2"\n')
+    (tools / "ssh").chmod(0o755)
+    (tools / "nomad").symlink_to(binary())
+    monkeypatch.setenv("PATH", f"{tools}:{Path(sys.executable).parent}", prepend=":")
+    monkeypatch.setenv("NOMAD_ADDR", server.address)
+    monkeypatch.setenv("DATA_DIR", ".")
+    monkeypatch.chdir(folder)
+    site = StickySite(server, nodes)
+    until(lambda: sum(node["Status"] == "ready" for node in site.client.nodes()) == len(nodes))
+    return site
 
 
 class StickySite:

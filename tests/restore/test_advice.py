@@ -122,7 +122,7 @@ def test_a_disk_that_fell_behind_brings_back_machines_that_are_clients_too(tmp_p
         configure(stale, client={"enabled": False})
         paste_code(steps, stale, run.work)
         stale.start()
-        with pytest.raises(StepFailedError, match="lacks writes"):
+        with pytest.raises(StepFailedError, match=r"lacks writes.*on EMPTY servers"):
             run.check()
         client = Client(stale.address)
         monkeypatch.setenv("NOMAD_ADDR", stale.address)

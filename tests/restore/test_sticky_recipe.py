@@ -347,6 +347,17 @@ def test_a_database_that_no_agent_uses_does_not_show_that_there_is_nothing_to_sa
     assert (re.findall(r"WARNING: .* on (.*?)\.", output), "no further" in output) == ([NOW], False)
 
 
+@pytest.mark.parametrize("name", ["raft.db", "wal/wal-meta.db"])
+def test_a_save_beside_a_disabled_client_is_finished_only_while_the_server_runs(site, name):
+    site.without_agent = {NOW}
+    log = site.folder / NOW / "data/server/raft" / name
+    log.parent.mkdir(parents=True)
+    with log.open("w") as file:
+        assert ("WARNING" in site.run("save"), site.script.has_finished_save()) == (True, False)
+        fcntl.flock(file, fcntl.LOCK_EX)
+        assert ("WARNING" in site.run("save"), site.script.has_finished_save()) == (False, True)
+
+
 @each_shell
 def test_a_paste_writes_the_script(shell, site):
     paste("\n".join(to_paste(site.script.lines())), shell, cwd=site.folder, check=True)

@@ -1,0 +1,114 @@
+"""The outcome for machines that are server and client, on a mock. `test_one_machine_real.py` has a real one."""
+
+from types import SimpleNamespace
+
+import pytest
+
+import snapkit
+from snapkit.findings import Report
+from snapkit.restore.screens.plan_progress import about_save
+from snapkit.restore.state import client_status
+from snapkit.restore.state.check_result import CheckResult
+from snapkit.restore.state.state_check import journal_details
+from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk
+from snapkit.restore.sticky.script import StickyScript
+from tests.restore.recovery import FOLLOWS
+from tests.restore.test_node_effects import WRITTEN
+from tests.restore.test_plan_screen import plan_of
+from tests.support import samples
+
+pytestmark = pytest.mark.essential
+
+OLD = "00000000-db"
+LIVE = {"region": "global", "servers": ["n0.global 1.11.3 alive"]}
+ONE_SILENT = ("not probed", "accepts")
+
+
+@pytest.fixture
+def late(recovery):
+    """Nomad has counted n0 as down, and has replaced its allocations."""
+    cluster = recovery.cluster
+    allocations = cluster.add_job("db", ["n0"], sticky=True) + cluster.add_job("web", ["n0"])
+    recovery.upload()
+    for allocation in allocations:
+        cluster.allocs[allocation] |= {"DesiredStatus": "stop", "ClientStatus": "lost"}
+        cluster._replace(cluster.allocs[allocation], ["n1"], is_linked=False)
+    return recovery
+
+
+def data_finding(recovery, probes=None):
+    recovery.check(probes)
+    recovery.journal.write("check", "done", **journal_details(recovery.checked))
+    (finding,) = recovery.findings("check.job-data").values()
+    assert (finding.place, f"alloc/{OLD} on n0" in finding.message) == ("job default/db", True)
+    return finding
+
+
+def test_a_replaced_disk_is_an_error_in_the_first_repair_after_its_node_is_back(late):
+    late.cluster.node_stubs["n0"]["Status"] = "down"
+    assert data_finding(late, FOLLOWS).severity == "warning"
+    late.cluster.node_stubs["n0"]["Status"] = "ready"
+    severities = [data_finding(late, probes).severity for probes in (None, FOLLOWS, None, FOLLOWS)]
+    assert severities == ["warning", "error", "warning", "warning"]
+
+
+def test_nobody_is_sent_to_a_directory_that_the_client_has_deleted(late):
+    late.cluster.with_data.discard(OLD)
+    finding = data_finding(late, FOLLOWS)
+    assert (finding.severity, "shows no data" in finding.message) == ("warning", True)
+
+
+@pytest.mark.parametrize(
+    ("in_backup", "new", "purged", "restarted"),
+    [
+        ({"old": "n0"}, {}, [], ["n0"]),
+        ({"old": "n0"}, {"new": "n0"}, ["old"], []),
+        ({"old": "w1"}, {"new": "w1"}, [], []),
+        ({"old": "n0", "twin": "n0"}, {}, [], ["n0"]),
+        ({"old": "n0", "twin": "n0"}, {"new": "n0"}, [], []),
+    ],
+    ids=["disabled", "reinstalled", "no server", "namesake of the backup", "two old nodes"],
+)
+def test_only_a_reinstalled_server_gets_the_purge(in_backup, new, purged, restarted):
+    nodes = [{"ID": node, "Name": name, "Status": "ready"} for node, name in in_backup.items()]
+    checked = CheckResult(Report("", ()), None, None, None, clients=in_backup | new, silent={"old"})
+    with snapkit.open(samples.archive({"nodes": nodes})) as backup:
+        run = SimpleNamespace(plan=SimpleNamespace(live=LIVE))
+        session = SimpleNamespace(has_new_servers=True, sent=backup, run=run)
+        assert [client.node for client in client_status.replaced_clients(session, checked)] == purged
+        assert client_status.silent_on_servers(session, checked) == restarted
+
+
+@pytest.mark.parametrize("is_finished", [True, False])
+def test_a_finished_save_covers_the_unchanged_disks_of_a_disabled_client(recovery, monkeypatch, is_finished):
+    monkeypatch.setattr(StickyScript, "has_finished_save", lambda _: is_finished)
+    recovery.cluster.add_job("db", ["n0"], sticky=True)
+    recovery.upload()
+    recovery.session.run.plan.live |= LIVE
+    recovery.cluster.silent = {"n0"}
+    kinds = [step.kind for step in recovery.check(ONE_SILENT)]
+    assert about_save(recovery.session, recovery.checked).startswith("Done") == is_finished
+    assert ("save data" in kinds) != is_finished
+
+
+@pytest.mark.parametrize(("source", "is_raised", "is_listed"), [("n0", 0, False), ("n1", 0, True), ("n0", 1, True)])
+def test_put_back_waits_only_for_a_raise_that_its_node_has_missed(recovery, source, is_raised, is_listed):
+    recovery.lose("db", ["n1"], sticky=True)
+    recovery.upload()
+    recovery.session.record_disks(DiskRecord((SavedDisk("default", "db.g[0]", source, "new", "n1", OLD),)))
+    recovery.session.run.wants_raise = True
+    if is_raised:
+        recovery.journal.write("raise-index", "done", raised_to=10**12)
+    recovery.cluster.silent = {"n0"}
+    kinds = [step.kind for step in recovery.check(ONE_SILENT)]
+    assert ("put data back" in kinds, kinds[-1], recovery.restarted) == (is_listed, "repair", set())
+
+
+@pytest.mark.parametrize(
+    ("change", "is_set_again"),
+    [({"Meta": {"role": "spare"}}, True), ({"NodeClass": "b"}, True), ({"SchedulingEligibility": "ineligible"}, False)],
+)
+def test_the_plan_says_which_settings_a_client_sets_again(change, is_set_again):
+    node = {"ID": "one", "Name": "one", "Status": "ready", "Meta": {"role": "edge"}} | WRITTEN
+    text = plan_of(samples.archive({"nodes": [node | change]}), samples.archive({"nodes": [node]})).to_text()
+    assert ("are reverted" in text, "A client sets" in text) == (True, is_set_again)

@@ -1,0 +1,134 @@
+"""The check of the jobs with which lost-quorum and server-will-not-start end, and the stop before a rescue."""
+
+import time
+import uuid
+from dataclasses import replace
+
+import pytest
+
+import snapkit
+from snapkit.client.cluster_errors import ClusterTimeoutError
+from snapkit.runbooks import lost_jobs
+from snapkit.runbooks.backup_comparison import BackupComparison
+from snapkit.runbooks.verdict import StepFailedError
+from tests._internal.raftlog.disks import damaged_disk
+from tests.restore.mock_cluster import MockCluster, simulate_clock
+from tests.restore.test_node_effects import alloc, job, state
+from tests.runbooks.test_lost_quorum import without_leader
+from tests.support import samples
+
+pytestmark = [pytest.mark.usefixtures("operator"), pytest.mark.essential]
+
+WEB, DB, BATCH = "00000000-web", "00000001-db", "00000002-export"
+
+
+@pytest.fixture
+def cluster():
+    cluster = MockCluster()
+    cluster.add_job("web", ["n0"])
+    cluster.add_job("db", ["n1"], sticky=True)
+    cluster.add_job("export", ["n0"], kind="batch")
+    return cluster
+
+
+@pytest.fixture
+def run(cluster, monkeypatch):
+    """A run of lost-quorum before its check, with a timeout of 0, and with enough servers."""
+    run = without_leader(monkeypatch, 7, 3)
+    run.find_survivors()
+    run._wanted_voters = 3
+    run.verdicts["Generate peers.json"] = run.ok("Installed.")
+    live = samples.archive({"jobs": [job("web"), job("db", sticky=True), job("export", kind="batch")]})
+    monkeypatch.setattr(run, "_leader", lambda: "rpc0")
+    monkeypatch.setattr(run, "log_in", lambda: cluster)
+    monkeypatch.setattr(run, "_state_after_join", lambda: snapkit.open(live))
+    monkeypatch.setattr(lost_jobs, "is_served_snapshot", lambda _: False)
+    simulate_clock(monkeypatch)
+    return run
+
+
+def after(monkeypatch, seconds, event):
+    sleep = time.sleep
+
+    def sleep_until_event(pause):
+        sleep(pause)
+        if time.monotonic() >= seconds:
+            event()
+
+    monkeypatch.setattr(time, "sleep", sleep_until_event)
+
+
+def test_running_jobs_need_no_wait(run, cluster):
+    cluster.ended.add(BATCH)
+    verdict = run.check()
+    assert (verdict.status, time.monotonic()) == ("ok", 0)
+    assert "Jobs: 2 running, 0 not running, 0 unknown." in verdict.outcome
+
+
+@pytest.mark.parametrize(("lost", "route"), [(WEB, "with the runbook restore-cluster"), (DB, "on EMPTY servers")])
+def test_a_lost_allocation_stops_the_run(run, cluster, lost, route):
+    cluster.ended.add(lost)
+    with pytest.raises(StepFailedError, match=f"of default/{lost[9:]} as running.*Restart no agent.*{route}"):
+        run.check()
+    assert cluster.writes == []
+
+
+def test_a_late_start_is_no_loss_even_with_a_short_timeout(run, cluster, monkeypatch):
+    cluster.ended.add(DB)
+    after(monkeypatch, 40, cluster.ended.clear)
+    assert run.check().status == "ok"
+
+
+def test_a_client_that_connects_at_the_last_moment_gets_the_whole_time_to_report(run, cluster, monkeypatch):
+    run.timeout = 120
+    cluster.silent.add("n1")
+    cluster.ended.add(DB)
+    after(monkeypatch, 43, cluster.silent.clear)
+    after(monkeypatch, 70, cluster.ended.clear)
+    assert run.check().status == "ok"
+
+
+def test_a_silent_client_leaves_a_task_that_later_steps_keep(run, cluster):
+    cluster.silent.add("n1")
+    verdict = run.check()
+    (task,) = verdict.todo
+    assert (verdict.status, "default/db" in task, "default/web" in task) == ("warning", True, False)
+    run.add_servers()
+    assert task in run.finish().todo
+
+
+def test_a_failed_read_does_not_fail_the_recovery(run, cluster, monkeypatch):
+    def time_out(*_):
+        raise ClusterTimeoutError("The server did not respond.")
+
+    monkeypatch.setattr(cluster, "_read", time_out)
+    verdict = run.check()
+    assert (verdict.status, "The jobs were not checked." in verdict.outcome) == ("warning", True)
+
+
+@pytest.mark.parametrize(
+    ("task", "loss", "is_newer", "stops"),
+    [("db", "Lost.", False, True), ("db", "", True, True), ("db", "", False, False), ("web", "Lost.", False, False)],
+    ids=["lost entries", "newer backup", "nothing lost", "not sticky"],
+)
+def test_a_rescue_stops_only_for_a_sticky_disk_that_it_would_delete(tmp_path, task, loss, is_newer, stops):
+    disk = damaged_disk("1.11.3", "state-cut", tmp_path / "disk")
+    run = snapkit.ServerWillNotStart(data_dir=disk, confirm=snapkit.verify(disk).server.cluster_id)
+    run.check_directory()
+    run.status = replace(run.status, loss=loss)
+    run._comparison = BackupComparison("", is_newer=is_newer)
+    run.verdicts["Rescue the state"] = run.ok("Rescued.")
+    allocs = []
+    for each in job("db", sticky=True), job("web"):
+        each["TaskGroups"][0]["Tasks"] = [{"Name": each["ID"]}]
+        allocs.append(alloc(str(uuid.uuid4()), each))
+        (disk / "alloc" / allocs[-1]["ID"] / each["ID"]).mkdir(parents=True)
+    (run.work / "rescued.snap").write_bytes(state(allocs))
+    newer = disk / "alloc" / str(uuid.uuid4())
+    (newer / task).mkdir(parents=True)
+    if stops:
+        with pytest.raises(StepFailedError, match="#start-an-empty-server") as stop:
+            run.prepare_directory()
+        assert (f"delete `{newer}`." in str(stop.value), (run.work / "server").exists()) == (True, False)
+        newer.rename(tmp_path / "moved")
+    assert "Now install it" in run.prepare_directory().text
