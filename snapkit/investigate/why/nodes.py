@@ -90,8 +90,8 @@ class NodeHistory:
     def actions(self, node_id: str) -> Sequence[Action]:
         return self._series.table("nodes").get((node_id,), ())
 
-    def departure(self, node_id: str) -> Action | None:
-        """Return the action since which a node has been unavailable, or None."""
+    def departure(self, node_id: str, *, earliest: bool = False) -> Action | None:
+        """Return the action since which a node has been unavailable, or None. Unless `earliest`, an evacuation wins."""
         node = self.current.get(node_id)
         if node is not None and node.is_ready:
             return None
@@ -104,7 +104,7 @@ class NodeHistory:
             elif action.action in (*EVACUATIONS, Verb.MADE_INELIGIBLE):
                 actions.append(action)
         evacuations = [action for action in actions if action.action in EVACUATIONS]
-        return next(iter(evacuations or actions), None)
+        return next(iter(actions if earliest else evacuations or actions), None)
 
     def evacuations(self, node_id: str, *, since: int) -> list[Action]:
         """Return the drains and the failures of a node after a Raft index, oldest first. The node may be back."""

@@ -58,6 +58,8 @@ def pin_suspects(outage: Outage) -> list[SuspectChange]:
         return []
     link = f"The constraint {pin} binds job {outage.name} to node {node.Name}."
     edit = _pinning(outage, pin)
+    if edit is None and outage.is_late(departure):
+        return []  # the job was already waiting for another reason
     if edit is None:
         reason = f"a constraint binds it to node {node.Name}, which is gone"
         return [SuspectChange(departure, Rank.PROVEN, [link], reason=reason)]
