@@ -214,6 +214,11 @@ class Job(msgspec.Struct, gc=False):
         return self.is_periodic or self.is_parameterized
 
     @property
+    def is_run(self) -> bool:
+        """Whether it is a child job that ends by itself. A dispatched job with a schedule stays."""
+        return bool(self.ParentID) and not self.is_periodic
+
+    @property
     def kind(self) -> str:
         """What no update can change (validateJobUpdate), such as `periodic batch job`."""
         traits = {"periodic": self.is_periodic, "parameterized": self.is_parameterized, "dispatched": self.Dispatched}

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pack, unpack
-from snapkit.analysis.actions.jobs import ENDED, ENDED_NOTE, as_purge_of_run, run_as_job
+from snapkit.analysis.actions.jobs import ENDED, ENDED_NOTE, as_purge_of_run, is_single_run, run_as_job
 from snapkit.analysis.actions.objects import Action, as_replicated
 from snapkit.analysis.actions.periods import indexes_around
 from snapkit.analysis.log import Log, LogWrite
@@ -96,7 +96,7 @@ def _on_run(action: Action, jobs: Mapping[Key, bytes]) -> Action:
     """
     namespace, run = action.key
     job = namespace, job_of_run(run)
-    if action.action == Verb.PURGED:
+    if action.action == Verb.PURGED and is_single_run(action.key, action.before):
         return as_purge_of_run(replace(action, before=None), job, run.removeprefix(f"{job[1]}/"))
     if action.before is None and action.after is not None:
         parent = jobs.get(job)
@@ -105,12 +105,13 @@ def _on_run(action: Action, jobs: Mapping[Key, bytes]) -> Action:
 
 
 def collections_only_in_log(actions: Sequence[Action], log: Log) -> list[Action]:
-    """Return the garbage collections of jobs that no snapshot shows. Runs are omitted."""
+    """Return the garbage collections of jobs that no snapshot shows. Single runs are omitted."""
     known = {action.key for action in actions if action.action == Verb.COLLECTED}
     collections = []
     for row in log.rows(people=False, table="jobs"):
         key, index = row.write.key, row.entry.index
-        if row.type == "JobBatchDeregisterRequestType" and key and key not in known and not RUN.search(str(key[1])):
+        is_collection = row.type == "JobBatchDeregisterRequestType"
+        if is_collection and key and key not in known and not is_single_run(key, row.before):
             collection = Action(Verb.COLLECTED, "jobs", key, (index - 1, index), ENDED, index, note=ENDED_NOTE)
             collections.append(replace(collection, time=row.entry.time, before=row.before))
     return collections

@@ -30,6 +30,7 @@ class JobHealth(NamedTuple):
     is_down: bool = False  # whether it should run all the time, and no allocation does
     awaits_promotion: bool = False  # whether all its allocations run, and only healthy canaries have the new version
     sentences: tuple[str, ...] = ()  # `why` with the details of its faults. Empty: `why` can be read as a sentence
+    is_run: bool = False  # whether it is a child job without a schedule of its own
 
     @property
     def label(self) -> str:

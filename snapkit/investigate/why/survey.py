@@ -80,6 +80,7 @@ def worst_job(health: ClusterHealth) -> JobKey:
 
 
 def _worst_first(health: ClusterHealth) -> list[JobKey]:
-    """Return the jobs in order. A periodic or parameterized job stands for its runs."""
+    """Return the jobs in order. A periodic or parameterized job stands for its single runs."""
     jobs = health.jobs
-    return [key for key, job in ranked(jobs) if (key[0], job.parent) not in jobs or job.parent == key[1]]
+    runs = {key for key, job in jobs.items() if job.is_run and (key[0], job.parent) in jobs and job.parent != key[1]}
+    return [key for key, _ in ranked(jobs) if key not in runs]
