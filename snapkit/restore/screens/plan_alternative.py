@@ -12,6 +12,7 @@ from snapkit.restore.planning.impact import Effect
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan_content import PlanContent
 from snapkit.restore.screens.lines import Line
+from snapkit.snapshot.ids import RUN
 
 MAX_LISTED = 5  # objects in a command
 #: `recover` brings the objects of these tables back as they were. Tokens and roles would get new secrets and IDs.
@@ -30,7 +31,8 @@ def alternative_lines(plan: PlanContent, backup: Sequence[str], *, is_large: boo
     objects = []
     for effect in effects:
         is_recoverable = effect.table in _RECOVERED_UNCHANGED and effect.happens != "goes away"
-        if is_recoverable and (effect.table, effect.key) not in runs_again:
+        is_child = effect.table == "jobs" and RUN.search(effect.key[-1])  # Nomad refuses to register one
+        if is_recoverable and not is_child and (effect.table, effect.key) not in runs_again:
             objects.append(_name(effect))
     if not objects:
         return
