@@ -77,6 +77,8 @@ def test_a_later_evacuation_is_no_cause_even_without_another_suspect(event):
 def test_a_release_is_still_reverted_after_a_later_evacuation(event, saves_between):
     cluster = Cluster()
     cluster.add_node("spare", MOUNTS)
+    cluster.nodes[-1]["CreateIndex"] = 1  # or else it would count as the replacement of `old`
+    cluster.save()
     cluster.release(group={"Constraints": requires("meta.rack", "none")})
     wait(cluster)
     if saves_between:
