@@ -138,6 +138,7 @@ def reinstall(site):
     paste(purge, check=True)
     wait_for_node(site, "ready")
     site.wait_for_rows(db="1", queue="1")
+    assert runbook.wait_for_clients().todo == ()
 
 
 def test_each_loss_ends_with_the_data_or_names_what_is_missing(site, monkeypatch):

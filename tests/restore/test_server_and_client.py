@@ -12,7 +12,7 @@ from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.state_check import journal_details
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk
 from snapkit.restore.sticky.script import StickyScript
-from tests.restore.recovery import FOLLOWS
+from tests.restore.recovery import FOLLOWS, IGNORES
 from tests.restore.test_node_effects import WRITTEN
 from tests.restore.test_plan_screen import plan_of
 from tests.support import samples
@@ -48,8 +48,22 @@ def test_a_replaced_disk_is_an_error_in_the_first_repair_after_its_node_is_back(
     late.cluster.node_stubs["n0"]["Status"] = "down"
     assert data_finding(late, FOLLOWS).severity == "warning"
     late.cluster.node_stubs["n0"]["Status"] = "ready"
-    severities = [data_finding(late, probes).severity for probes in (None, FOLLOWS, None, FOLLOWS)]
-    assert severities == ["warning", "error", "warning", "warning"]
+    late.cluster.silent = {"n0"}
+    assert data_finding(late, FOLLOWS).severity == "warning"
+    late.cluster.silent = set()
+    severities = [data_finding(late, probes).severity for probes in (None, IGNORES, FOLLOWS, None, FOLLOWS)]
+    assert severities == ["warning", "warning", "error", "warning", "warning"]
+
+
+@pytest.mark.parametrize("is_server", [True, False])
+def test_whoever_has_given_up_the_disks_hears_only_of_a_client_that_may_be_disabled(late, is_server):
+    late.cluster.node_stubs["n0"]["Status"] = "down"
+    late.session.dialog.was_prompted = True
+    late.session.run.accepts = ("preflight.data-lost",)
+    if is_server:
+        late.session.run.plan.live |= LIVE
+    late.check()
+    assert bool(late.findings("check.job-data")) == is_server
 
 
 def test_nobody_is_sent_to_a_directory_that_the_client_has_deleted(late):

@@ -73,6 +73,20 @@ def test_a_lost_allocation_stops_the_run(run, cluster, lost, route):
     assert cluster.writes == []
 
 
+def test_a_sticky_job_whose_client_is_silent_rules_out_a_restore_in_place(run, cluster):
+    cluster.ended.add(WEB)
+    cluster.silent.add("n1")
+    with pytest.raises(StepFailedError, match="on EMPTY servers"):
+        run.check()
+
+
+def test_servers_that_have_kept_their_state_are_not_emptied_for_a_lost_allocation(run, cluster):
+    cluster.ended.add(DB)
+    run.client = cluster
+    task = lost_jobs.check_jobs(run, "", may_pause=False).todo
+    assert ("default/db as running" in task, "EMPTY" in task) == (True, False)
+
+
 def test_a_late_start_is_no_loss_even_with_a_short_timeout(run, cluster, monkeypatch):
     cluster.ended.add(DB)
     after(monkeypatch, 40, cluster.ended.clear)
@@ -131,4 +145,7 @@ def test_a_rescue_stops_only_for_a_sticky_disk_that_it_would_delete(tmp_path, ta
             run.prepare_directory()
         assert (f"delete `{newer}`." in str(stop.value), (run.work / "server").exists()) == (True, False)
         newer.rename(tmp_path / "moved")
-    assert "Now install it" in run.prepare_directory().text
+    verdict = repr(run.prepare_directory())
+    assert ("Now install it" in verdict, "No allocation could be read" in verdict) == (True, False)
+    (disk / "alloc").rename(tmp_path / "not copied")
+    assert ("No allocation could be read" in repr(run.prepare_directory())) == bool(loss or is_newer)

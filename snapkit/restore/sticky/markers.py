@@ -81,6 +81,14 @@ def has_saved_data(client: Client, allocation: str, disk: SavedDisk) -> bool | N
         return None
 
 
+def has_disk(client: Client, allocation: str) -> bool | None:
+    """Whether an allocation still has its directory `alloc/data`. None if that can't be read."""
+    try:
+        return "data" in _names(client, allocation, "alloc")
+    except ClusterError:
+        return None
+
+
 def uses_saved_directory(client: Client, allocation: str) -> bool | None:
     """Whether the directory of an allocation is still a link to its `ID.keep`. None if that can't be read."""
     try:

@@ -13,10 +13,11 @@ from snapkit._internal.model.allocations import Alloc, AllocStub
 from snapkit._internal.model.decoding import read
 from snapkit.client.typed_reads import list_allocations, list_nodes
 from snapkit.findings import JOB_DATA, Finding, Severity
-from snapkit.restore.clients.liveness import has_data_directory
 from snapkit.restore.clients.running_jobs import Workloads
 from snapkit.restore.messages import CHECKS, RUNS_WITHOUT_DATA
+from snapkit.restore.planning.plan_content import is_server
 from snapkit.restore.state.session import RestoreSession
+from snapkit.restore.sticky.markers import has_disk
 from snapkit.restore.sticky.save_check import has_given_up_disks
 
 
@@ -29,21 +30,24 @@ def replaced_disks(session: RestoreSession, workloads: Workloads, *, is_repair: 
     if not lost:
         return
     client = session.run.find_client()
-    ready = {node.ID for node in list_nodes(client) if node.Status == "ready"}
+    statuses = {node.ID: node.Status for node in list_nodes(client)}
     earlier_errors = _earlier_errors(session)
+    is_given_up = has_given_up_disks(session)
     for alloc in lost:
         directory = f"$DATA_DIR/alloc/{alloc.ID} on {alloc.NodeName}"
-        if alloc.NodeID not in ready:
-            if not has_given_up_disks(session):
-                advice = "If that machine still has the directory, copy it before you start its client"
-                yield _finding(alloc, f"Its data was in {directory}.", advice)
-        elif has_data_directory(client, alloc.ID):
+        is_back = statuses.get(alloc.NodeID) == "ready"
+        may_be_disabled = alloc.NodeID in statuses and is_server(alloc.NodeName, session.run.plan.live)
+        has_data = has_disk(client, alloc.ID) if is_back else None
+        if has_data:
             advice = f"Copy that directory NOW, before Nomad deletes it. Then follow {RUNS_WITHOUT_DATA}"
             is_error = is_repair and alloc.ID not in earlier_errors
             yield _finding(alloc, f"Its data is in {directory}.", advice, "error" if is_error else "warning")
-        else:
+        elif has_data is False:
             advice = "If it needs its data, load the application's own dump"
             yield _finding(alloc, f"The client shows no data in {directory}.", advice)
+        elif is_back or may_be_disabled or not is_given_up:  # Otherwise, the node may serve another cluster.
+            advice = "If that directory still exists, copy it before a running client deletes it"
+            yield _finding(alloc, f"Its data was in {directory}.", advice)
 
 
 def _lost_allocations(session: RestoreSession, workloads: Workloads) -> list[AllocStub]:
