@@ -12,7 +12,7 @@ from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.text import told_apart
 from snapkit._internal.parameters import normalize_arguments
 from snapkit.analysis.actions.details import Describer
-from snapkit.analysis.actions.discarded import without_discarded
+from snapkit.analysis.actions.discarded import enter_kept_series
 from snapkit.analysis.actions.display import ActionFormatter, ActionText
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.objects import Action
@@ -21,7 +21,7 @@ from snapkit.analysis.actions.summaries import author_of, names_of_tokens, summa
 from snapkit.analysis.actions.times import ActionTimes
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
-from snapkit.snapshot import Snapshot, Snapshots, enter_series
+from snapkit.snapshot import Snapshot, Snapshots
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -51,7 +51,7 @@ def actions(*snapshots: Snapshots, log: LogSource | None = None, reveal: bool = 
         SnapshotError: A snapshot can't be read, or they are from different clusters.
     """
     with ExitStack() as stack:
-        opened = without_discarded(enter_series(stack, snapshots))
+        opened = enter_kept_series(stack, snapshots)
         log = enter_log(stack, log, opened)
         found, tokens = find_actions(opened, log, reveal=reveal), names_of_tokens(opened, log)
         formatter = ActionFormatter(opened or all_snapshots(opened, log), told_apart(tokens), reveal)

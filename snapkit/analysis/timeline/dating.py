@@ -19,7 +19,7 @@ from snapkit._internal.schema.codec import pick, text_field
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.actions import Action, ActionFormatter, ActionText, Describer, author_of, names_of_tokens, summary
 from snapkit.analysis.actions.clock import NAT, Clock, times
-from snapkit.analysis.actions.discarded import without_discarded
+from snapkit.analysis.actions.discarded import enter_kept_series
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
@@ -27,7 +27,7 @@ from snapkit.analysis.timeline.action_events import with_actions
 from snapkit.analysis.timeline.events import Event, events_of
 from snapkit.archive import Progress
 from snapkit.errors import SnapshotError
-from snapkit.snapshot import Snapshot, Snapshots, enter_series
+from snapkit.snapshot import Snapshot, Snapshots
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -85,7 +85,7 @@ def timeline(
     if not sources:
         raise SnapshotError("timeline() needs at least one snapshot.")
     with ExitStack() as stack:
-        snapshots = without_discarded(enter_series(stack, sources, progress=progress))
+        snapshots = enter_kept_series(stack, sources, progress=progress)
         log = enter_log(stack, log, snapshots)
         return dated_events(snapshots, log=log, clock=clock, progress=progress)
 

@@ -13,7 +13,7 @@ from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.text import counted, told_apart
 from snapkit._internal.raftlog.verbs import with_object
 from snapkit.analysis.actions import BY_NOMAD, Action, ActionTimes, find_actions_between, name_of, names_of_tokens
-from snapkit.analysis.actions.discarded import without_discarded
+from snapkit.analysis.actions.discarded import KeptSeries, enter_kept_series
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.investigate.charts.canvas import GAP, LABEL, LEFT, RIGHT, ROW, SMALL, Canvas, Key
 from snapkit.investigate.charts.chart import Chart, canvas_chart, empty_chart, require_rows
@@ -21,7 +21,7 @@ from snapkit.investigate.charts.labels import short, snapshot_name
 from snapkit.investigate.charts.time_axis import AXIS_HEIGHT, NAMES_HEIGHT, TimePlot
 from snapkit.investigate.triage import triage
 from snapkit.investigate.triage.result import Triage
-from snapkit.snapshot import Snapshot, Snapshots, enter_series
+from snapkit.snapshot import Snapshots
 
 TITLE = "Who did what, by token"
 UNKNOWN = "token not recorded"
@@ -76,7 +76,7 @@ def token_chart(
     """
     require_rows(most)
     with ExitStack() as stack:
-        opened = without_discarded(enter_series(stack, snapshots))
+        opened = enter_kept_series(stack, snapshots)
         opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
         marks, undated = _marks(opened, enter_log(stack, log, opened), found)
         metas = [snapshot.meta for snapshot in opened]
@@ -120,13 +120,13 @@ def _finding(marks: Sequence[ActionMark]) -> str:
     return f"{lead}, {counts[lane]:,} by {short(lane)}"
 
 
-def _marks(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None) -> tuple[list[ActionMark], int]:
+def _marks(snapshots: KeptSeries, log: Log | None, found: Triage | None) -> tuple[list[ActionMark], int]:
     """Return the user actions in chronological order, and the number omitted because their time is unknown."""
     between = find_actions_between(snapshots, log)
     actions = {_identity(action): action for action in between if action.action not in BY_NOMAD}
     findings: dict[tuple[object, ...], tuple[int, str]] = {}
     if found is None and (snapshots or log is None):
-        found = triage(*snapshots, log=log)
+        found = triage(snapshots, log=log)
     for number, finding in enumerate(() if found is None else found.finding_list, 1):
         for action in finding.actions:
             actions.setdefault(_identity(action), action)

@@ -96,6 +96,7 @@ class TriageFinding(Finding):
     remarks: tuple[str, ...] = ()  # sentences on its exposure, and on the findings that it is linked with
     other_titles: tuple[str, ...] = ()  # those of `also`, with the name of the object
     restates_action: bool = False  # whether `named_title` says no more than the first entry
+    is_left_out: bool = False  # whether it is from backups that the series leaves out. Then it has no `actions`
 
     @property
     def displayed_actions(self) -> set[Action]:

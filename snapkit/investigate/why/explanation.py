@@ -92,6 +92,7 @@ class Explanation:
     #: The last three outages before, oldest first. Each is explained as of its last snapshot, and has no next step.
     earlier_outages: Sequence[Explanation] = ()
     start_obstacle_cause: Change | None = None  # the change after which it would not start again. Not in `changes`
+    _series_notes: Sequence[str] = ()  # those of `caveats` that also apply if no job needs attention
 
     @property
     def cause(self) -> Change | None:
@@ -229,7 +230,7 @@ class Explanation:
         elif self.survey.jobs:
             lines = [self.survey.summary, "", *self._job_lines(), *self.survey.others_lines()]
         else:
-            lines = [self.survey.summary]
+            lines = [self.survey.summary, *self._series_notes]
         return "".join(f"{html.plain_line(line)}\n" for line in lines)
 
     def _job_lines(self) -> list[str]:
@@ -251,7 +252,8 @@ class Explanation:
     def _repr_html_(self) -> str:
         """Return the answer, the picture, the facts, one command, and the rest in a fold."""
         if self.survey is not None and not self.survey.jobs:
-            return html.display(f"<p>{html.escaped(self.survey.summary)}</p>")
+            lines = [self.survey.summary, *self._series_notes]
+            return html.display("".join(f"<p>{html.escaped(line)}</p>" for line in lines))
         axis = Axis([Column(moment.source, moment.time) for moment in self.moments])
         states = [State(*tone_of(moment.state, moment.is_down)) for moment in self.moments]
         changes = leading_changes(self)
