@@ -155,3 +155,21 @@ def test_the_advice_for_the_tokens_of_a_role_names_a_file_that_works():
         text = output_of("recover", ACCIDENTS / "2.snap", "acl_roles/audit", "--confirm", client.address)
         file, token = re.search(r"from (.+) with --overwrite: (\S+)\.", text).groups()
         assert [step["Action"] for step in preview(file, token, "--overwrite")[0]["Steps"]] == ["update"]
+
+
+def test_json_stays_json_if_nothing_has_changed(tmp_path):
+    arguments = [RELEASES / "3.snap", "--changed", "jobs"]
+    with live(RELEASES / "3.snap") as client:
+        result, _ = preview(*arguments)
+        written = run("recover", *arguments, "--json", "--confirm", client.address)
+        assert json.loads(run("recover", *arguments, "--json", "--to", tmp_path).out) == []
+    assert [result[key] for key in ("DryRun", "Steps", "Fields", "Tokens", "Notes")] == [True, [], [], [], []]
+    assert (written.status, json.loads(written.out)) == (0, result | {"DryRun": False})
+
+
+def test_a_backtick_in_a_file_name_does_not_end_the_advised_command(tmp_path):
+    backup = shutil.copy(RELEASES / "2.snap", tmp_path / "a`b`.snap")
+    with live(RELEASES / "3.snap"):
+        result, _ = preview(backup, "jobs/store/basket")
+    (command,) = re.findall("`(snapkit show .*?)`", result["Steps"][0]["Note"])
+    assert (r"a\x60b\x60.snap'" in command, command.endswith("-json -")) == (True, True)

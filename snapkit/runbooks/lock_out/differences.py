@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import shlex
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from snapkit._internal.display.html import plain_line
+from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import key_text
 from snapkit._internal.schema.codec import Buffer
 from snapkit._internal.schema.credentials import mask_credentials
@@ -175,7 +175,7 @@ def how_to_undo(difference: NetDifference, situation: Situation, baseline_file: 
         return f"`{nomad_command(_DELETE_COMMANDS[table], _live_rule_id(key, situation))}`"
     elif difference.is_new or (table, key) == (POLICIES, (ANONYMOUS,)):
         return f"`{nomad_command(_DELETE_COMMANDS[table], key[0])}`"
-    recover = f"`{shlex.join(['snapkit', 'recover', baseline_file, difference.path, '--overwrite'])}`"
+    recover = f"`{shell_line(['snapkit', 'recover', baseline_file, difference.path, '--overwrite'])}`"
     clean = find_object(situation.baseline, POLICIES, key) if table == POLICIES else None
     if clean is None or not is_way_in(clean.policy):
         return recover
