@@ -173,3 +173,17 @@ def test_a_backtick_in_a_file_name_does_not_end_the_advised_command(tmp_path):
         result, _ = preview(backup, "jobs/store/basket")
     (command,) = re.findall("`(snapkit show .*?)`", result["Steps"][0]["Note"])
     assert (r"a\x60b\x60.snap'" in command, command.endswith("-json -")) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "action"),
+    [
+        (["variables/pay/*till"], "skip"),
+        (["variables/pay/nomad/jobs/till"], "keep"),
+        (["variables/pay/*till", "--overwrite"], "update"),
+    ],
+)
+def test_a_skipped_object_is_not_said_to_overwrite_a_later_change(arguments, action):
+    with live(ACCIDENTS / "3.snap"):
+        (step,) = json.loads(run("recover", ACCIDENTS / "1.snap", *arguments, "--dry-run", "--json").out)["Steps"]
+    assert (step["Action"], "overwrites" in step["Note"]) == (action, action != "skip")
