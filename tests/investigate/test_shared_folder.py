@@ -5,7 +5,7 @@ the management token admin-T.
 
 | files | history |
 | --- | --- |
-| `p*` | production, on Nomad 2.0.5 |
+| `p*` | production, on Nomad 2.0.5. Before p15, peers.json was installed on a server that had missed p13 |
 | `drill-next-night`, `drill-old` | clones from earlier backups, which saved after p4 and after p5 |
 | `m*`, `old*-after` | production moved to new servers after p17, and the old server saved after them each night |
 | `l*`, `n*` | l2 was restored onto new servers. n7-lag is a stale save. n8 lacks admin-n5, which a restore revived |
@@ -44,6 +44,8 @@ def files(tmp_path_factory):
         ("l2 l3 n4 n5 n7 n7-lag", ["l3"]),
         ("l2 l3 n4 n5 n7 n8 n9", ["l3"]),
         ("u0a u0b u1a", []),
+        ("p12 p13 p15", ["p13"]),
+        ("p12 p15", []),
     ],
 )
 def test_the_live_backups_are_kept(files, names, expected):
@@ -64,6 +66,16 @@ def test_each_new_shell_in_a_left_out_backup_is_one_error(files, names, shells):
     errors = [each for each in json.loads(ran.out) if each["Severity"] == "error" and "left-out" in each["What"]]
     assert sorted(each["Place"] for each in errors) == [f"jobs/default/shell-{name}" for name in shells]
     assert (ran.status, any(each["InBaseline"] for each in errors)) == (1, False)
+
+
+def test_a_shell_at_an_index_that_a_lagging_survivor_has_reused_is_new(files):
+    ran = run("triage", *files("p12 p13 p15"), "--json")
+    errors = [each["Place"] for each in json.loads(ran.out) if each["Severity"] == "error" and not each["InBaseline"]]
+    assert (ran.status, sorted(errors)) == (1, [f"jobs/default/shell-p{night}" for night in (13, 14, 15)])
+
+
+def test_the_tokens_that_a_drill_lacks_are_not_revived(files):
+    assert "valid again" not in snapkit.triage(files("p4 p5 drill-old p6")).to_text()
 
 
 def test_each_way_to_call_triage_has_the_same_findings(files):

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
+from snapkit._internal.display.shell import shell_line
 from snapkit._internal.model.servers import AgentSelf
 from snapkit._internal.progress import phase
 from snapkit.client.cluster_errors import ClusterError
@@ -198,7 +198,7 @@ def _lost_write(effect: Effect, saved: str) -> Finding:
         message = "It was written. The restore reverted this write."
         advice = f"The file {saved} contains it"
         if effect.table in TABLES:
-            arguments = shlex.join([saved, "/".join((effect.table, *effect.key))])
+            arguments = shell_line([saved, "/".join((effect.table, *effect.key))])
             overwrite = " --overwrite" if effect.happens == "changes" else ""
             command = f"snapkit recover {arguments}{overwrite}"
             finding = CHECKS["check.lost-write"].finding(effect.place, message, f"To recover it: `{command}`")
