@@ -131,7 +131,8 @@ def test_a_disk_that_fell_behind_brings_back_machines_that_are_clients_too(tmp_p
         assert "snapkit recover" not in screen
         client.restore(backup)
         until(client.jobs)
-        run.check()
+        run.timeout = 3  # The client of db is off.
+        assert "default/db have not confirmed" in run.check().todo[0]
 
         rejoin = snapkit.ServerWillNotStart(data_dir=damaged.data, address=stale.address, work=tmp_path / "work")
         rejoin.check_directory()
