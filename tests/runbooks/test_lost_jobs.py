@@ -83,7 +83,7 @@ def test_a_sticky_job_whose_client_is_silent_rules_out_a_restore_in_place(run, c
 def test_servers_that_have_kept_their_state_are_not_emptied_for_a_lost_allocation(run, cluster):
     cluster.ended.add(DB)
     run.client = cluster
-    task = lost_jobs.check_jobs(run, "", may_pause=False).todo
+    task = lost_jobs.check_jobs(run, run._state_after_join, "", may_pause=False).todo
     assert ("default/db as running" in task, "EMPTY" in task) == (True, False)
 
 
