@@ -18,6 +18,7 @@ from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import read_intact
 from snapkit._internal.model.jobs import Job, JobKey
+from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.job_health import judge
 from snapkit.errors import SnapshotError
@@ -130,7 +131,7 @@ class _Prediction:
         state = _state(self._live_jobs.get(key), running)
         effect = JobEffect(
             *key,
-            type=self._type(key),
+            type=mask_credentials(self._type(key), restored.snapshot.mask),
             now="unknown" if self._has_unknown_clients and state == "absent" else state,
             after=_state(self._restored_jobs.get(key), wanted),
             definition=self._definitions.get(key),
