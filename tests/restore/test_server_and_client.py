@@ -11,7 +11,6 @@ from snapkit.restore.state import client_status
 from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.state_check import journal_details
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk
-from snapkit.restore.sticky.script import StickyScript
 from tests.restore.recovery import FOLLOWS, IGNORES
 from tests.restore.test_node_effects import WRITTEN
 from tests.restore.test_plan_screen import plan_of
@@ -66,6 +65,11 @@ def test_whoever_has_given_up_the_disks_hears_only_of_a_client_that_may_be_disab
     assert bool(late.findings("check.job-data")) == is_server
 
 
+def test_an_empty_response_does_not_show_that_the_data_is_gone(late, monkeypatch):
+    monkeypatch.setattr("snapkit.restore.sticky.markers.list_files", lambda *_: [])
+    assert "If that directory still exists, copy it" in data_finding(late, FOLLOWS).advice
+
+
 def test_nobody_is_sent_to_a_directory_that_the_client_has_deleted(late):
     late.cluster.with_data.discard(OLD)
     finding = data_finding(late, FOLLOWS)
@@ -93,9 +97,15 @@ def test_only_a_reinstalled_server_gets_the_purge(in_backup, new, purged, restar
         assert client_status.silent_on_servers(session, checked) == restarted
 
 
-@pytest.mark.parametrize("is_finished", [True, False])
-def test_a_finished_save_covers_the_unchanged_disks_of_a_disabled_client(recovery, monkeypatch, is_finished):
-    monkeypatch.setattr(StickyScript, "has_finished_save", lambda _: is_finished)
+@pytest.mark.parametrize(
+    ("files", "is_finished"),
+    [([".v2.tsv"], True), ([], False), ([".v2.tsv", ".v2.tsv.unfinished"], False), ([".tsv"], False)],
+    ids=["finished", "no save", "failed save", "list of 0.9.0"],
+)
+def test_a_finished_save_covers_the_disks_of_a_disabled_client(recovery, monkeypatch, tmp_path, files, is_finished):
+    monkeypatch.chdir(tmp_path)
+    for suffix in files:
+        (tmp_path / f"sticky-disks-00000000{suffix}").touch()
     recovery.cluster.add_job("db", ["n0"], sticky=True)
     recovery.upload()
     recovery.session.run.plan.live |= LIVE

@@ -148,4 +148,5 @@ def test_a_rescue_stops_only_for_a_sticky_disk_that_it_would_delete(tmp_path, ta
     verdict = repr(run.prepare_directory())
     assert ("Now install it" in verdict, "No allocation could be read" in verdict) == (True, False)
     (disk / "alloc").rename(tmp_path / "not copied")
-    assert ("No allocation could be read" in repr(run.prepare_directory())) == bool(loss or is_newer)
+    unseen = run.prepare_directory()
+    assert ("No allocation could be read" in repr(unseen)) == (unseen.status == "warning") == bool(loss or is_newer)

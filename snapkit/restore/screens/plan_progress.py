@@ -7,7 +7,7 @@ from snapkit.restore.screens.outcome_layout import short_names
 from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.disk_list import read_record
-from snapkit.restore.sticky.saved_data import unsaved_jobs
+from snapkit.restore.sticky.saved_data import knows_all_disks, unsaved_jobs
 
 MAX_LISTED = 5  # jobs in a sentence
 
@@ -35,7 +35,7 @@ def about_save(session: RestoreSession, checked: CheckResult) -> str:
         return f"Not confirmed: {fact}, but not one for each replica of {short_names(unsaved, MAX_LISTED)}."
     if saved:
         return f"Done: {fact}."
-    if not unsaved and session.sticky_script.has_finished_save():
+    if not unsaved and knows_all_disks(session):
         return "Done: the script has found no sticky disk that is newer than the backup."
     if unsaved or plans_sticky_disks(session):
         return "Not confirmed: snapkit knows of no saved sticky disk."

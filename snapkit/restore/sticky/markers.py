@@ -84,7 +84,7 @@ def has_saved_data(client: Client, allocation: str, disk: SavedDisk) -> bool | N
 def has_disk(client: Client, allocation: str) -> bool | None:
     """Whether an allocation still has its directory `alloc/data`. None if that can't be read."""
     try:
-        return "data" in _names(client, allocation, "alloc")
+        return "data" in _names(client, allocation, "alloc", can_be_empty=False)
     except ClusterError:
         return None
 
