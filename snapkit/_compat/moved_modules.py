@@ -127,6 +127,7 @@ MOVED = {
     "snapkit.restore.screen_lines": "snapkit.restore.screens.lines",
     "snapkit.restore.state.replacement": "snapkit.restore.state.session",
     "snapkit.restore.wording": "snapkit.restore.messages",
+    "snapkit.runbooks.backups": "snapkit.restore.backup_choice",
     "snapkit.server.days": "snapkit.emulator.served_states",
     "snapkit.snapshot.comparisons": "snapkit.snapshot.condition_operators",
     "snapkit.snapshot.decoder": "snapkit.snapshot.nested_columns",
@@ -137,6 +138,14 @@ MOVED = {
     "snapkit.training.game_day.world": "snapkit.training.game_day.recovery_checks",
     "snapkit.training.story": "snapkit.training.exercise_files",
     "snapkit.workers": "snapkit._internal.workers",
+}
+#: An old module -> the modules that now have its names.
+SPLIT = {
+    "snapkit.cli.demo_lab": ("snapkit.cli.demo", "snapkit.cli.lab"),
+    "snapkit.cli.diff_history": ("snapkit.cli.diff", "snapkit.cli.history"),
+    "snapkit.cli.recover_rebuild": ("snapkit.cli.recover", "snapkit.cli.rebuild"),
+    "snapkit.cli.report_case": ("snapkit.cli.report", "snapkit.cli.case"),
+    "snapkit.cli.save_serve": ("snapkit.cli.save", "snapkit.cli.serve"),
 }
 
 
@@ -175,7 +184,7 @@ class MovedModules:
 
     def find_spec(self, name: str, path: object, target: object = None) -> ModuleSpec | None:
         """Return how to import a moved module; None for any other."""
-        if name.startswith("snapkit.") and _has_moved(name):
+        if name in SPLIT or (name.startswith("snapkit.") and _has_moved(name)):
             return ModuleSpec(name, cast("Any", self), is_package=True)
         return None
 
@@ -185,6 +194,10 @@ class MovedModules:
     def exec_module(self, module: ModuleType) -> None:
         """Replace the empty module with the current one. A package forwards, because its modules have old paths too."""
         old = module.__name__
+        if old in SPLIT:
+            for part in SPLIT[old]:
+                _copy_names(import_module(part), module)
+            return
         current = import_module(current_path(old) or old)
         if hasattr(current, "__path__"):
             module.__doc__ = current.__doc__
@@ -192,6 +205,12 @@ class MovedModules:
             vars(module)["__dir__"] = partial(dir, current)
         else:
             sys.modules[old] = current
+
+
+def _copy_names(source: ModuleType, target: ModuleType) -> None:
+    for name, value in vars(source).items():
+        if not name.startswith("__"):
+            setattr(target, name, value)
 
 
 def _attribute_of_package(old: str, current: ModuleType, name: str) -> Any:

@@ -1,5 +1,8 @@
 """Reads and writes the archives of Nomad: gzip(tar(meta.json, state.bin, SHA256SUMS)).
 
+The package has two entry points. `read()` in `reading.py` streams one archive, and checks its sums. `files_of()` in
+`series_files.py` finds the backups that a directory, a pattern or a bucket has.
+
 Source: Nomad's helper/snapshot (archive.go, snapshot.go) for the archive, and hashicorp/raft's FileSnapshotStore for
 the snapshots in a server's data directory. No file is ever extracted to a path that an archive names.
 """

@@ -21,7 +21,7 @@ from snapkit.archive.copy_marks import without_copies
 from snapkit.archive.locations import BackupAccess, Location, covers, list_files
 from snapkit.archive.sniffing import HEAD, sniff
 from snapkit.investigate.fleet.check import check
-from snapkit.runbooks.backups import newest_first
+from snapkit.restore.backup_choice import newest_first
 from tests.cli import run
 from tests.conftest import path_of
 from tests.investigate.fleet.series import HERE, START, made, written

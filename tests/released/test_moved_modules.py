@@ -34,6 +34,24 @@ def test_an_old_path_has_the_same_objects():
                 assert getattr(old, name) is value, f"{path}.{name}"
 
 
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("paths", "names"),
+    [
+        ("demo_lab learn", "demo:demo demo:STEPS lab:lab lab:_reset"),
+        ("diff_history investigate", "diff:diff history:history"),
+        ("recover_rebuild recovery", "recover:recover recover:ACTIONS rebuild:rebuild"),
+        ("report_case pages", "report:report report:KEY case:case"),
+        ("save_serve cluster", "save:save serve:serve"),
+    ],
+)
+def test_a_split_module_has_the_names_of_both_parts(paths, names):
+    for path in paths.split():
+        old = import_module(f"snapkit.cli.{path}")
+        for name in names.split():
+            assert getattr(old, name.partition(":")[2]) is resolve_name(f"snapkit.cli.{name}")
+
+
 def test_an_old_pickle_finds_its_class():
     assert pickle.loads(b"csnapkit.overview.incident\nBackups\n.") is snapkit.Backups
 
@@ -53,6 +71,8 @@ def test_a_path_that_never_existed_is_not_found():
         "import snapkit.report.findings; assert snapkit.report.findings.Report is snapkit.findings.Report",
         "assert snapkit.Catalog is snapkit.fleet.catalog.Catalog",
         "assert snapkit.triage is snapkit.analysis.triage.triage",
+        "from snapkit.cli.save_serve import *; assert save is not serve",
+        "from snapkit.runbooks import backups; assert backups is snapkit.restore.backup_choice",
         "from snapkit.analysis.why import *; assert why is snapkit.why",
     ],
 )

@@ -8,7 +8,7 @@ import snapkit
 from snapkit import Client
 from snapkit._internal.model.json_values import from_api
 from snapkit._internal.model.responses import JobPlan
-from snapkit.cli import recover_rebuild
+from snapkit.cli.output import echo
 from snapkit.client.cluster_errors import PermissionDeniedError
 from snapkit.restore import recover as library
 from snapkit.restore.objects import sticky_jobs
@@ -54,7 +54,7 @@ def test_the_command_warns_before_it_writes(client, monkeypatch):
     write = library.write
 
     def announced(*arguments):
-        recover_rebuild.echo("WRITING", err=True)
+        echo("WRITING", err=True)
         return write(*arguments)
 
     monkeypatch.setattr(library, "write", announced)

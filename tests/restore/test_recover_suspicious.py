@@ -7,7 +7,7 @@ import pytest
 
 import snapkit
 from snapkit import Client
-from snapkit.cli import recover_rebuild
+from snapkit.cli.output import echo
 from snapkit.restore import recover as library
 from snapkit.restore.objects.api_objects import ApiObject
 from snapkit.restore.objects.suspicious_jobs import suspicion
@@ -40,7 +40,7 @@ def test_the_command_warns_before_it_writes_and_still_writes(client, monkeypatch
     write = library.write
 
     def announced(*arguments):
-        recover_rebuild.echo("WRITING", err=True)
+        echo("WRITING", err=True)
         return write(*arguments)
 
     monkeypatch.setattr(library, "write", announced)

@@ -16,9 +16,9 @@ import pytest
 import snapkit
 from snapkit import Client, SnapshotError
 from snapkit.emulator.server import ServedCluster
+from snapkit.restore.backup_choice import filter_by_cluster, newest_first
 from snapkit.restore.journal import read
 from snapkit.restore.planning.confirmation import confirms
-from snapkit.runbooks.backups import filter_by_cluster, newest_first
 from snapkit.runbooks.verdict import Code, StepFailedError, Table, Verdict
 from tests.conftest import path_of
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY

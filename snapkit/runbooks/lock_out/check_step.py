@@ -16,8 +16,8 @@ from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.client.client import Client
 from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError
+from snapkit.restore.backup_choice import ListedBackup
 from snapkit.restore.planning.preflight_inputs import RegionServer, oldest_release, region_servers, release
-from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.lock_out import check_details, differences, jobs, leftovers, root_keys
 from snapkit.runbooks.lock_out.check_details import ListedDifference, Part
 from snapkit.runbooks.lock_out.removed import TOKENS, AclObject, objects_of

@@ -11,7 +11,7 @@ from snapkit.investigate.fleet.backup import Backup
 from snapkit.investigate.fleet.check import check
 from snapkit.investigate.fleet.clusters import clusters_of
 from snapkit.investigate.fleet.retention_decisions import decide
-from snapkit.runbooks.backups import filter_by_cluster, newest_first
+from snapkit.restore.backup_choice import filter_by_cluster, newest_first
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids
 
 from .series import HERE, START, THERE, made, written

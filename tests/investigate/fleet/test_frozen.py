@@ -15,7 +15,7 @@ import snapkit
 from snapkit import Catalog
 from snapkit._internal.frozen_states import Save, outdated_paths
 from snapkit.investigate.fleet.check import check_backups
-from snapkit.runbooks.backups import newest_first, why_uncertain
+from snapkit.restore.backup_choice import newest_first, why_uncertain
 from tests.cli import run
 
 from .series import HERE, START, THERE, made, written
