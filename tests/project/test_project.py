@@ -25,8 +25,7 @@ from packaging.utils import canonicalize_name
 from packaging.version import Version
 
 from snapkit import __version__
-
-from .conftest import DATA, ROOT
+from tests.conftest import DATA, ROOT
 
 PROJECT: dict[str, Any] = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
 CONSTRAINTS = (ROOT / "constraints.txt").read_text(encoding="utf-8").splitlines()
@@ -347,7 +346,7 @@ def test_no_file_installs_snapkit_from_an_index() -> None:
     found = [
         f"{name}: {match[0]}"
         for name, text in texts()
-        if name != "tests/test_project.py"
+        if name != "tests/project/test_project.py"
         for match in FROM_AN_INDEX.finditer(text.replace("\\n", "\n"))
     ]
     assert found == []
@@ -357,7 +356,7 @@ def test_no_file_installs_snapkit_from_an_index() -> None:
 PATHS = [f"/{name}/" for name in ("work", "root", "home")]
 HOSTS = ["python" + "hosted.org", "artifact" + "ory", "npm" + "js.org", "nexus" + "."]
 #: Recordings of real clusters, inputs of a fuzzer, and files of earlier releases.
-RECORDED = ("data/", "tests/oracles/", "tests/corpus/", "tests/released/stored")
+RECORDED = ("data/", "tests/oracles/", "tests/security/corpus/", "tests/released/stored")
 #: Files that search for such paths themselves.
 LOOKING = ("tests/notebooks/test_clean.py",)
 
@@ -374,7 +373,7 @@ def texts() -> list[tuple[str, str]]:
 
 def test_the_search_covers_the_project_s_files() -> None:
     found = [name for name, _ in texts()]
-    assert {"README.md", "Makefile", "pyproject.toml", "constraints.txt", "tests/test_project.py"} <= set(found)
+    assert {"README.md", "Makefile", "pyproject.toml", "constraints.txt", "tests/project/test_project.py"} <= set(found)
 
 
 @pytest.mark.parametrize("path", PATHS, ids=lambda path: path.strip("/"))

@@ -11,8 +11,7 @@ from typing import Any
 import pytest
 
 import snapkit
-
-from .conftest import ROOT, path_of
+from tests.conftest import ROOT, path_of
 
 #: These pass their options on to functions that check them.
 PASSED_ON = ("snapkit.cli", "snapkit._compat", "snapkit._internal.display.dataframe")

@@ -13,8 +13,7 @@ import snapkit
 from snapkit.analysis.access.who import rights_changes, who_could
 from snapkit.diff.compare import compare
 from snapkit.diff.result import Changes
-
-from .conftest import path_of
+from tests.conftest import path_of
 
 DAYS = ("monday", "tuesday", "wednesday", "thursday", "friday")
 

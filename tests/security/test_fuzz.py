@@ -11,13 +11,12 @@ import pytest
 
 from snapkit._internal.schema.types import TYPES
 from snapkit.errors import SnapshotError
-from tests import test_hostile_forensics
+from tests.conftest import ROOT
+from tests.security import test_hostile_forensics
 from tests.support import samples
 from tests.tools.fuzz import one
 
-from .conftest import ROOT
-
-CORPUS = sorted((ROOT / "tests" / "corpus").iterdir())
+CORPUS = sorted((ROOT / "tests" / "security" / "corpus").iterdir())
 SHARES = 8
 
 

@@ -18,8 +18,7 @@ import snapkit
 from snapkit import archive as container
 from snapkit._internal.schema.types import BY_TABLE, type_name
 from snapkit.archive.records import Framer
-
-from .conftest import ARCHIVES, DATA, ORACLES, RAFT_DIRECTORIES, oracle, path_of, with_oracle
+from tests.conftest import ARCHIVES, DATA, ORACLES, RAFT_DIRECTORIES, oracle, path_of, with_oracle
 
 Open = Callable[[str], snapkit.Snapshot]
 

@@ -9,9 +9,8 @@ import pytest
 
 import snapkit
 from snapkit.errors import SnapshotError
-
-from .cli import run
-from .conftest import DATA, path_of
+from tests.cli import run
+from tests.conftest import DATA, path_of
 
 SNAPSHOT = path_of("v2.0.5/monday")
 #: Each command names something that is missing, at `{path}`.

@@ -1,0 +1,1 @@
+"""The repository itself: the manual, the README, the wheel, and rules for all source files."""

@@ -1,0 +1,1 @@
+"""The sample snapshots are as described, and snapkit reads them as Nomad does."""

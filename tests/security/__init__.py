@@ -1,0 +1,1 @@
+"""Secrets stay masked, hostile input does no harm, and backups have the right permissions."""
