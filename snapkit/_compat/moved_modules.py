@@ -147,6 +147,8 @@ SPLIT = {
     "snapkit.cli.report_case": ("snapkit.cli.report", "snapkit.cli.case"),
     "snapkit.cli.save_serve": ("snapkit.cli.save", "snapkit.cli.serve"),
 }
+#: Modules of the library that earlier releases loaded together with others, so programs may use them without an import.
+DEFERRED = ("snapkit.archive.salvage", "snapkit.snapshot")
 
 
 def current_path(old: str) -> str | None:
@@ -173,10 +175,11 @@ def _has_moved(old: str) -> bool:
 
 
 def moved_submodule(package: str, name: str) -> ModuleType:
-    """Return a moved module as the attribute of its old package, for the `__getattr__` of that package."""
-    if not _has_moved(f"{package}.{name}"):
+    """Return a moved or deferred module as the attribute of its old package, for the `__getattr__` of that package."""
+    path = f"{package}.{name}"
+    if path not in DEFERRED and not _has_moved(path):
         raise AttributeError(f"module {package!r} has no attribute {name!r}")
-    return import_module(f"{package}.{name}")
+    return import_module(path)
 
 
 class MovedModules:

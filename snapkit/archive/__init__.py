@@ -7,6 +7,11 @@ Source: Nomad's helper/snapshot (archive.go, snapshot.go) for the archive, and h
 the snapshots in a server's data directory. No file is ever extracted to a path that an archive names.
 """
 
+from functools import partial
+from typing import TYPE_CHECKING
+
+from snapkit._compat import moved_submodule
+
 # `as` marks the names that other packages import from here.
 from snapkit.archive.model import BARE_META as BARE_META
 from snapkit.archive.model import BLOCK as BLOCK
@@ -33,3 +38,6 @@ from snapkit.archive.storage import describe as describe
 from snapkit.archive.storage import reason_without_credentials as reason_without_credentials
 from snapkit.archive.writing import write as write
 from snapkit.archive.writing import write_to as write_to
+
+if not TYPE_CHECKING:  # A type checker that sees it accepts every name, also a misspelled one.
+    __getattr__ = partial(moved_submodule, __name__)

@@ -14,11 +14,16 @@ from snapkit.archive.age_encryption import Identity
 from snapkit.archive.data_directory import find_data_directory
 from snapkit.checks import archive_file, references, state_bin, target_release  # noqa: F401 - they register checks
 from snapkit.checks.check_input import CheckInput
-from snapkit.checks.data_directory import TargetRelease
-from snapkit.checks.directory_report import verify_directory
 from snapkit.checks.registry import CHECKS, LEVELS, Check
 from snapkit.checks.snapshot_report import verify_snapshot
-from snapkit.checks.verify_options import VerifyOptions, levels_up_to, local_path, parse_digest, parse_target
+from snapkit.checks.verify_options import (
+    TargetRelease,
+    VerifyOptions,
+    levels_up_to,
+    local_path,
+    parse_digest,
+    parse_target,
+)
 from snapkit.findings import Report
 from snapkit.snapshot import Snapshot
 
@@ -104,6 +109,8 @@ def verify(
     path = local_path(src)
     checks_everything = levels == LEVELS and not state_only
     if checks_everything and path is not None and (directory := find_data_directory(path)):
+        from snapkit.checks.directory_report import verify_directory  # A file needs none of these checks.
+
         return verify_directory(path, directory, options)
     return verify_snapshot(src, options)
 

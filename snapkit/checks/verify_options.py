@@ -9,20 +9,26 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
+from typing import NamedTuple
 
 from snapkit._internal.nomad_releases import KNOWN_SERIES
 from snapkit._internal.schema.types import releases
 from snapkit.archive import Limits, Progress, Source
 from snapkit.archive.age_encryption import Identity
 from snapkit.checks.check_input import CheckInput
-from snapkit.checks.data_directory import (
-    TargetRelease,
-)
 from snapkit.checks.registry import LEVELS
 from snapkit.checks.source_pass import OnRecords
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.release import parse
+
+
+class TargetRelease(NamedTuple):
+    """The release that will restore a snapshot, or start on a data directory."""
+
+    name: str  # "" for the release that wrote the state
+    version: tuple[int, ...] | None
+    enterprise: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,8 +8,7 @@ from itertools import cycle, groupby
 from operator import attrgetter
 from string import ascii_lowercase
 
-from snapkit._internal.display.incident_picture import capitalized
-from snapkit._internal.display.text import counted, listed
+from snapkit._internal.display.text import capitalized, counted, listed
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.investigate.triage.lock_out import RotationRow
 from snapkit.runbooks.lock_out.steps import LIST

@@ -73,6 +73,8 @@ def test_a_path_that_never_existed_is_not_found():
         "assert snapkit.triage is snapkit.analysis.triage.triage",
         "from snapkit.cli.save_serve import *; assert save is not serve",
         "from snapkit.runbooks import backups; assert backups is snapkit.restore.backup_choice",
+        "snapkit.open; snapkit.archive.salvage.Salvage",
+        "snapkit.Client; assert snapkit.snapshot.Snapshot is snapkit.Snapshot",
         "from snapkit.analysis.why import *; assert why is snapkit.why",
     ],
 )

@@ -14,8 +14,7 @@ from importlib.resources import files
 from typing import TYPE_CHECKING, Any
 
 from snapkit._internal.display.dates import format_iso, format_time
-from snapkit._internal.display.incident_picture import capitalized
-from snapkit._internal.display.text import counted
+from snapkit._internal.display.text import capitalized, counted
 from snapkit._internal.display.theme import notebook_css, page_css, text_colour
 from snapkit._internal.shortening import shorten
 

@@ -15,6 +15,7 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from snapkit._internal.display.dates import format_clock, format_day, format_time
+from snapkit._internal.display.text import capitalized as capitalized  # Earlier releases have it here.
 from snapkit._internal.display.theme import Tone
 
 MAX_LANE = 574  # pixels, for all columns
@@ -206,11 +207,6 @@ def short_job_name(name: str) -> str:
     """Return `namespace/ID` without the default namespace, unless the rest could be mistaken for another one."""
     job_id = name.removeprefix("default/")
     return name if "/" in job_id else job_id
-
-
-def capitalized(text: str) -> str:
-    """Return a clause as the start of a sentence."""
-    return text[:1].upper() + text[1:]
 
 
 def _short_name(column: Column) -> str:

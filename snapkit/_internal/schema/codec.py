@@ -22,6 +22,8 @@ import msgpack
 import msgspec
 
 from snapkit._internal.schema.credentials import Mask as Mask
+from snapkit._internal.schema.first_byte import is_list as is_list
+from snapkit._internal.schema.first_byte import is_map as is_map
 from snapkit._internal.schema.masking import entry_type, shown_text
 from snapkit._internal.schema.types import ANY, OMIT_EMPTY, Field, Type, fields
 from snapkit._internal.time_units import EPOCH, HOUR, MICROSECOND, MILLISECOND, MINUTE, SECOND
@@ -62,16 +64,6 @@ def _reason(error: Exception) -> str:
         "FormatError": "a byte that msgpack does not use",
         "StackError": "nested more than 1,024 levels deep",
     }.get(type(error).__name__, type(error).__name__)
-
-
-def is_map(first: int) -> bool:
-    """Whether a packed value with this first byte is a map."""
-    return 0x80 <= first <= 0x8F or first in (0xDE, 0xDF)
-
-
-def is_list(first: int) -> bool:
-    """Whether a packed value with this first byte is a list."""
-    return 0x90 <= first <= 0x9F or first in (0xDC, 0xDD)
 
 
 def text(raw: bytes) -> str:

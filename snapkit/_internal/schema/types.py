@@ -405,6 +405,7 @@ class Field:
         return self.first_release(release) <= release and not (self.removed and self.removed <= release)
 
 
+@cache
 def parse_type(text: str, content: Content = "") -> Type:
     """Parse a type such as `map[string][]ScalingEvent?`. The `?` for pointers is ignored: any value can be nil."""
     if text.startswith("[]"):

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from snapkit._compat.modules import with_moved_names
-from snapkit._internal.display.incident_picture import capitalized
+from snapkit._internal.display.text import capitalized
 from snapkit._internal.files import path_exists
 from snapkit.runbooks.lock_out.incident import Incident
 from snapkit.runbooks.lock_out.removed import TOKENS
