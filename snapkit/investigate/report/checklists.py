@@ -42,7 +42,7 @@ _USE_RUNBOOK = ChecklistItem(
 )
 _WITHOUT_ACLS = ChecklistItem(
     "Restrict access to the API",
-    "No snapshot has an ACL token. snapkit's `docs/investigate.md#lock-an-intruder-out` has the steps without ACLs.",
+    "No snapshot has an ACL token. snapkit's `docs/lock-out.md#without-acls` has the steps without ACLs.",
 )
 
 

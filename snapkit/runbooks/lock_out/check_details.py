@@ -21,7 +21,7 @@ from snapkit.runbooks.lock_out.work_files import LockOutRecord
 from snapkit.runbooks.verdict import Code, Detail, Table
 
 MAX_CLIENT_TOKENS = 20  # Each login creates one.
-AFTER_THE_LOCK_OUT = manual_page("investigate.md#after-the-lock-out")
+AFTER_THE_LOCK_OUT = manual_page("lock-out.md#after-the-lock-out")
 REPLACE_NODES = f"Upgrade the servers, or give each old node a new secret: see {AFTER_THE_LOCK_OUT}."
 _PUBLIC_KEYS = (
     "The new root key signs the identities of the new allocations. If Vault or a cloud provider has a copy of Nomad's "
