@@ -185,11 +185,22 @@ def index_table(subject: CheckInput) -> Iterator[PlaceAndMessage]:
             )
 
 
+def _rises_without_deletion(subject: CheckInput, table: str, last: Mapping[str, int]) -> bool:
+    """Whether a write that deletes no record of a table can explain its row in the Index table."""
+    if table == "scaling_events":  # Each deletion of a job raises it, even if the job has no events.
+        return True
+    if table == "evals":  # That deletion also completes the pending evaluations, which keep their ModifyIndex.
+        return last.get("evals") == last.get("scaling_event")
+    if table == "job_summaries":  # `nomad system reconcile summaries` raises it, even if there is no job.
+        return not subject.has("jobs") and last.get("job_summary") != last.get("jobs")
+    return False
+
+
 @check("state.deletion", _INDEX_TABLE)
 def deletion(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     last = _last_indexes(subject)
     for row, table in STAMPED.items():
-        if _is_redacted(subject, table):
+        if _is_redacted(subject, table) or _rises_without_deletion(subject, table, last):
             continue
         highest = _highest(subject, table)
         if last.get(row, 0) > highest and table not in subject.decoded.rejected:

@@ -81,13 +81,13 @@ EXPECTED_FINDINGS: dict[str, dict[str, set[str]]] = {
     # The last write to the tokens created the intruder's token.
     "v2.0.5/wednesday": {"state.deletion": {"table variables"}},
     "v2.0.5/thursday": {
-        # svc-backup was deleted, and metrics-agent purged with its deployment and scaling history.
-        "state.deletion": {"table acl_tokens", "table variables", "table deployments", "table scaling_events"},
+        # svc-backup was deleted, and metrics-agent purged with its deployment.
+        "state.deletion": {"table acl_tokens", "table variables", "table deployments"},
         "refs.eval-job": {"2 default/metrics-agent"},
     },
     "v2.0.5/friday": {
         # psp/credentials and payments were deleted.
-        "state.deletion": {"table acl_tokens", "table variables", "table scaling_events"},
+        "state.deletion": {"table acl_tokens", "table variables"},
         "refs.eval-job": {"9 payments/payments", "2 default/metrics-agent"},
     },
 }

@@ -32,7 +32,7 @@ class RecordType:
     position: int = 0  # its position in the stream that servers write, from 1. 0: no release writes it
     #: The table's name in the Index table. None: the same name. Empty: the Index table does not list it.
     index_row: str | None = None
-    stamped: bool = False  # each write to the table, and nothing else, raises its row in the Index table
+    stamped: bool = False  # each write to the table raises its row in the Index table. So can a deletion of nothing
     #: Servers and clients never change its records, so `diff` and `triage` list its changes as user actions.
     only_people_write: bool = False
     tracks_writes: bool = False  # each write of a record raises its ModifyIndex

@@ -1,0 +1,52 @@
+"""A healthy backup shows one verdict, and no deletion from a table that has lost no record."""
+
+import pytest
+
+import snapkit
+from tests.conftest import path_of
+from tests.support import agents, samples
+
+
+def deletions(source):
+    findings = snapkit.verify(source).finding_list
+    return {finding.place.removeprefix("table ") for finding in findings if finding.check == "state.deletion"}
+
+
+def test_a_cell_folds_the_notes():
+    report = snapkit.verify(path_of("v2.0.5/thursday").read_bytes())
+    visible, _, folded = report._repr_html_().partition("<details>")
+    assert report.worst == "note"
+    assert report.verdict in visible
+    assert "<table" not in visible
+    assert "state.deletion" in folded
+
+
+@pytest.mark.parametrize(
+    ("indexes", "expected"),
+    [
+        ({"jobs": 9, "job_summary": 9, "evals": 9, "scaling_event": 9}, {"jobs", "job_summaries"}),
+        ({"evals": 10, "scaling_event": 9}, {"evals"}),
+        ({"job_summary": 9}, set()),
+    ],
+)
+def test_an_index_that_rises_without_a_deletion_gives_no_note(indexes, expected):
+    rows = [{"Key": key, "Value": value} for key, value in indexes.items()]
+    assert deletions(samples.archive({"indexes": rows})) == expected
+
+
+@pytest.mark.nomad
+def test_after_a_purge_only_the_tables_of_the_job_have_a_note(each_release, tmp_path):
+    task = {"Name": "task", "Driver": "raw_exec", "Config": {"command": "true"}}
+    job = {"ID": "once", "Type": "batch", "Datacenters": ["dc1"], "TaskGroups": [{"Name": "group", "Tasks": [task]}]}
+    with agents.servers(tmp_path, 1) as [server]:
+        client = snapkit.Client(server.address, token=agents.bootstrap(server.address))
+        client.put("system/reconcile/summaries", {})
+        assert deletions(client.save(tmp_path / "empty.snap").path) == set()
+
+        # The second purge creates no evaluation, and completes the one that the first has left pending.
+        client.put("operator/scheduler/configuration", {"PauseEvalBroker": True})
+        for settings in ({}, {"ParameterizedJob": {"Payload": "optional"}}):
+            client.put("jobs", {"Job": job | settings})
+            client.delete("job/once", purge="true")
+            saved = client.save(tmp_path / "purged.snap", overwrite=True)
+            assert deletions(saved.path) == {"jobs", "job_summaries", "job_versions"}
