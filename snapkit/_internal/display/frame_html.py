@@ -43,7 +43,7 @@ _SHORTENING = (
     ".sk-value{-webkit-user-select:all;user-select:all}"
     ".sk-value>span{font-size:0}"
     '.sk-value::after{content:"…"}'
-    '.sk-shortened::after{content:" Click a shortened ID or time (UTC) to select all of it."}'
+    '.sk-shortened::after{content:" IDs and times (UTC) are shortened."}'
 )
 
 
@@ -74,7 +74,7 @@ def to_html(frame: pd.DataFrame) -> str | None:
     is_as_stored = has_all_columns and len(frame) <= max_rows and shown.columns.equals(frame.columns)
     show_dimensions = pd.get_option("display.show_dimensions")
     if show_dimensions is True or (show_dimensions and not is_as_stored):
-        caption.append(size_caption(frame, list(shown.columns)))
+        caption.append(size_caption(frame))
     if layout is not None and layout.hint:
         caption.append(layout.hint)
     text = escaped(" ".join(caption))

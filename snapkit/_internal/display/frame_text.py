@@ -101,7 +101,7 @@ def _fitted_table(frame: pd.DataFrame, layout: Layout, available: int) -> str:
     omitted = order[len(columns) - rows.index.nlevels :]
     caption = []
     if is_truncated or omitted or order != list(frame.columns):
-        caption.append(size_caption(frame, order))
+        caption.append(size_caption(frame))
     if index_names := [name for name in frame.index.names if name is not None]:
         caption.append(f"Index: {column_names(index_names)}.")
     if any(column.has_utc_times for column in columns):

@@ -61,6 +61,11 @@ def test_the_main_columns_come_first_and_a_notebook_has_all(snap, expression, fi
     assert sorted(html_columns(frame)) == sorted(frame.columns)
 
 
+def test_the_caption_has_only_the_size(snap):
+    frame = snap.jobs.head(4)
+    assert f">4 rows, {len(frame.columns)} columns.</small>" in frame._repr_html_()
+
+
 @pytest.mark.parametrize(
     "expression",
     [
