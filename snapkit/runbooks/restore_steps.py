@@ -70,7 +70,10 @@ def compare_servers(run: RestoreRunbook, progress: RestoreProgress, servers: str
         run.fail(failures[0].located, failures[0].advice, run.findings("Findings", failures))
     if not_compared := [finding.message for finding in findings if finding.check == "check.server-not-compared"]:
         text = f"The leader has the restored state, and all {len(rows)} servers have reached its Raft index."
-        advice = "To compare their states too, set `servers` to their HTTP addresses, which Nomad does not report."
+        advice = (
+            "To compare their states too, set `servers` to their HTTP addresses, which Nomad does not report. "
+            "Then run all cells again."
+        )
         return run.ok(f"{text} {not_compared[0]}", advice, table, warn=True, outcome=text)
     return run.ok(f"{len(rows)} of {counted(len(rows), 'server')} compared: each has the restored state.", table)
 

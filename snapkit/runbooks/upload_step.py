@@ -229,9 +229,11 @@ def judge_state(
     if not run.practice:
         files += f" The SHA-256 of the journal's last line is {outcome.head}."
     if _only_lacks_keystore(run):
-        return run.not_tried(f"{text} But its variables were not read: set `keystore` to decrypt them.", files)
+        return run.not_tried(
+            f"{text} But its variables were not read: set `keystore` to decrypt them, and run all cells again.", files
+        )
     if not outcome.state_ok or outcome.report is None:
-        advice = "See the findings. To restore once more, set `work` to a new directory."
+        advice = "See the findings. To restore once more, set `work` to a new directory, and run all cells again."
         run.fail(outcome.message, advice, table, files)
     problems = replace(table, rows=[row for row in table.rows if row[1] != "check.index"])
     summary = summarize()

@@ -81,7 +81,7 @@ def reencryption_part(keys: OldKeys, rotate_command: str, accept_id: str, accept
     details: list[Detail] = [
         f"{state} A leaked backup's keys can read them until they are stored again. {advice}",
         Code(rotate_command),
-        f"To go on without that, add `{accept_id}` to `accepted`.",
+        f"To go on without that, add `{accept_id}` to `accepted`, and run all cells again.",
     ]
     return Part(state, ["Finish the re-encryption of the variables."], details, has_commands=True)
 
@@ -89,7 +89,7 @@ def reencryption_part(keys: OldKeys, rotate_command: str, accept_id: str, accept
 def differences_part(rows: Sequence[ListedDifference], accepted: Collection[str], baseline_name: str | None) -> Part:
     """Check the differences. There is no line to paste into `accepted`, because a ready list gets accepted unread."""
     if baseline_name is None:
-        return Part("They are unknown without a baseline.", [f"{SET_BASELINE} Then run all cells again."])
+        return Part("They are unknown without a baseline.", [SET_BASELINE])
     ordered = sorted(rows, key=lambda row: not row.authorship.is_by_leaked_token)
     unsettled = [row for row in ordered if row.difference.id not in accepted]
     settled = [row for row in ordered if row.difference.id in accepted]
@@ -172,7 +172,7 @@ def health_part(ran: int, down: Sequence[DownJob], accepted: Collection[str]) ->
     details: list[Detail] = [
         Table("Jobs that are down", ("Job", "Reason"), rows, always_open=True),
         "A job that calls Nomad's API may need its full policy, which the next step brings back. To leave a job down, "
-        "stop it, or add its first column to `accepted`.",
+        "stop it, or add its first column to `accepted`. Then run all cells again.",
     ]
     return Part(state, [task], details)
 
@@ -187,7 +187,10 @@ def nodes_part(names: Sequence[str], accept_id: str, accepted: Collection[str]) 
     )
     if accept_id in accepted:
         return Part(f"{state} You have accepted that.")
-    task = f"{REPLACE_NODES} If no stranger can reach the API, you can add `{accept_id}` to `accepted` instead."
+    task = (
+        f"{REPLACE_NODES} If no stranger can reach the API, you can add `{accept_id}` to `accepted` instead, "
+        "and run all cells again."
+    )
     return Part(state, [task], [state])
 
 

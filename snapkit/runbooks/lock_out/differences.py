@@ -181,7 +181,10 @@ def how_to_undo(difference: NetDifference, situation: Situation, baseline_file: 
         return recover
     # `recover` would give all its grants to the old allocations at once.
     if _is_reduced(key, situation):
-        return f"Add `{clean.id}` to `accepted`. The next step then brings back the baseline's version."
+        return (
+            f"Add `{clean.id}` to `accepted`, and run all cells again. "
+            "The next step then brings back the baseline's version."
+        )
     return (
         "The baseline's version grants more than variables. If its job has old allocations, first stop the job, and "
         f"wait for their end. Then run: {recover}"

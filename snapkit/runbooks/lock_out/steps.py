@@ -31,7 +31,7 @@ CHECK = "Check the result"
 SAME_INCIDENT = timedelta(hours=12)
 MAX_NAMES = 5
 PROMPT_WIDTH = 100  # JupyterLab wraps a verdict, but not a prompt.
-SET_BASELINE = "Set `baseline` to one backup from before the leak."
+SET_BASELINE = "Set `baseline` to one backup from before the leak, and run all cells again."
 
 Answer: TypeAlias = Literal["lock out", "only check", "same leak", "skip", "unattended"]
 

@@ -163,7 +163,10 @@ class WayBack:
 
         accepted = [version for version in removed.versions if version.id in self._situation.accepted]
         if len(accepted) > 1:
-            return item._replace(stage=Stage.WAITING, note="Both versions are in `accepted`. Remove one of them.")
+            return item._replace(
+                stage=Stage.WAITING,
+                note="Both versions are in `accepted`. Remove one of them, and run all cells again.",
+            )
         if not accepted and (doubt or differs):
             return item._replace(stage=Stage.UNACCEPTED, note=doubt)
         version = accepted[0] if accepted else removed.last

@@ -93,7 +93,7 @@ def token_file_lock(work: Path) -> Iterator[None]:
         file = (work / f"{TOKEN_FILE}.lock").open("ab")
     except OSError as error:
         message = f"The work directory can't be written ({error.strerror})."
-        raise SourceError(message, str(work), "Set `work` to another directory.") from error
+        raise SourceError(message, str(work), "Set `work` to another directory, and run all cells again.") from error
     with file:
         with read_errors(file.name):
             is_locked = lock(file.fileno())
