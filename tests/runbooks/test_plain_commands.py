@@ -128,7 +128,7 @@ def test_a_total_loss_is_restored_with_the_printed_commands_alone(tmp_path: Path
             variables["NOMAD_TOKEN"] = (tmp_path / "token").read_text()
             return output
 
-        for title in ("Connect", "Choose the backup", "Plan", "Restore"):
+        for title in ("Connect", "Choose the backup", "Plan", "Replace the state"):
             paste(*steps.pop(title))
         (respond,) = steps.pop("Wait for the clients")
         list_dead_allocations, _, stop_dead_allocations, *_ = steps["Restart jobs"]

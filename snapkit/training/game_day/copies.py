@@ -92,7 +92,7 @@ def passages(this_round: Round) -> dict[str, str]:
         # restore-cluster
         r" at the addresses that the clients know": "",
         r"(?s)With ACLs, bootstrap the new servers .* the plan says how to go on\.": (
-            "That call also bootstraps the ACLs, and prints the Secret ID that this notebook asks for."
+            "The call that starts them also bootstraps the ACLs, and prints the Secret ID that this notebook asks for."
         ),
         r"\[restart the agent\]\S+ of each client": (
             f"restart the agent of each client: run {run_there('restart_clients()')}"
