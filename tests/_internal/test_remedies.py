@@ -62,5 +62,6 @@ def test_the_library_and_the_command_name_their_own_arguments():
 def test_a_value_stays_text():
     with advice_for("runbook"):
         assert (
-            remedy("restart_job", job="{resume} --rollback") == "add `{resume} --rollback` to the parameter `restart`"
+            remedy("restart_job", job="{resume} --rollback")
+            == "add `{resume} --rollback` to the parameter `restart`, and run all cells again"
         )
