@@ -1,5 +1,7 @@
 """A healthy backup shows one verdict, and no deletion from a table that has lost no record."""
 
+from dataclasses import replace
+
 import pytest
 
 import snapkit
@@ -19,6 +21,19 @@ def test_a_cell_folds_the_notes():
     assert report.verdict in visible
     assert "<table" not in visible
     assert "state.deletion" in folded
+
+
+@pytest.mark.essential
+def test_a_copy_does_not_look_like_a_healthy_backup(tmp_path):
+    snapkit.redact_snapshot(path_of("v2.0.5/thursday"), tmp_path / "copy.snap")
+    visible = snapkit.verify(tmp_path / "copy.snap")._repr_html_().partition("<details>")[0]
+    assert "archive.copy" in visible
+
+
+def test_the_notes_of_a_preflight_stay_visible():
+    report = snapkit.verify(path_of("v2.0.5/thursday").read_bytes())
+    visible = replace(report, levels=("preflight",))._repr_html_().partition("<details>")[0]
+    assert "state.deletion" in visible
 
 
 @pytest.mark.parametrize(

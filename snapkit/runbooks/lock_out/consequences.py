@@ -91,7 +91,10 @@ def consequences_table(token_count: int, ways: Sequence[WayIn], token_file: Path
 def grants_table(grants: Sequence[SurvivingGrant], *, has_baseline: bool) -> Table:
     title = "Jobs keep this access, which the baseline lacks. If an intruder added it, delete the policy"
     if not has_baseline:
-        title = "Jobs keep this access. To see only what is new, set the parameter baseline, and run all cells again"
+        title = (
+            "Jobs keep this access. To see only what is new, skip the lock-out at its prompt, "
+            "set the parameter baseline, and run all cells again"
+        )
     return Table(title, ("Policy", "Job", "It may"), grants, always_open=True)
 
 
