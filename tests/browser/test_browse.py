@@ -220,7 +220,7 @@ def open_a_finding(page, cell) -> None:
     expect(cell.get_by_text("No error was found", exact=False).last).to_be_visible()
     rows = cell.get_by_role("grid").get_by_role("row")  # The static version has rows, too.
     rows.filter(has_text="refs.eval-job").click()  # This row stands for two findings.
-    expect(cell.get_by_role("status").first).to_have_text("2 of 6 rows")
+    expect(cell.get_by_role("status").first).to_have_text("2 of 5 rows")
     cell.get_by_role("grid").focus()
     page.keyboard.press("Enter")
     expect(cell.locator("details[open]").filter(has_text="refs.eval-job").last).to_be_visible()
