@@ -26,7 +26,7 @@ def write(page: Any, cell: Any, code: str) -> Any:
     page.keyboard.insert_text(code)
     page.keyboard.press("Control+Enter")
     wait_until_idle(page)
-    return cell.locator(".jp-OutputArea-output")
+    return cell.locator(".jp-OutputArea")  # A slow cell has a second output, for the progress indicator.
 
 
 def test_a_learner_solves_an_exercise(lab: Lab, browser: Any, course: str) -> None:

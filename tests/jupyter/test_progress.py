@@ -120,6 +120,29 @@ def test_work_in_a_thread_shows_no_bar(kernel: Kernel) -> None:
     assert kernel.run(f"{work}; thread.start(); thread.join()") == []
 
 
+#: The indicator becomes due just after the static version is sent, as it can on a busy machine.
+STALLED_DISPLAY = """
+from unittest.mock import patch
+
+publish = get_ipython().display_pub.publish
+
+def publish_and_stall(data, **options):
+    publish(data, **options)
+    if "snapkit-static" in data.get("text/html", ""):
+        time.sleep(2)
+
+with patch.object(get_ipython().display_pub, "publish", publish_and_stall):
+    display(browser)
+"""
+
+
+def test_the_bar_does_not_separate_a_widget_from_its_static_version(kernel: Kernel) -> None:
+    kernel.run("browser = snapkit.browse(snap.jobs)")
+    outputs = [content["data"] for kind, content in kernel.run(STALLED_DISPLAY) if kind == "display_data"]
+    [static] = [data for data in outputs if "snapkit-static" in data.get("text/html", "")]
+    assert "application/vnd.jupyter.widget-view+json" in outputs[outputs.index(static) + 1]
+
+
 class Dripping(BaseHTTPRequestHandler):
     """Serves an archive that begins correctly and never ends."""
 
