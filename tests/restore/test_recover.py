@@ -685,7 +685,8 @@ def test_a_real_server_and_its_command_still_give_the_recorded_results(tmp_path:
     nomad = binary()
     if release() < (1, 9):
         pytest.skip("NOMAD_BIN is too old for the archives of 2.0.5")
-    with servers(tmp_path, 1) as (server,):
+    # A restore can crash Nomad while workers wait for a paused broker: see docs/reference/restore.md.
+    with servers(tmp_path, 1, server={"num_schedulers": 0}) as (server,):
         path = without(KINDS, tmp_path)
         client, root = restored(server.address, FRIDAY)
         with snapkit.open(THURSDAY) as thursday:
