@@ -4,7 +4,8 @@
 and `in_background()` pass chunks of bytes without copying them.
 
 Hashing and compression release the GIL, so they run at the same time. All threads are daemons. So a thread that hangs
-in a read can't block the exit after an error or Ctrl-C.
+in a read can't block the exit after an error or Ctrl-C. The start of a thread waits until it runs, so Ctrl-C can arrive
+there too. Each thread is therefore started inside the block that ends it.
 """
 
 from __future__ import annotations
@@ -72,7 +73,11 @@ class Consumer(Generic[T]):
             with open(receiving, "rb", buffering=0) as stream:  # noqa: PTH123 - a handle
                 return consume(_CheckedReader(stream, self._check_end))  # type: ignore[arg-type] # only read() is used
 
-        self._thread = _BackgroundCall(run, name)
+        try:
+            self._thread = _BackgroundCall(run, name)
+        except BaseException:
+            self._abort()
+            raise
 
     def _check_end(self) -> None:
         if self._aborted:
@@ -83,9 +88,12 @@ class Consumer(Generic[T]):
 
     def __exit__(self, *_: object) -> None:
         if not self._out.closed:
-            self._aborted = True
-            self._close()
+            self._abort()
             self._thread.join(EXIT_TIMEOUT)
+
+    def _abort(self) -> None:
+        self._aborted = True
+        self._close()
 
     def write(self, chunk: bytes | memoryview) -> int:
         """Write to the pipe. Raises the reading function's error if that ended early."""
@@ -133,12 +141,13 @@ def stream_from(produce: Callable[[IO[bytes]], Any], name: str = "snapkit-produc
         with open(sending, "wb", buffering=BUFFER) as out:  # noqa: PTH123 - a handle
             produce(out)
 
-    thread = _BackgroundCall(run, name)
-    try:
-        with open(receiving, "rb", buffering=0) as stream:  # noqa: PTH123 - a handle
+    with open(receiving, "rb", buffering=0) as stream:  # noqa: PTH123 - a handle
+        thread = _BackgroundCall(run, name)
+        try:
             yield _CheckedReader(stream, thread.result)  # type: ignore[misc] # only read() is used
-    finally:
-        thread.join(EXIT_TIMEOUT)
+        finally:
+            stream.close()  # so that a waiting write ends
+            thread.join(EXIT_TIMEOUT)
 
 
 # -- chunks in a queue
@@ -162,8 +171,8 @@ def prefetch(chunks: Iterator[bytes]) -> Iterator[Iterator[bytes]]:
         except BaseException as error:
             queue.put(error)
 
-    threading.Thread(target=produce, name="snapkit-prefetch", daemon=True).start()
     try:
+        threading.Thread(target=produce, name="snapkit-prefetch", daemon=True).start()
         yield _taken_from(queue)
     finally:
         ended.set()
@@ -197,8 +206,8 @@ def in_background(consume: Callable[[bytes | memoryview], object]) -> Iterator[C
         while (chunk := chunks.get()) is not None:
             consume(chunk)
 
-    thread = _BackgroundCall(run, "snapkit-writer")
     try:
+        thread = _BackgroundCall(run, "snapkit-writer")
         yield chunks.put
     finally:
         chunks.put(None)

@@ -8,6 +8,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from itertools import repeat
 from pathlib import Path
 from typing import IO
 
@@ -15,7 +16,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from snapkit.archive.pipes import Consumer, WriterAbortedError, prefetch, stream_from
+from snapkit.archive.pipes import Consumer, WriterAbortedError, in_background, prefetch, stream_from
 
 LONG = os.urandom(1 << 20)  # larger than a pipe and its buffers
 
@@ -166,3 +167,30 @@ def test_a_signal_that_another_thread_receives_ends_the_wait_for_a_chunk():
         signal.signal(signal.SIGUSR1, previous)
         for thread in set(threading.enumerate()) - of_other_tests:
             thread.join()
+
+
+STAGES = {
+    "Consumer": lambda: Consumer(read_all),
+    "stream_from": lambda: stream_from(lambda out: out.write(LONG)),
+    "prefetch": lambda: prefetch(repeat(b"chunk")),
+    "in_background": lambda: in_background(len),
+}
+
+
+@pytest.mark.parametrize("stage", STAGES)
+def test_an_interrupt_during_the_start_of_a_thread_ends_the_thread(stage, monkeypatch):
+    start = threading.Thread.start
+    started = []
+
+    def start_and_interrupt(thread):
+        start(thread)
+        if threading.current_thread() is threading.main_thread():
+            started.append(thread)
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr(threading.Thread, "start", start_and_interrupt)
+    with pytest.raises(KeyboardInterrupt), STAGES[stage]():
+        pass
+    [thread] = started
+    thread.join(10)
+    assert not thread.is_alive()

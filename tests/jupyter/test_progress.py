@@ -22,8 +22,9 @@ manager = pytest.importorskip("jupyter_client.manager")
 
 MONDAY, TUESDAY = path_of("v2.0.5/monday"), path_of("v2.0.5/tuesday")
 SETUP = f"""
-import os, tempfile, threading, time
+import contextlib, os, tempfile, threading, time
 import snapkit
+from snapkit import Client, compare, timeline, verify  # An interrupted import can leave a library unusable.
 
 class Slow:
     def __init__(self, path, pause):
@@ -34,8 +35,11 @@ class Slow:
         return self.file.read(256)
 
 def left():
-    links = [f"/proc/self/fd/{{name}}" for name in os.listdir("/proc/self/fd")]
-    files = sorted(os.readlink(link) for link in links if os.path.exists(link) and "(deleted)" in os.readlink(link))
+    targets = []
+    for name in os.listdir("/proc/self/fd"):
+        with contextlib.suppress(FileNotFoundError):  # Other threads of the kernel close files at any time.
+            targets.append(os.readlink(f"/proc/self/fd/{{name}}"))
+    files = sorted(target for target in targets if "(deleted)" in target)
     threads = [thread.name for thread in threading.enumerate() if thread.name != 'snapkit-progress']
     return sorted(threads), files, os.listdir(tempfile.gettempdir())
 
@@ -187,6 +191,7 @@ WORK = {
 @pytest.mark.parametrize("work", WORK)
 def test_the_stop_button_interrupts_the_work_and_leaves_no_file(kernel: Kernel, work: str) -> None:
     before = text_of(kernel.run("print(left())"))
+    assert "MainThread" in before
     with dripping() as address:
         output = kernel.run(WORK[work].format(address=address), stop_at="update_display_data")
     assert [content["ename"] for kind, content in output if kind == "error"] == ["KeyboardInterrupt"], output
