@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pack, unpack
-from snapkit.analysis.actions.jobs import ENDED, ENDED_NOTE, as_purge_of_run, is_single_run, run_as_job
+from snapkit.analysis.actions.jobs import ENDED, ENDED_NOTE, as_purge_of_run, is_single_run, run_as_job, version_of_run
 from snapkit.analysis.actions.objects import Action, as_replicated
 from snapkit.analysis.actions.periods import indexes_around
 from snapkit.analysis.log import Log, LogWrite
@@ -17,19 +17,21 @@ from snapkit.analysis.records.packed import Key, index_of, replicates_acls
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import RUN, job_of_run
 
+_LastVersions = tuple[bytes, bytes | None]  # the current version of a job, and the previous one
+
 
 def actions_of_log(log: Log, snapshots: Sequence[Snapshot]) -> Iterator[Action]:
     """Yield the user actions in the log."""
     indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
     is_secondary = any(map(replicates_acls, snapshots))
-    jobs: dict[Key, bytes] = {}  # the last version of each job
+    jobs: dict[Key, _LastVersions] = {}
     for row in log.rows(people=True):
         is_registration = row.type == "NodeRegisterRequestType"  # `with_registrations()` adds those that change a node
         if row.write.table and not row.was_refused and not is_registration:
             action = _from_log(row, indexes_around(indexes, row.entry.index), jobs)
             yield _in_secondary(action) if is_secondary and not action.accessor else action
         if row.write.table == "jobs" and row.write.record is not None:
-            jobs[row.write.key] = row.write.record
+            jobs[row.write.key] = row.write.record, row.before
     yield from restores_in_log(log, snapshots)
     for entry, age in log.forced_collections():
         detail = f"an evaluation was deleted after {age:,} seconds, and by default Nomad keeps them for an hour"
@@ -66,8 +68,8 @@ def with_author(action: Action, row: LogWrite) -> Action:
     return replace(action, index=row.entry.index, is_upper_bound=False, time=time, accessor=accessor, sender=sender)
 
 
-def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes]) -> Action:
-    """Return a write of the log as an action. `jobs` has the last version of each job."""
+def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, _LastVersions]) -> Action:
+    """Return a write of the log as an action."""
     write = row.write
     try:
         verb = Verb.BOOTSTRAPPED if row.type == "ACLTokenBootstrapRequestType" else Verb(write.action)
@@ -89,7 +91,7 @@ def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes])
     return action
 
 
-def _on_run(action: Action, jobs: Mapping[Key, bytes]) -> Action:
+def _on_run(action: Action, jobs: Mapping[Key, _LastVersions]) -> Action:
     """Return the start or the purge of a run, such as `batch/dispatch-1`, as an action on its job `batch`.
 
     A dispatch shows how the run differs from the job.
@@ -99,7 +101,7 @@ def _on_run(action: Action, jobs: Mapping[Key, bytes]) -> Action:
     if action.action == Verb.PURGED and is_single_run(action.key, action.before):
         return as_purge_of_run(replace(action, before=None), job, run.removeprefix(f"{job[1]}/"))
     if action.before is None and action.after is not None:
-        parent = jobs.get(job)
+        parent = version_of_run(action.after, *jobs[job]) if job in jobs else None
         return replace(action, action=Verb.DISPATCHED, key=job, before=parent, after=run_as_job(action.after, parent))
     return action
 

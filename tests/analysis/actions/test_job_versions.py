@@ -73,6 +73,30 @@ def test_a_launch_after_a_restore_is_not_called_forced():
     assert "forced a run of" not in list(snapkit.actions(snapshot(40, first, second), after).Action)
 
 
+EVERY_SECOND = {"Enabled": True, "SpecType": "cron", "Spec": "* * * * * * *"}
+PERIODIC = version(0, 10, 50, Type="batch", ParentID="", Stop=False, Periodic=EVERY_SECOND)
+NEXT_VERSIONS = {
+    "registration": PERIODIC | version(1, 30, 60, Type="batch"),
+    "stop": PERIODIC | version(1, 30, 50, Type="batch", Stop=True),
+    "stop without a time": PERIODIC | version(1, 30, 50, Type="batch", Stop=True, SubmitTime=PERIODIC["SubmitTime"]),
+}
+
+
+@pytest.mark.parametrize("change", NEXT_VERSIONS)
+@pytest.mark.parametrize(
+    ("index", "priority", "expected"),
+    [(31, 50, "launched"), (80, 50, "dispatched"), (31, 99, "dispatched")],
+    ids=["concurrent", "much later", "altered"],
+)
+def test_only_a_concurrent_launch_can_have_the_previous_version(change, index, priority, expected):
+    current = NEXT_VERSIONS[change]
+    name = f"web/periodic-{samples.SECONDS + index}"
+    run = PERIODIC | version(0, index, priority, Type="batch", ID=name, ParentID="web", CreateIndex=index)
+    after = snapshot(90, jobs=[current, run], job_versions=[PERIODIC, current, run])
+    history = snapkit.history("jobs/default/web", snapshot(20, PERIODIC), after).frame
+    assert history.Action.iloc[-1] == expected
+
+
 NAME = "snapkit-probe-0123abcd"
 
 

@@ -157,3 +157,13 @@ def test_a_request_on_a_run_does_not_explain_the_same_change_of_its_parent(verb)
     shown = Action(verb, "jobs", parent, (10, 20))
     assert _has_effect_of(Action(verb, "jobs", parent, (10, 20), index=18), shown)
     assert not _has_effect_of(Action(verb, "jobs", run, (10, 20), index=18), shown)
+
+
+@pytest.mark.parametrize("copied", [0, 1], ids=["previous version", "current version"])
+def test_a_dispatch_during_a_registration_lists_only_its_own_inputs(copied):
+    job = {"Namespace": "default", "ID": "render", "Meta": {}}
+    versions = [job | {"Version": number, "Priority": 50 + number, "SubmitTime": 1 + number} for number in (0, 1)]
+    run = versions[copied] | {"ID": "render/dispatch-1798320393-50a2d7eb", "Meta": {"x": "1"}, "SubmitTime": 3}
+    requests = {index: ("JobRegister", {"Job": each} | BY_ADMIN) for index, each in enumerate([*versions, run], 12)}
+    summaries = merged({}, {}, requests, columns=["Summary"])
+    assert summaries[-1] == ("dispatched job default/render: Meta.x added",)
