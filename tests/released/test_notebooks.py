@@ -12,7 +12,7 @@ import pytest
 from tests.conftest import DATA
 
 #: Add a new release at the end. An unchanged notebook then keeps its name in `RESULTS` and in the IDs of the tests.
-RELEASES = ["4979528b", "943e0e47", "ab110b6b", "bfa7edd3", "c201ed13", "d3273888", "18f047f9", "80883029"]
+RELEASES = ["4979528b", "943e0e47", "ab110b6b", "bfa7edd3", "c201ed13", "d3273888", "18f047f9", "80883029", "ef9b41e1"]
 FILES = {file.stem.removeprefix("notebooks-"): file for file in Path(__file__).parent.glob("notebooks-*.json")}
 
 
@@ -75,6 +75,10 @@ RESULTS = {
     "18f047f9/08-why-is-it-down": {"len(down) > 0 < len(was_down)": True, "answer.earlier_outages is not None": True},
     "80883029/02-explore-state": {"'Datacenters' in answer": True, "len(elsewhere) > 0": True},
     "80883029/04-restore": {"outcome.status": "restored"},
+    "ef9b41e1/01-open-and-verify": {"original.ok": True, "folder.exists()": False},
+    "ef9b41e1/03-compare-snapshots": {"len(jobs) > 0": True},
+    "ef9b41e1/04-restore": {"outcome.status": "restored", "stage": "undone"},
+    "ef9b41e1/08-why-is-it-down": {"len(down) > 0": True, "bool(answer.place)": True},
 }
 WITH_TRUTH_TEST = {"943e0e47/07-who-did-it"}  # It has `if found`, which still works, with a warning.
 PARAMETERS = {"06-fleet": {"backups": "../data/v2.0.5/[tw]*.snap"}}  # its sample takes long to write
