@@ -17,6 +17,8 @@ class JournalStep(StrEnum):
     READ_BACK = "read-back"  # reads the state of the cluster after an ambiguous response to the upload
     UNCLEAR = "unclear"  # that state is not the uploaded one, or is unreadable
     CHECK = "check"
+    RENEW_IDENTITIES = "renew-identities"  # has the nodes that have accepted the request
+    IDENTITIES_RENEWED = "identities-renewed"  # has those that have shown a new identity
     COMPARE_SERVERS = "compare-servers"
     PROBE = "probe"
     RAISE_INDEX = "raise-index"

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeVar
 from snapkit._compat.modules import with_moved_names
 from snapkit._internal.progress import phase
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ServerError
+from snapkit.client.cluster_errors import ClusterError, ServerError
 
 CLIENT_TIMEOUT = 10.0  # seconds for a client to respond
 MAX_CONCURRENT = 32  # clients that are asked at the same time. A server accepts 100 connections from one address
@@ -38,6 +38,16 @@ def for_each_node(title: str, function: Callable[[str], T], nodes: Iterable[str]
     finally:
         pool.shutdown(wait=False, cancel_futures=True)  # After Ctrl-C, the other nodes are not asked.
     return results
+
+
+def has_no_path(error: ClusterError) -> bool:
+    """Whether the servers say that they have no connection to the client."""
+    return isinstance(error, ServerError) and "No path to node" in error.body
+
+
+def is_unknown_node(error: ClusterError) -> bool:
+    """Whether there is no record of the node."""
+    return isinstance(error, ServerError) and "unknown node" in error.body.lower()
 
 
 def is_forgotten(error: ServerError) -> bool:

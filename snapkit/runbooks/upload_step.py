@@ -47,6 +47,7 @@ _WRITES: dict[str, str] = {
     JournalStep.UPLOAD: "Restored the backup.",
     JournalStep.ROLLBACK_UPLOAD: "Restored the state from before the restore.",
     JournalStep.RAISE_INDEX: "Restored the backup once more, with a higher Raft index.",
+    JournalStep.IDENTITIES_RENEWED: "Renewed the identities of nodes whose root key was deleted.",
     JournalStep.PROBE: "Woke the clients with a probe job, and purged it.",
     JournalStep.PROBE_COLLECTORS: "Tested the clients' garbage collection with a probe job, and purged it.",
     JournalStep.RESTART_LOST: "Restarted jobs that had no processes.",

@@ -112,9 +112,9 @@ def _blocking_allocations(workloads: Workloads, explained: set[JobKey]) -> list[
     return [stopped for stopped in workloads.leftovers if stopped.job in down or stopped in colliding]
 
 
-def restart_step(nodes: Iterable[str], *, is_first: bool) -> OperatorStep:
+def restart_step(nodes: Iterable[str], *, is_first: bool, last: str = "") -> OperatorStep:
     """Return the step that restarts agents. `is_first`: one of them may not have acted on the restored state yet."""
-    names = tuple(sorted(nodes))
+    names = tuple(sorted(nodes, key=lambda name: (name == last, name)))
     # `drain_caveat()` has the step that this omits.
     instructions = RESTART_AGENT.instructions({"nodes": ", ".join(names)}, drains=False, several=len(names) > 1)
     text = " ".join(instruction.text for instruction in instructions)

@@ -24,7 +24,12 @@ MAX_LISTED = 5  # objects or findings in one warning
 #: Nothing can be done about it before the restore. The outcome reports it as `check.index`.
 WATCHERS = "preflight.watchers"
 #: Their messages name the node, and their location would only add its ID.
-_WITH_NODE_NAME = ("preflight.node-vanishes", "preflight.node-secret", "preflight.node-ghost")
+_WITH_NODE_NAME = (
+    "preflight.node-vanishes",
+    "preflight.node-secret",
+    "preflight.node-ghost",
+    "preflight.node-identity",
+)
 #: The fields of a node that its client sends each time that it registers.
 _SET_BY_CLIENT = ("Meta", "Name", "NodeClass", "Datacenter", "NodePool")
 

@@ -8,7 +8,17 @@ from dataclasses import dataclass, field, replace
 from snapkit._internal.display.text import counted
 from snapkit._internal.model.jobs import JobKey
 from snapkit.diff.result import Changes
-from snapkit.findings import CLIENT_IGNORES, JOB_DATA, JOB_DOWN, JOB_FAILED, JOB_LOST, SEVERITIES, Finding, Report
+from snapkit.findings import (
+    CLIENT_IGNORES,
+    JOB_DATA,
+    JOB_DOWN,
+    JOB_FAILED,
+    JOB_LOST,
+    NODE_IDENTITY,
+    SEVERITIES,
+    Finding,
+    Report,
+)
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.job_watch import JobWatch
 from snapkit.restore.clients.repair import Repair
@@ -51,7 +61,7 @@ class CheckResult:
     def verdict(self) -> str:
         """The verdict of the report. It counts the jobs that are not running as their summary does."""
         errors = {finding.check for finding in self.report.finding_list if finding.severity == "error"}
-        has_worse_error = CLIENT_IGNORES in errors or JOB_DATA in errors
+        has_worse_error = not errors.isdisjoint((CLIENT_IGNORES, NODE_IDENTITY, JOB_DATA))
         is_about_jobs = not has_worse_error and not errors.isdisjoint((JOB_LOST, JOB_FAILED, JOB_DOWN))
         if self.workloads is None or not self.report.state_ok or not is_about_jobs:
             return self.report.verdict

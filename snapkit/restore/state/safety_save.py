@@ -24,6 +24,7 @@ from snapkit.errors import SnapshotError, as_sentence
 from snapkit.restore.clients.last_reports import client_work
 from snapkit.restore.journal import Journal, moved_with, not_seen_running
 from snapkit.restore.journal_steps import JournalStep, upload_steps
+from snapkit.restore.planning.key_checks import nodes_by_signing_key
 from snapkit.restore.planning.plan import PlanChangedError, RestoreError
 from snapkit.snapshot import Snapshot, open_snapshot
 
@@ -35,7 +36,11 @@ class SafetySaveError(RestoreError):
 @phase("Recording the running allocations")
 def details_of(live: Snapshot, journal: Journal) -> dict[str, Any]:
     """Return the facts about a live state that the journal must record, because a restore destroys them."""
-    return {"index": live.meta.index or 0, "clients": client_work(live, not_seen_running(journal.path))}
+    return {
+        "index": live.meta.index or 0,
+        "clients": client_work(live, not_seen_running(journal.path)),
+        "signed_nodes": nodes_by_signing_key(live),
+    }
 
 
 class SafetySave:

@@ -58,6 +58,8 @@ class RestoreSession:
         self.is_rollback = is_rollback
         self.steps = upload_steps(is_rollback=is_rollback)
         self.saved = SafetySave(run.journal, is_rollback=is_rollback)
+        # The IDs of nodes. A later session asks them again, because a restarted agent has forgotten the request.
+        self.asked_to_renew: set[str] = set()
         self._identity = None if is_rollback else run.options.identity  # only the backup can be encrypted
         self._stack = ExitStack()
         self._saves: dict[str, Snapshot] = {}  # by SHA-256, because a save is replaced after a late write

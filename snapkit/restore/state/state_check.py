@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from math import inf
 from typing import Any
 
 from snapkit._internal.display.shell import shell_line
+from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.model.servers import AgentSelf
 from snapkit._internal.progress import phase
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.typed_reads import get_as
-from snapkit.client.upload_result import StateOrigin, detect_state, origin_of
+from snapkit.client.upload_result import StateOrigin, detect_state, last_writes, origin_of
 from snapkit.findings import Finding
 from snapkit.restore.clients.last_reports import ClientWork
 from snapkit.restore.journal_steps import JournalStep
@@ -25,14 +27,20 @@ from snapkit.restore.planning.replication import compare_regions
 from snapkit.restore.state.after_restore import check_cluster
 from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.client_status import advice_to_restart
+from snapkit.restore.state.node_identities import IdentityRenewer
 from snapkit.restore.state.planned_stops import stopped_as_planned
 from snapkit.restore.state.safety_save import SafetySave
 from snapkit.restore.state.session import RestoreSession
 
+MAX_LISTED = 5  # variables in a finding
+
 
 @phase("Checking the cluster")
-def compare_state(session: RestoreSession) -> CheckResult:
-    """Compare the cluster with the snapshot that was sent, and record the findings in the journal."""
+def compare_state(session: RestoreSession, max_wait: float = inf) -> CheckResult:
+    """Compare the cluster with the snapshot that was sent, and record the findings in the journal.
+
+    While it waits for the clients, it asks those that need a new identity to renew theirs.
+    """
     run = session.run
     origins: list[StateOrigin] = []
     autopilot = _autopilot_to_reapply(session)
@@ -49,16 +57,17 @@ def compare_state(session: RestoreSession) -> CheckResult:
             may_have_newer=bool(restart_advice),
             is_secondary=run.plan.live.get("secondary", False),
             autopilot=autopilot,
-            timeout=run.timeout,
+            timeout=min(run.timeout, max_wait),
             now=run.options.now,
             on_live=lambda live: origins.append(origin_of(live, states, session.index_before)),
+            on_wait=IdentityRenewer(session).request,
         )
         if mismatch := _describe_mismatch(origins[0] if origins else "unreadable", session):
             # All other differences are a consequence.
             other = CHECKS["check.other-restore"].finding(run.clients[0].address, f"The cluster has {mismatch} now.")
             checked = replace(checked, report=replace(checked.report, finding_list=(other,)))
         else:
-            findings = [*compare_named_servers(session), *_deleted_data(session)]
+            findings = [*compare_named_servers(session), *_deleted_data(session), *_reverted_variables(session)]
             findings += compare_regions(run.find_client(), run.plan.live.get("followers", ()))
             if checked.workloads is not None:  # Otherwise, there are no steps to which it could refer.
                 findings += restart_advice
@@ -95,6 +104,20 @@ def _deleted_data(session: RestoreSession) -> Iterator[Finding]:
     if before is not None and not is_accepted and not was_reported:
         record = session.disk_record
         yield from deleted_data(before, session.sent, record.checked if record else ())
+
+
+def _reverted_variables(session: RestoreSession) -> Iterator[Finding]:
+    """Name the changed variables. A template waits for a higher index until its blocking query times out."""
+    if (before := session.states.get("before")) is not None:
+        restored = last_writes(session.sent, "variables")
+        keys = [key for key, index in last_writes(before, "variables").items() if index != restored.get(key)]
+    else:
+        planned = [effect for effect in session.run.plan.effects if effect.table == "variables"]
+        keys = [effect.key for effect in planned if effect.happens != "comes back"]
+    if keys:
+        names = listed(sorted(map(key_text, keys)), MAX_LISTED)
+        message = f"Running tasks can keep the newer value of {names} for 5 minutes after the upload."
+        yield CHECKS["check.variable-in-tasks"].finding("variables", message)
 
 
 def _unsaved_writes(session: RestoreSession) -> Iterator[Finding]:
