@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from contextlib import suppress
 from pathlib import Path
 
@@ -53,7 +54,8 @@ def copy_entries(folder: Path, log: Path) -> None:
         return
     chain = parse_chain(data, EVIDENCE, str(folder))
     if chain.error is not None or newest_entry(folder) not in possible_copies(chain):
-        advice = f"Run `snapkit verify --check-evidence {folder}` for details. Then specify a new file."
+        command = f"snapkit verify --check-evidence {shlex.quote(str(folder))}"
+        advice = f"Run `{command}` for details. Then specify a new file."
         raise ChainError("The evidence in this directory was altered.", str(folder), advice)
     with atomic(copy_of_newest(log), overwrite=True) as file:  # first, because a log without it looks truncated
         file.write(data.splitlines(keepends=True)[-1])

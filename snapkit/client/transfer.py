@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import re
+import shlex
 import zlib
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
@@ -299,7 +300,7 @@ def check_archive(source: NamedStream, sink: Sink | None = None) -> Archive:
 
 def how_to_archive(source: str) -> str:
     """Return advice on creating an archive from a Raft directory."""
-    return f"Create an archive first: `snapkit export {source} --archive backup.snap`."
+    return f"Create an archive first: `snapkit export {shlex.quote(source)} --archive backup.snap`."
 
 
 def number_in(response: requests.Response, header: str) -> int | None:
