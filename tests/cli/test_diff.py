@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 import snapkit
+from tests.support.shells import quoted
 
 from ..conftest import path_of
 from . import failed, output_of, run, spawn
@@ -41,7 +42,7 @@ def test_diff_accepts_more_than_two_snapshots() -> None:
     assert "7 changes" in lines[0]
     assert "the same jobs, nodes, permissions and variables" in lines[1]
     assert "Job default/metrics-agent was purged." in " ".join(lines)
-    assert f"snapkit triage {days[0]}" in lines[-1]
+    assert f"snapkit triage {quoted(days[0])}" in lines[-1]
 
 
 def test_diff_names_the_changes_that_left_no_difference() -> None:
@@ -207,7 +208,8 @@ def test_a_file_that_is_not_used_is_named() -> None:
 @pytest.mark.essential
 def test_three_files_are_sorted_and_two_are_not() -> None:
     def ends(*files: Path) -> list[str]:
-        return [line.split()[1].rstrip(":") for line in run("diff", *files, "--table", "jobs").out.splitlines()[:2]]
+        lines = run("diff", *files, "--table", "jobs").out.splitlines()
+        return [str(file) for line in lines[:2] for file in files if str(file) in line]
 
     assert ends(THURSDAY, FRIDAY, TUESDAY) == [str(TUESDAY), str(FRIDAY)]
     assert ends(FRIDAY, TUESDAY) == [str(FRIDAY), str(TUESDAY)]

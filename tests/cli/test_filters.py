@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.conftest import path_of
+from tests.support.shells import quoted
 
 from . import failed, output_of, run
 
@@ -101,7 +102,7 @@ def test_a_folder_without_rules_is_no_reason_to_find_nothing(tmp_path):
 
 def test_triage_names_the_newest_file_of_a_pattern():
     text = output_of("triage", MONDAY.parent / "[mt][ho]*.snap")
-    assert f"run `snapkit {THURSDAY}`" in text
+    assert f"run `snapkit {quoted(THURSDAY)}`" in text
 
 
 @pytest.mark.parametrize("arguments", [["history", "jobs/shop/web"], ["timeline"], ["triage"]])

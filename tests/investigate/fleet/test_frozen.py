@@ -101,7 +101,7 @@ def test_a_wiped_server_is_reported_as_the_same_server():
     [problem] = [problem for problem in result.problems if problem.kind == "wrong-folder"]
     assert result.status == 1
     assert re.search("same server .* 0 jobs in nomad-20261106.snap, after 4 jobs", problem.message)
-    assert "nomad-20261105.snap --plan" in problem.advice
+    assert re.search(r"nomad-20261105\.snap'? --plan", problem.advice)
     [naming] = re.findall(r"--name (\S+)`", problem.advice)
     assert checked(Catalog(RECORDED / "wiped", names=[naming]), 6).status == 0
 

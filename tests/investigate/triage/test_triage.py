@@ -29,6 +29,7 @@ from snapkit.investigate.triage.scoring import MAX_JOBS, Match, ObjectScore, fin
 from tests._internal.raftlog.servers import data_directory, snapshot_path
 from tests.analysis.timeline.test_timeline import archive
 from tests.conftest import ROOT, path_of
+from tests.support.shells import quoted
 
 WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
 
@@ -43,7 +44,9 @@ def test_the_intrusion_comes_first() -> None:
     errors = [finding for finding in report.finding_list if finding.severity == "error"]
     assert [finding.place for finding in errors] == ["jobs/default/metrics-agent", "acl_policies/anonymous"]
     assert "The job ran on client0 and client2 from 2026-11-23 22:08:55, and was still running in " in errors[0].message
-    assert errors[0].advice == f"snapkit show {WEEK[2]} jobs default/metrics-agent --reveal", "no later one has it"
+    assert errors[0].advice == f"snapkit show {quoted(WEEK[2])} jobs default/metrics-agent --reveal", (
+        "no later one has it"
+    )
     assert not report.ok
     assert report.findings["Why"].str.len().min() > 20
 
@@ -151,7 +154,7 @@ def test_users_can_add_their_own_rules(tmp_path: Path) -> None:
     )
     found = triage(*WEEK[:2], rules=load_rules(tmp_path)).finding_list
     assert [finding.place for finding in found] == ["jobs/shop/web", "jobs/payments/payments"]
-    assert found[0].advice == f"snapkit show {WEEK[1]} jobs shop/web"
+    assert found[0].advice == f"snapkit show {quoted(WEEK[1])} jobs shop/web"
 
 
 def test_file_is_the_last_snapshot_that_shows_the_finding(tmp_path: Path) -> None:
@@ -160,7 +163,7 @@ def test_file_is_the_last_snapshot_that_shows_the_finding(tmp_path: Path) -> Non
         "why = 'x.'\ninnocent = 'x.'\nnext = 'snapkit show {file} {table} {key}'\n"
     )
     [finding] = triage(*WEEK, rules=load_rules(tmp_path)).finding_list
-    assert finding.advice == f"snapkit show {WEEK[2]} acl_policies anonymous", "later it was put back"
+    assert finding.advice == f"snapkit show {quoted(WEEK[2])} acl_policies anonymous", "later it was put back"
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import lzma
+import shlex
 from contextlib import ExitStack
 from datetime import datetime
 from itertools import combinations
@@ -154,7 +155,9 @@ def test_a_job_that_would_not_start_again_gets_a_repair_but_needs_no_attention(d
     answer = snapkit.why("frost-alerts", dairy)
     assert (answer.needs_attention, answer.changes) == (False, [])
     assert answer.start_obstacle_cause.place == "variables/farms/nomad/jobs/frost-alerts"
-    assert answer.command.endswith("day1.snap variables/farms/nomad/jobs/frost-alerts")
+    *_, backup, name = shlex.split(answer.command)
+    assert backup.endswith("day1.snap")
+    assert name == "variables/farms/nomad/jobs/frost-alerts"
 
 
 def test_json_has_the_cause_of_an_obstacle_as_the_text_does(dairy, log):
