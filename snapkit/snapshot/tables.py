@@ -22,10 +22,11 @@ from snapkit._internal.schema.codec import (
     Buffer,
     Mask,
     as_array,
-    go_time,
+    in_64_bits,
     json_plan,
     split_list,
     split_maps,
+    stored_time,
     text,
     unpack,
     unpack_texts,
@@ -251,7 +252,7 @@ def _column(packed: bytes, field: Field, mask: Mask) -> pa.Array:
     if kind == "bytes":
         return pa.array(map(_require_bytes, values), SCALARS[kind], size=len(values))
     if kind == "time":
-        return pa.array(map(_unix_nanoseconds, values), TIMES, size=len(values))
+        return pa.array(map(stored_time, values), TIMES, size=len(values))
     types = set(map(type, values))
     if kind == "float64" and bool in types:
         raise TypeError("a bool")  # Arrow would turn it into a number
@@ -259,7 +260,7 @@ def _column(packed: bytes, field: Field, mask: Mask) -> pa.Array:
         raise TypeError("not an integer")  # Arrow would drop the fraction
     if field.time_unit:
         factor = {"s": SECOND, "ns": 1}[field.time_unit]
-        times = [_in_64_bits(value * factor) if value else None for value in values]  # 0: the time is not set
+        times = [in_64_bits(value * factor) if value else None for value in values]  # 0: the time is not set
         return pa.array(times, TIMES)
     return pa.array(values, SCALARS[kind])
 
@@ -281,21 +282,6 @@ def _require_bytes(value: Any) -> bytes | None:
     if not isinstance(value, bytes | None):
         raise TypeError(f"a {type(value).__name__} is not a byte string")  # without the value, which may be a secret
     return value
-
-
-def _unix_nanoseconds(value: Any) -> int | None:
-    """Return a time.Time in Unix nanoseconds. None if it is not set, or too large."""
-    time = go_time(value)
-    if time is None or time.is_zero:
-        return None
-    return _in_64_bits(time.unix_nanoseconds)
-
-
-def _in_64_bits(nanoseconds: int) -> int | None:
-    """Return a time, or None if 64 bits can't hold it (before 1677 or after 2262)."""
-    if -(2**63) < nanoseconds < 2**63:
-        return nanoseconds
-    return None
 
 
 def _guess_type(values: list[Any]) -> Type:

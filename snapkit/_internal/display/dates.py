@@ -14,6 +14,15 @@ def format_time(moment: datetime, *, seconds: bool = True) -> str:
     return f"{moment:%Y-%m-%d %H:%M:%S}" if seconds else f"{moment:%Y-%m-%d %H:%M}"
 
 
+def format_timestamp(nanoseconds: int | None) -> str:
+    """Return Unix nanoseconds as a table shows them: `2026-11-23 22:08:21.500000001+00:00`. Empty for None."""
+    if nanoseconds is None:
+        return ""
+    import pandas as pd
+
+    return str(pd.Timestamp(nanoseconds, tz="UTC"))
+
+
 def format_date(day: date) -> str:
     """Return `2026-11-23`."""
     return format(day, DATE)

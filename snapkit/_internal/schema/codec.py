@@ -213,6 +213,21 @@ def go_time(raw: Any) -> GoTime | None:
     raise RecordError(f"The value is not a time: {raw!r:.60}")
 
 
+def stored_time(value: Any) -> int | None:
+    """Return a time.Time in Unix nanoseconds. None if it is not set, or too large."""
+    time = go_time(value)
+    if time is None or time.is_zero:
+        return None
+    return in_64_bits(time.unix_nanoseconds)
+
+
+def in_64_bits(nanoseconds: int) -> int | None:
+    """Return a time, or None if 64 bits can't hold it (before 1677 or after 2262)."""
+    if -(2**63) < nanoseconds < 2**63:
+        return nanoseconds
+    return None
+
+
 #: A point or comma that is not after seconds. Python reads the time `22.08` as 22:00:00.08.
 _NO_FRACTION_OF_SECONDS = re.compile(r"(?<!:\d\d:\d\d)(?<!\d{6})[.,]")
 

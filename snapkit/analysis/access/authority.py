@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from functools import cache, cached_property
 
+from snapkit._internal.display.dates import format_timestamp
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.holders import Subject
 from snapkit.analysis.access.permissions import Access
@@ -78,7 +79,7 @@ class Authority:
         holder = self._access.holders.find(Subject() if accessor is None else Subject("token", accessor))
         assert holder is not None
         if holder.validity(self.now) == "expired":
-            raise TokenExpiredError(f"The token expired at {holder.expires}.", f"token {accessor}")
+            raise TokenExpiredError(f"The token expired at {format_timestamp(holder.expires)}.", f"token {accessor}")
         for role in holder.lost:
             log.warning("role %s is not in the snapshot: it grants nothing", role)
         for name in holder.policies:

@@ -18,8 +18,9 @@ from collections.abc import Iterable, Iterator
 from functools import cache
 from typing import NamedTuple
 
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.access.acl import Grants, matches, split_name, variable
-from snapkit.analysis.access.record_fields import field_of
+from snapkit.analysis.access.record_fields import MISSING, field_of
 from snapkit.analysis.access.scopes import RequiredPermission
 from snapkit.snapshot import Snapshot
 
@@ -84,7 +85,7 @@ class Names:
         table = self._snapshot.table
         names = set()
         if scope == "namespace":
-            names = {"default", *table("namespaces", []).index, *table("jobs", []).index.get_level_values(0)}
+            names = {"default", *self._namespaces_in("namespaces"), *self._namespaces_in("jobs")}
         elif scope == "node_pool":
             names = set(table("node_pools", []).index)
         elif scope == "host_volume":
@@ -92,6 +93,13 @@ class Names:
             names = {name for node in nodes for name in field_of(node, "HostVolumes", dict)}
             names |= set(table("host_volumes", ["Name"])["Name"])
         return sorted(map(str, names))
+
+    def _namespaces_in(self, table: str) -> Iterator[str]:
+        """Yield the namespace in the key of each record. The overview needs these, so this builds no DataFrame."""
+        key = BY_TABLE[table].key
+        for record in self._snapshot.objects(table, dict.fromkeys(key), reveal=True):  # A key is never masked.
+            namespace, *_ = [field_of(record, name, str) for name in key]
+            yield MISSING if record.get(key[0]) is None else namespace
 
 
 def _find(grants: Grants, names: Iterable[str]) -> list[DecidingRule]:

@@ -9,6 +9,8 @@ from snapkit.errors import RecordError
 
 T = TypeVar("T")
 
+MISSING = "nan"  # the text for a name that a damaged record lacks, as in a table
+
 
 def field_of(record: Mapping[str, Any], name: str, kind: type[T]) -> T:
     """Return a field of a record; an empty value if it is missing."""

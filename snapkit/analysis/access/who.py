@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 import pandas as pd
 
 from snapkit._compat import with_old_arguments
+from snapkit._internal.display.dates import format_timestamp
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.parameters import normalize_arguments, require_text
 from snapkit._internal.schema.types import BY_TABLE
@@ -113,8 +114,8 @@ def rights(snapshot: Snapshot, kind: str = ANONYMOUS, id: str = "", *, now: date
     access = Access(snapshot, now)
     holder = access.holders.named(kind, id)
     notes = {
-        "expired": f"the token expired at {holder.expires}",
-        "not yet": f"the token was created at {holder.created}",
+        "expired": f"the token expired at {format_timestamp(holder.expires)}",
+        "not yet": f"the token was created at {format_timestamp(holder.created)}",
     }
     note = notes.get(holder.validity(access.holders.now), holder.note)
     rows = [

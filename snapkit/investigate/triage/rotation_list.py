@@ -113,7 +113,7 @@ def _client_tokens(snapshots: Sequence[Snapshot]) -> set[str]:
     if not snapshots:
         return set()
     newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
-    return {accessor for accessor, token in Holders(newest, None).tokens.items() if token["Type"] == "client"}
+    return {accessor for accessor, token in Holders(newest, None).tokens.items() if token.type == "client"}
 
 
 def _sparing_own_token(row: RotationRow, clients: Container[str]) -> RotationRow:
@@ -233,8 +233,8 @@ def _secret_rows(secrets: Sequence[Secret], states: Sequence[Snapshot]) -> Itera
         if secret.kind == "token":
             if secret.key[0] not in tokens:  # the leaked token, if it was deleted
                 continue
-            created = tokens[secret.key[0]]["CreateTime"]
-            when = "" if pd.isna(created) else format_time(created)
+            created = tokens[secret.key[0]].created
+            when = "" if created is None else format_time(pd.Timestamp(created))
         if secret.kind == "job":
             what = ", ".join(sorted(secret.fields & probable[secret.key]))
             if others := secret.fields - probable[secret.key]:

@@ -360,7 +360,7 @@ def test_a_token_expires_by_the_given_time(open_: Callable[..., snapkit.Snapshot
     with pytest.raises(TokenExpiredError, match="expired at"):
         Authority(snap, now=moment).resolve("s1")
     assert snap.meta.created is not None
-    assert Authority(snap).now == snap.meta.created, "by default, the archive's own time"
+    assert Authority(snap).now == snap.meta.created.value, "by default, the archive's own time"
 
 
 def test_a_state_without_tokens_has_acls_turned_off(open_: Callable[..., snapkit.Snapshot]) -> None:
