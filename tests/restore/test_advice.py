@@ -192,7 +192,7 @@ def test_one_machine_with_keys_in_vault_keeps_its_task_through_an_empty_server(t
         rescued = Path(snapkit.rebuild(machine.data, tmp_path / "rescued.snap").path)
 
         # The operator forgets the `keyring` block.
-        assert re.search("enabled = false.*Start Nomad.*enable the client", str(START_EMPTY_SERVER.instructions()))
+        assert re.search("enabled = false.*start Nomad.*enable the client", str(START_EMPTY_SERVER.instructions()))
         configure(machine, client={"enabled": False}, keyring=None)
         paste_commands(START_EMPTY_SERVER.instructions(), machine, tmp_path)
         machine.start()

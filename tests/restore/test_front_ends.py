@@ -4,8 +4,10 @@ import pytest
 
 import snapkit
 from snapkit.runbooks.verdict import StepFailedError
-from tests.restore.sticky_site import RESUME, needs_clients, script, sticky_site
+from tests.restore.sticky_site import RESUME, needs_clients, rows_in, script, sticky_site
 from tests.restore.terminal import at_terminal
+from tests.support.machines import identities, rotate_signing_key
+from tests.support.shells import pause
 
 pytestmark = [pytest.mark.nomad, needs_clients]
 
@@ -15,11 +17,17 @@ PUT_BACK = "Put the saved sticky data of default/db back"
 def test_each_front_end_holds_a_job_back_until_its_data_is_in_place(tmp_path, monkeypatch):
     with sticky_site(tmp_path, monkeypatch, "one") as site:
         site.live_a_day(db="one")
+        rotate_signing_key(site.client)
+        old_identities = identities(site.client)
+        newer_disk = site.nodes["one"].data / "alloc" / site.current("db")["ID"]
         monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda _: site.confirmation)
         run = snapkit.RestoreCluster(address=site.client.address, backup="night.snap", work=tmp_path)
         run.connect(), run.choose_backup()
         script("save", repr(run.plan()))
         run.restore()
+        pause()
+        assert identities(site.client) != old_identities
+        assert rows_in(newer_disk) == "12", "the renewal must not wake the client"
         for step in run.wait_for_clients, run.restart_jobs:
             with pytest.raises(StepFailedError) as stopped:
                 step()

@@ -14,6 +14,7 @@ from snapkit.runbooks import lost_jobs
 from snapkit.runbooks.verdict import StepFailedError
 from tests._internal.raftlog.disks import raft_db
 from tests.cli import run
+from tests.restore.restoring import found
 from tests.restore.sticky_site import needs_clients, rows_in, script, site_of
 from tests.support.agents import installed, servers, until, wait_for_key, wait_for_leader
 from tests.support.machines import configure
@@ -90,7 +91,11 @@ def lose_log_entries(site):
     assert "1. Done: the script has saved 1 sticky disk." in screen
     restart(site, client=True)
     script("put-back", screen)
-    assert run("restore", "--resume", "first/restore.jsonl", "--restart-lost").status == 0
+    runbook.timeout = 60
+    screen = repr(runbook.wait_for_clients())
+    assert ("1 of 2 jobs running" in screen, "Put the saved" in screen) == (True, False), screen
+    screen += repr(runbook.restart_jobs())
+    assert re.findall("does not respond|purge", screen) == [], screen
     site.wait_for_rows(db="121", queue="1")
 
 
@@ -139,6 +144,7 @@ def reinstall(site):
     wait_for_node(site, "ready")
     site.wait_for_rows(db="1", queue="1")
     assert runbook.wait_for_clients().todo == ()
+    assert not found(runbook.outcome.report, "check.node-ghost")
 
 
 def test_each_loss_ends_with_the_data_or_names_what_is_missing(site, monkeypatch):

@@ -19,6 +19,7 @@ from tests.restore.restoring import client_of, found
 from tests.restore.test_plan_screen import displays, plan_of, rows
 from tests.support import samples
 from tests.support.agents import agent, until
+from tests.support.machines import assert_survives_restart
 
 RECORDED = Path(__file__).with_name("snapshots") / "other-machine"
 OLD, NEW, AFTER = (RECORDED / f"{name}.snap" for name in ("old-machine", "new-machine", "after-restore"))
@@ -89,7 +90,7 @@ def machine(folder, name, datacenter, **client_settings):
     with agent(folder, name, datacenter=datacenter, **settings) as running:
         client = Client(running.address)
         until(lambda: [node["Status"] for node in client.nodes()] == ["ready"])
-        yield client
+        yield client, running
 
 
 def job(name, kind="service", *, datacenter="*", seconds=600, **group):
@@ -134,7 +135,7 @@ def test_what_nomad_places_on_another_machine_equals_the_plan(tmp_path):
     ]
     names = {each["ID"] for each in jobs}
     backup = tmp_path / "night.snap"
-    with machine(tmp_path, "nuc", "home", host_volume=[{"data": [{"path": str(tmp_path)}]}]) as old:
+    with machine(tmp_path, "nuc", "home", host_volume=[{"data": [{"path": str(tmp_path)}]}]) as (old, _):
         for each in jobs:
             old.put("/v1/jobs", {"Job": each})
         until(lambda: placed_on(old, "nuc", "complete") == {"done", "setup"})
@@ -142,7 +143,7 @@ def test_what_nomad_places_on_another_machine_equals_the_plan(tmp_path):
         old.save(backup)
         (nuc,) = old.nodes()
 
-    with machine(tmp_path, "minipc", "office") as new:
+    with machine(tmp_path, "minipc", "office") as (new, server):
         plan = snapkit.plan_restore(new, backup)
         options = {"journal": tmp_path / "j", "confirm": plan.confirmation, "timeout": 0}
         outcome = snapkit.apply_restore(new, plan, backup, **options)
@@ -164,6 +165,10 @@ def test_what_nomad_places_on_another_machine_equals_the_plan(tmp_path):
         assert kinds(plan)["single"] == "not replaced"
         new.put(f"/v1/node/{nuc['ID']}/purge", {})
         until(lambda: "single" in placed_on(new, "minipc", "running"))
+
+        assert found(plan.report, "preflight.node-identity")
+        assert not found(snapkit.resume_restore(new, tmp_path / "j").report, "check.node-identity")
+        assert_survives_restart(server, "resolver", "logs")
 
 
 @pytest.mark.parametrize(

@@ -1,11 +1,15 @@
 """The outcome for machines that are server and client, on a mock. `test_one_machine_real.py` has a real one."""
 
+import sys
 from types import SimpleNamespace
 
 import pytest
 
 import snapkit
+from snapkit._internal.procedures import START_EMPTY_SERVER
 from snapkit.findings import Report
+from snapkit.restore.clients.client_probe import Probed
+from snapkit.restore.planning.preflight_inputs import RegionServer
 from snapkit.restore.screens.plan_progress import about_save
 from snapkit.restore.state import client_status
 from snapkit.restore.state.check_result import CheckResult
@@ -15,6 +19,7 @@ from tests.restore.recovery import FOLLOWS, IGNORES
 from tests.restore.test_node_effects import WRITTEN
 from tests.restore.test_plan_screen import plan_of
 from tests.support import samples
+from tests.support.shells import paste
 
 pytestmark = pytest.mark.essential
 
@@ -113,6 +118,46 @@ def test_a_finished_save_covers_the_disks_of_a_disabled_client(recovery, monkeyp
     kinds = [step.kind for step in recovery.check(ONE_SILENT)]
     assert about_save(recovery.session, recovery.checked).startswith("Done") == is_finished
     assert ("save data" in kinds) != is_finished
+
+
+@pytest.mark.parametrize(("leader", "order", "hint"), [("a", ("n1", "n0"), "now n0"), ("", ("n0", "n1"), "list-peers")])
+def test_one_step_has_the_edit_and_restarts_the_leader_last(recovery, monkeypatch, leader, order, hint):
+    servers = [RegionServer("n0.global", "1.11.3", "alive", "a"), RegionServer("n1.global", "1.11.3", "alive", "b")]
+    monkeypatch.setattr("snapkit.restore.outcome.next_steps.region_servers", lambda _: ("global", servers))
+    recovery.cluster.leader = lambda: leader
+    recovery.upload()
+    recovery.session.run.plan.live |= LIVE | {"servers": [" ".join(server[:3]) for server in servers]}
+    (step,) = (each for each in recovery.check(silent={"n0", "n1"}) if "failover_heartbeat_ttl" in each.text)
+    assert (step.restart_nodes, hint in step.text) == (order, True)
+
+
+@pytest.mark.parametrize(
+    ("silent", "probes", "is_outdated"),
+    [
+        ({"n0"}, [Probed("n0", "n0", "accepts")], True),
+        ({"n0"}, [], True),
+        ({"n0"}, [Probed("n0", "n0", "not probed", responds=False)], False),
+        ({"purged"}, [Probed("n0", "n0", "accepts")], False),
+        ((), [Probed("n0", "n0", "accepts"), Probed("n1", "n1", "accepts")], True),
+    ],
+    ids=["back", "purged", "still silent", "purged before the check", "registered"],
+)
+def test_the_check_is_repeated_once_the_clients_have_changed(silent, probes, is_outdated):
+    checked = CheckResult(Report("", ()), None, None, None, clients={"n0": "n0"}, silent=silent)
+    assert client_status.is_outdated(checked, probes) == is_outdated
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="the commands are for a server, which runs Linux")
+@pytest.mark.parametrize(("has_directory", "calls"), [(True, ["stop", "start"]), (False, ["stop"])])
+def test_one_paste_starts_an_empty_server_and_ends_at_its_first_failure(tmp_path, has_directory, calls):
+    if has_directory:
+        (tmp_path / "server/raft").mkdir(parents=True)
+    instructions = START_EMPTY_SERVER.instructions()
+    (command,) = (each.command for each in instructions if each.command)
+    assert str(instructions).index("enabled = false") < str(instructions).index("systemctl stop")
+    paste(f"DATA_DIR=.; systemctl() {{ echo $1 >>calls; }}\n{command}", cwd=tmp_path)
+    assert (tmp_path / "calls").read_text().split() == calls
+    assert (tmp_path / "server.damaged/raft").exists() == has_directory
 
 
 @pytest.mark.parametrize(("source", "is_raised", "is_listed"), [("n0", 0, False), ("n1", 0, True), ("n0", 1, True)])

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from tests.cli import run
 from tests.restore.sticky_site import RESUME, needs_clients, rows_in, script, sticky_site
 from tests.restore.terminal import at_terminal
 from tests.support.agents import installed, until
+from tests.support.machines import assert_survives_restart, rotate_signing_key
 from tests.support.ports import free_port
 from tests.support.reports import wait_for_last_reports
 from tests.support.shells import paste, pause
@@ -33,6 +35,17 @@ def finish(outcome):
     ran = run(*RESUME, "--restart-lost")
     assert (ran.status, "check.job-data" in ran.out) == (0, False), ran
     return output
+
+
+@contextmanager
+def across_a_rotation(site, release):
+    """Have the upload in the block delete the key of the node's identity, and restart the server afterwards."""
+    if release == "1.4.9":  # Its nodes have no identities.
+        yield
+        return
+    rotate_signing_key(site.client)
+    yield
+    assert_survives_restart(site.server, "db")
 
 
 def test_a_reschedule_after_the_save_stops_the_upload_and_a_cancel_undoes_the_save(site):
@@ -58,15 +71,17 @@ def test_an_undo_takes_the_disk_that_runs_and_not_the_dead_one_beside_it(tmp_pat
         site.release(1, db="one")
         site.client.save("night.snap")
         site.release(2, db="one")
-        site.plan_and_save()
-        finish(site.apply())
-        site.wait_for_rows(db="121")
+        with across_a_rotation(site, release):
+            site.plan_and_save()
+            finish(site.apply())
+            site.wait_for_rows(db="121")
 
         refused = run(*UNDO, "--confirm", site.confirmation)
         assert (refused.status, site.rows("db")) == (1, "121"), refused
-        script("save", refused.err)
-        finish(run(*UNDO, "--confirm", site.confirmation))
-        site.wait_for_rows(db="1212")
+        with across_a_rotation(site, release):
+            script("save", refused.err)
+            finish(run(*UNDO, "--confirm", site.confirmation))
+            site.wait_for_rows(db="1212")
 
 
 @pytest.mark.parametrize("release", ["1.11.3", "1.4.9"])

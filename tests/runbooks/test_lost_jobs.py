@@ -107,6 +107,7 @@ def test_a_silent_client_leaves_a_task_that_later_steps_keep(run, cluster):
     verdict = run.check()
     (task,) = verdict.todo
     assert (verdict.status, "default/db" in task, "default/web" in task) == ("warning", True, False)
+    assert "with empty sticky disks" in task
     run.add_servers()
     assert task in run.finish().todo
 
