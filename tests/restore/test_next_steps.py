@@ -88,8 +88,8 @@ def test_the_disabled_client_of_a_server_is_restarted_and_gets_its_data_back(rec
     recovery.session.run.plan.live.update(region="global", servers=["n1.global 1.11.3 alive"])
     recovery.cluster.silent = {"n1"}
     steps = recovery.check(("accepts", "not probed"), awaits_data=True)
-    assert beginnings(steps) == ["If you have", "On n1, the", *RESTART, "Put the saved", "Repair the remaining"]
-    assert steps[3].restart_nodes == ("n1",)
+    assert beginnings(steps) == ["If you have", "If an agent", "On n1, the", "Put the saved", "Repair the remaining"]
+    assert steps[2].restart_nodes == ("n1",)
 
 
 def test_on_the_old_servers_no_data_has_to_be_put_back(recovery):

@@ -122,7 +122,8 @@ def test_only_the_nodes_that_lose_their_key_are_named_and_renewed_once(site, liv
     site.serve(live, backup)
     warning = " ".join(found(site.plan.report, "preflight.node-identity"))
     assert sorted(name for name in site.names.values() if name in warning) == names
-    assert not is_open(site.restore(timeout=1))
+    outcome = site.restore(timeout=1)
+    assert (is_open(outcome), "confirmed a new identity" in outcome.message) == (False, bool(names))
     assert sorted(site.names[node] for node in site.asked) == names
     assert recorded("renew-identities") == recorded("identities-renewed") == sorted(site.asked)
     site.failures["GET"] = NO_PATH
@@ -218,7 +219,7 @@ def test_a_node_that_nomad_no_longer_expects_is_a_warning(site, monkeypatch, fai
 
 
 def test_the_command_for_many_nodes_is_on_the_screen_and_shifts_no_step_of_the_plan(site, monkeypatch, tmp_path):
-    nodes = {f"{number:036}": f"n{number}" for number in range(200)} | {"$(exit) !x": "odd"}
+    nodes = {f"{number:036}": f"n{number:03}" for number in range(200)} | {"$(exit) !x": "odd"}
     monkeypatch.setattr(node_identities, "_nodes_to_renew", lambda _: nodes)
     site.heartbeats = False
     screen = screen_of(site.serve("new-nodes", "lost-cluster").restore())
@@ -242,7 +243,8 @@ def test_the_runbook_stops_until_the_renewal_is_confirmed(site, tmp_path):
         with pytest.raises(StepFailedError, match="new identity") as stop:
             step()
         assert "nomad node identity renew" in repr(stop.value.verdict)
-    assert runbook.finish().status == "failed"
+    with pytest.raises(StepFailedError, match="not finished"):
+        runbook.finish()
     site.heartbeats = True
     assert runbook.restart_jobs().status == "ok"
 

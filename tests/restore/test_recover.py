@@ -46,7 +46,7 @@ from tests.runbooks.responses import alter
 from tests.support import damage
 from tests.support.agents import binary, bootstrap, release, servers
 from tests.support.damage import FRIDAY as FRIDAY_ARCHIVE
-from tests.support.shells import paste
+from tests.support.shells import paste, quoted
 
 ORACLE = ORACLES / "recovered.json"
 THURSDAY = path_of("v2.0.5/thursday")
@@ -387,7 +387,7 @@ def outcome(client: Client, objects: list[tuple[str, ...]]) -> list[dict[str, An
     """Return the result for each object, without values that differ each time."""
     done = recover(client, FRIDAY, objects)
     steps = done.steps
-    steps["Note"] = steps["Note"].str.replace(done.source, FRIDAY.name)
+    steps["Note"] = steps["Note"].str.replace(quoted(done.source), FRIDAY.name)
     return [
         {name: list(row[name]) if name == "Key" else row[name] for name in ("Table", "Key", "Action", "Result", "Note")}
         for row in steps.to_dict("records")

@@ -37,14 +37,16 @@ def confirm_identities(
     restarted = {name for step in steps for name in step.restart_nodes}
     gone = _gone_nodes(session, renewals)
     findings = []
-    names = {}
-    for node, renewal in renewals.items():
+    expected = {}
+    for node, renewal in sorted(renewals.items(), key=lambda item: item[1].name):
         if renewal.state == "unreachable" and renewal.name in restarted:
             continue  # The check that follows the restart asks it again.
         findings.append(_finding(renewal, is_gone=node in gone))
         if node not in gone:
-            names[node] = renewal.name
-    return findings, [_renewal_step(names), *steps] if names else list(steps)
+            expected[node] = renewal
+    if not expected:
+        return findings, list(steps)
+    return findings, [_renewal_step(expected), *steps]
 
 
 def _gone_nodes(session: RestoreSession, renewals: Mapping[str, Renewal]) -> Collection[str]:
@@ -72,11 +74,12 @@ def _finding(renewal: Renewal, *, is_gone: bool) -> Finding:
     return CHECKS[NODE_IDENTITY].finding(place, message, advice, "warning")
 
 
-def _renewal_step(names: Mapping[str, str]) -> OperatorStep:
-    text = (
-        f"RESTART NO SERVER yet: it would reject {listed(sorted(names.values()), MAX_LISTED)}. "
-        f"Renew the node identities with this command, and then {remedy('check_again')}. "
-        f"If the command fails, or this step remains, see {_NODE_IDENTITIES}"
-    )
-    command = f'for id in {shlex.join(names)}; do nomad node identity renew "$id"; done'
-    return OperatorStep(text, command, kind="renew identities")
+def _renewal_step(renewals: Mapping[str, Renewal]) -> OperatorStep:
+    names = [renewal.name for renewal in renewals.values()]
+    sentences = [f"RESTART NO SERVER yet: it may then reject {listed(names, MAX_LISTED)}."]
+    if unreachable := [renewal.name for renewal in renewals.values() if renewal.state == "unreachable"]:
+        sentences.append(f"First make sure that the agent of {listed(unreachable, MAX_LISTED)} runs and is connected.")
+    sentences.append(f"Renew the node identities with this command, and then {remedy('check_again')}.")
+    sentences.append(f"If the command fails, or this step remains, see {_NODE_IDENTITIES}")
+    command = f'for id in {shlex.join(renewals)}; do nomad node identity renew "$id"; done'
+    return OperatorStep(" ".join(sentences), command, kind="renew identities")

@@ -16,6 +16,7 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
+from snapkit._internal.display.text import counted
 from snapkit._internal.progress import phase
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
@@ -126,15 +127,27 @@ class IdentityRenewer:
         return Renewal(name, "pending", issued)
 
 
+def about_renewals(session: RestoreSession) -> str:
+    """Return the sentence of an outcome about the confirmed renewals, if there are any."""
+    count = len(_confirmed_nodes(session))
+    return f"{counted(count, 'node')} confirmed a new identity." if count else ""
+
+
+def _confirmed_nodes(session: RestoreSession) -> set[str]:
+    nodes: set[str] = set()
+    for entry in session.done_since_upload(JournalStep.IDENTITIES_RENEWED):
+        nodes.update(entry.details.get("nodes", ()))
+    return nodes
+
+
 def _nodes_to_renew(session: RestoreSession) -> dict[str, str]:
     """Return the names of the nodes that have lost their key, and have confirmed no renewal yet, by ID."""
     by_key = session.saved.latest("signed_nodes") or {}
     if (before := session.states.get("before")) is not None:  # The journal of an earlier version lacks the nodes.
         by_key = nodes_by_signing_key(before)
     names = nodes_without_key(by_key, session.sent)
-    for entry in session.done_since_upload(JournalStep.IDENTITIES_RENEWED):
-        for node in entry.details.get("nodes", ()):
-            names.pop(node, None)
+    for node in _confirmed_nodes(session):
+        names.pop(node, None)
     if not names or is_served_snapshot(session.run.find_client()):
         return {}
     return names
