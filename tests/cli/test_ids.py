@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 from pathlib import Path
 
 import pytest
 
 import snapkit
 from tests.support import damage
+from tests.support.shells import quoted
 
 from ..conftest import path_of
 from . import failed, output_of, run
@@ -113,6 +115,7 @@ def test_a_job_without_a_namespace_is_shown(tmp_path: Path) -> None:
 def test_all_commands_accept_the_same_names(full: str, typed: str) -> None:
     for command in ("show {file} {name}", "history {name} {file}", "fleet history {file} {name}"):
         wanted, found = (
-            output_of(*command.format(file=WEDNESDAY, name=name).split(), "--json") for name in (full, typed)
+            output_of(*shlex.split(command.format(file=quoted(WEDNESDAY), name=name)), "--json")
+            for name in (full, typed)
         )
         assert MASK.sub("", found) == MASK.sub("", wanted)

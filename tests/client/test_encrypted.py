@@ -238,6 +238,7 @@ def test_a_file_altered_after_the_check_is_an_error(raw: Callable[..., Raw], tmp
 # -- serve
 
 
+@pytest.mark.skipif(not hasattr(os, "memfd_create"), reason="this Python lacks os.memfd_create()")
 def test_an_encrypted_archive_can_be_served(tmp_path: Path) -> None:
     with snapkit.serve(SEALED, identity=MINE) as cluster:
         client = Client(cluster.address, token=cluster.token)
@@ -324,6 +325,7 @@ def test_restoring_writes_no_plain_text_to_disk(raw: Callable[..., Raw], watch: 
 
 
 @linux
+@pytest.mark.skipif(not hasattr(os, "memfd_create"), reason="this Python lacks os.memfd_create()")
 def test_serving_writes_no_plain_text_to_disk(watch: Watch) -> None:
     state = forge.untar(MONDAY)[1][1]
     watch.secrets = (MONDAY[:64], MONDAY[20_000:20_064], state[100_000:100_064])

@@ -464,7 +464,7 @@ def test_repr_shows_address_and_source_but_no_token() -> None:
         assert cluster.token not in repr(cluster)
 
 
-@pytest.mark.parametrize("source", [MONDAY, str(MONDAY), MONDAY.as_uri(), MONDAY.read_bytes()], ids=type)
+@pytest.mark.parametrize("source", [MONDAY, str(MONDAY), f"file://{MONDAY}", MONDAY.read_bytes()], ids=type)
 def test_a_damaged_archive_is_not_served(source: Any, tmp_path: Path) -> None:
     snapkit.serve(source).close()
     data = MONDAY.read_bytes()[:-100]

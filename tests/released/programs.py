@@ -186,7 +186,8 @@ def backup(source: Path, taken: datetime, index: int) -> bytes:
         header = tarfile.TarInfo(name)
         header.size = len(data)
         archive += header.tobuf(tarfile.USTAR_FORMAT) + data + bytes(-len(data) % 512)
-    return gzip.compress(archive + bytes(1024), compresslevel=0, mtime=0)
+    packed = gzip.compress(archive + bytes(1024), compresslevel=0, mtime=0)
+    return packed[:9] + b"\x03" + packed[10:]  # The recordings have the OS byte that Python wrote before 3.13.
 
 
 def helpers(run: Callable[..., tuple[Any, ...]]) -> dict[str, Any]:

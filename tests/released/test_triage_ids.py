@@ -9,6 +9,7 @@ from snapkit.analysis.triage import load_rules
 
 import snapkit
 from snapkit.snapshot.edit import Edits, edited
+from tests.support.shells import quoted
 
 from ..cli import run
 from ..conftest import DATA, ROOT
@@ -55,4 +56,4 @@ def test_a_replaced_rule_keeps_its_id():
 
 def test_a_custom_rule_gets_the_first_and_the_last_snapshot():
     [finding, *_] = snapkit.triage(*WEEK, rules=load_rules(ROOT / "tests/released/stored/rules")).finding_list
-    assert finding.advice.endswith(f" {WEEK[0]} {WEEK[-1]}")
+    assert finding.advice.endswith(f" {quoted(WEEK[0])} {quoted(WEEK[-1])}")

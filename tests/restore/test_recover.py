@@ -388,6 +388,7 @@ def outcome(client: Client, objects: list[tuple[str, ...]]) -> list[dict[str, An
     done = recover(client, FRIDAY, objects)
     steps = done.steps
     steps["Note"] = steps["Note"].str.replace(quoted(done.source), FRIDAY.name)
+    steps["Note"] = steps["Note"].str.replace(done.source, FRIDAY.name)
     return [
         {name: list(row[name]) if name == "Key" else row[name] for name in ("Table", "Key", "Action", "Result", "Note")}
         for row in steps.to_dict("records")
