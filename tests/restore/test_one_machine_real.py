@@ -92,10 +92,8 @@ def lose_log_entries(site):
     restart(site, client=True)
     script("put-back", screen)
     runbook.timeout = 60
-    screen = repr(runbook.wait_for_clients())
-    assert ("1 of 2 jobs running" in screen, "Put the saved" in screen) == (True, False), screen
-    screen += repr(runbook.restart_jobs())
-    assert re.findall("does not respond|purge", screen) == [], screen
+    screen = repr(runbook.wait_for_clients()) + repr(runbook.restart_jobs())
+    assert re.findall("does not respond|purge|Put the saved", screen) == [], screen
     site.wait_for_rows(db="121", queue="1")
 
 

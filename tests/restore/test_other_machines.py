@@ -19,7 +19,7 @@ from tests.restore.restoring import client_of, found
 from tests.restore.test_plan_screen import displays, plan_of, rows
 from tests.support import samples
 from tests.support.agents import agent, until
-from tests.support.machines import assert_survives_restart
+from tests.support.machines import assert_survives_restart, configure
 
 RECORDED = Path(__file__).with_name("snapshots") / "other-machine"
 OLD, NEW, AFTER = (RECORDED / f"{name}.snap" for name in ("old-machine", "new-machine", "after-restore"))
@@ -168,6 +168,7 @@ def test_what_nomad_places_on_another_machine_equals_the_plan(tmp_path):
 
         assert found(plan.report, "preflight.node-identity")
         assert not found(snapkit.resume_restore(new, tmp_path / "j").report, "check.node-identity")
+        configure(server, server={"failover_heartbeat_ttl": "5m"})
         assert_survives_restart(server, "resolver", "logs")
 
 
