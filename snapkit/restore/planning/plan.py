@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import asdict, dataclass
@@ -326,7 +327,7 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         first = next((finding for finding in run_checks(inputs).finding_list if finding.severity == "error"), None)
         if first is None:
             message = "The restore can't be planned, because the backup can't be read."
-            raise RestoreError(message, "", f"Run `snapkit verify {source.name}` to see why.")
+            raise RestoreError(message, "", f"Run `snapkit verify {shlex.quote(source.name)}` to see why.")
         raise RestoreError(first.message, first.place, first.advice)
     archive_facts: PlannedArchive = {
         "source": source.path or source.name,
