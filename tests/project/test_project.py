@@ -302,6 +302,7 @@ def test_constraints_pin_every_dependency_within_its_limits() -> None:
 
 #: On a package index, `snapkit` is another project, and `nomad-snapkit` is not published.
 FROM_AN_INDEX = re.compile(
+    r"(?!uv run --extra \w+ snapkit )"  # This installs the clone, and runs its command.
     r"\b(?:pip3?|pipx|uv|uvx)\b(?:[^\n|;&`,]|,(?! ))*?[ '\"](?:nomad-)?snapkit(?=[\s'\"\[=<>~!,;)`]|$)(?!\.)"
     r"(?!(?:\[[\w,]+\])? @ )",
     re.I | re.M,
@@ -320,6 +321,7 @@ FROM_AN_INDEX = re.compile(
         "%pip install snapkit\\n",
         "uv pip install snapkit",
         "pipx install snapkit",
+        "uv run --extra lab --with snapkit snapkit lab",
     ],
 )
 def test_an_installation_from_an_index_is_recognised(line: str) -> None:
@@ -330,6 +332,7 @@ def test_an_installation_from_an_index_is_recognised(line: str) -> None:
     "line",
     [
         "pip install .",
+        "uv run --extra lab snapkit lab",
         "pip install 'nomad-snapkit[lab] @ git+URL'",
         "pip install './snapkit[lab]'",
         "pip install ./nomad_snapkit-0.1.0-py3-none-any.whl",
