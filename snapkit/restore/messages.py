@@ -23,6 +23,7 @@ PUT_THE_DATA_BACK = manual_page("sticky-data.md#put-the-sticky-data-back")
 RUNS_WITHOUT_DATA = manual_page("sticky-data.md#a-job-runs-without-its-data")
 DELETE_THE_COPIES = manual_page("sticky-data.md#delete-the-copies")
 STAYS_DOWN = manual_page("reference/restore.md#a-job-stays-down")
+NODE_IDENTITIES = manual_page("reference/restore.md#node-identities")
 CLIENT_DOES_NOT_CONNECT = manual_page("restore-new-servers.md#a-client-does-not-connect")
 
 #: A rollback needs the first token again.

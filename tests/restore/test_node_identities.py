@@ -5,9 +5,11 @@
 
 import os
 from contextlib import ExitStack
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
@@ -247,6 +249,19 @@ def test_the_runbook_stops_until_the_renewal_is_confirmed(site, tmp_path):
         runbook.finish()
     site.heartbeats = True
     assert runbook.restart_jobs().status == "ok"
+
+
+@pytest.mark.parametrize("was_probed", [False, True])
+def test_a_silent_client_makes_the_repair_repeat_a_probe_but_send_no_first_one(site, tmp_path, was_probed):
+    site.serve("restored")
+    parameters = {"backup": site.backup, "confirm": site.plan.confirmation, "work": tmp_path, "timeout": 0.1}
+    runbook = snapkit.RestoreCluster(address=site.client.address, **parameters)
+    runbook.connect(), runbook.choose_backup(), runbook.plan(), runbook.restore()
+    progress = runbook._progress
+    progress.checked = replace(progress.checked, silent=site.rotated, probes=[] if was_probed else None)
+    with mock.patch.object(procedure, "wake_clients", wraps=procedure.wake_clients) as wake:
+        runbook.restart_jobs()
+    assert wake.called == was_probed
 
 
 def test_the_wizard_is_not_green_and_asks_only_after_a_click(site):

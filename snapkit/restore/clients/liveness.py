@@ -31,7 +31,7 @@ from snapkit.client.allocation_files import list_files
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
 from snapkit.client.typed_reads import get_as
-from snapkit.restore.node_requests import for_each_node, is_forgotten, is_missing, with_short_timeout
+from snapkit.restore.node_requests import for_each_node, has_no_path, is_forgotten, is_missing, with_short_timeout
 from snapkit.restore.planning.preflight_inputs import release
 
 PAUSE = 1.5  # seconds before a sign of an end is read again. A restarted agent needs a moment to create its sockets
@@ -99,7 +99,7 @@ def _noticing_silence() -> Iterator[None]:
     try:
         yield
     except ClusterError as error:
-        if not isinstance(error, ServerError) or error.status > 500 or "No path to node" in error.body:
+        if not isinstance(error, ServerError) or error.status > 500 or has_no_path(error):
             raise _SilentError from error
         raise
 

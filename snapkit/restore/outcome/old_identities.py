@@ -8,23 +8,21 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
 from snapkit._internal.display.text import listed
-from snapkit._internal.manual import manual_page
 from snapkit._internal.remedies import remedy
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.typed_reads import list_nodes
 from snapkit.errors import as_sentence
 from snapkit.findings import NODE_IDENTITY, Finding
 from snapkit.restore.clients.running_jobs import OperatorStep
-from snapkit.restore.messages import CHECKS, CLIENT_DOES_NOT_CONNECT
+from snapkit.restore.messages import CHECKS, CLIENT_DOES_NOT_CONNECT, NODE_IDENTITIES
 from snapkit.restore.state.node_identities import IdentityRenewer, Renewal
 from snapkit.restore.state.session import RestoreSession
 
 MAX_LISTED = 20  # names in one sentence
 REGISTRATION_TIME = timedelta(minutes=5)  # By default, Nomad waits as long for a node that it lists.
-_NODE_IDENTITIES = manual_page("reference/restore.md#node-identities")
 _REASONS = {
-    "pending": "It still shows the same one.",
-    "unlisted": "It has not registered since the upload.",
+    "pending": "Its identity is unchanged since snapkit first asked.",
+    "unlisted": "Nomad does not list the node.",
     "unreachable": "No server has a connection to it.",
 }
 
@@ -64,7 +62,7 @@ def _gone_nodes(session: RestoreSession, renewals: Mapping[str, Renewal]) -> Col
 def _finding(renewal: Renewal, *, is_gone: bool) -> Finding:
     place = f"node {renewal.name}"
     reason = _REASONS.get(renewal.state) or as_sentence(renewal.error)
-    message = f"The root key of its identity is deleted, and it has not confirmed a new identity. {reason}"
+    message = f"The upload has deleted the signing key of the node, which has not confirmed a new identity. {reason}"
     if not is_gone:
         return CHECKS[NODE_IDENTITY].finding(place, message)
     advice = (
@@ -80,6 +78,6 @@ def _renewal_step(renewals: Mapping[str, Renewal]) -> OperatorStep:
     if unreachable := [renewal.name for renewal in renewals.values() if renewal.state == "unreachable"]:
         sentences.append(f"First make sure that the agent of {listed(unreachable, MAX_LISTED)} runs and is connected.")
     sentences.append(f"Renew the node identities with this command, and then {remedy('check_again')}.")
-    sentences.append(f"If the command fails, or this step remains, see {_NODE_IDENTITIES}")
+    sentences.append(f"If the command fails, or this step remains, see {NODE_IDENTITIES}")
     command = f'for id in {shlex.join(renewals)}; do nomad node identity renew "$id"; done'
     return OperatorStep(" ".join(sentences), command, kind="renew identities")

@@ -43,7 +43,7 @@ class Renewal(NamedTuple):
     """What is known of the identity of one client."""
 
     name: str
-    #: `unlisted`: the node has not registered since the upload. `unreachable`: no server has a connection to it.
+    #: `unlisted`: the servers have no record of the node. `unreachable`: no server has a connection to it.
     state: Literal["renewed", "pending", "failed", "unlisted", "unreachable"]
     issued: float = 0  # its `iat`, if the client has shown it
     error: str = ""

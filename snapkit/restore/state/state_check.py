@@ -111,6 +111,8 @@ def _reverted_variables(session: RestoreSession) -> Iterator[Finding]:
     if (before := session.states.get("before")) is not None:
         restored = last_writes(session.sent, "variables")
         keys = [key for key, index in last_writes(before, "variables").items() if index != restored.get(key)]
+    elif session.is_rollback:  # The plan has only the effects of the restore.
+        return
     else:
         planned = [effect for effect in session.run.plan.effects if effect.table == "variables"]
         keys = [effect.key for effect in planned if effect.happens != "comes back"]
