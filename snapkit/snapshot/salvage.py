@@ -9,7 +9,7 @@ from snapkit import archive
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.schema.codec import pick
 from snapkit._internal.schema.types import TIME_TABLE
-from snapkit.archive.copy_marks import marked
+from snapkit.archive.copy_marks import LACKS_RECORDS, marked
 from snapkit.snapshot import Snapshot
 
 
@@ -35,6 +35,7 @@ def write_salvaged(snapshot: Snapshot, target: str | os.PathLike[str], *, overwr
         meta = _default_meta(snapshot) | {name: value for name, value in meta.items() if value}
     if snapshot.salvage is not None or snapshot.archive.kind == "archive":
         meta = marked(meta, "salvaged")
+        meta[LACKS_RECORDS] = snapshot._lacks_records
     archive.write(target, {**meta, "Version": 1}, snapshot.chunks(), snapshot.meta.size, overwrite=overwrite)
 
 
