@@ -7,6 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
+from snapkit._internal.source_notes import show_unread
 from snapkit.cli.app import app
 from snapkit.cli.inputs import matching
 from snapkit.cli.options import FILE, Identity, Keystore, argument, option
@@ -68,6 +69,7 @@ def serve(
             return
         if cluster.days is not None:  # there are several snapshots, or a Raft log
             note(f"{cluster.days.chosen.name} is the default. {cluster.address}/v1/at/ lists the others.")
+        show_unread()
         hint = "Paste these two lines into another terminal. Ctrl-C stops the server and discards all changes."
         echo(hint, err=True)
         with suppress(KeyboardInterrupt):

@@ -92,7 +92,7 @@ def baseline_differences(*snapshots: Snapshots) -> pd.DataFrame:
         SnapshotError: There are fewer than two snapshots, one can't be read, or they are from different clusters.
     """
     with ExitStack() as stack:
-        opened = enter_series(stack, snapshots)
+        opened = enter_series(stack, snapshots, takes_log=False)
         if len(opened) < 2:
             raise SnapshotError("baseline_differences() needs at least two snapshots.")
         require_one_cluster(opened)

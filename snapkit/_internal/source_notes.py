@@ -1,0 +1,109 @@
+"""Tells the user what an answer rests on: a command prints a note, and Python gives a warning.
+
+The note on a copy comes before the answer. If a part of the arguments was left out, the last note begins with
+"Not read:". Another argument or `--log` can still read such a part, so these notes wait until the call ends.
+"""
+
+from __future__ import annotations
+
+import os
+import warnings
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from pathlib import Path
+
+from snapkit._internal.display.html import plain_line
+from snapkit._internal.display.text import listed
+
+MAX_NAMED = 3  # parts in one note
+
+
+class SeriesWarning(UserWarning):
+    """A note on the files that were chosen, as the commands print it."""
+
+
+def warn(note: str) -> None:
+    """Show a note on each call, and without the temporary path of a notebook's cell."""
+    warnings.warn_explicit(plain_line(note), SeriesWarning, "snapkit", 0)
+
+
+class SourceNotes:
+    """The notes of one command, or of one call in Python."""
+
+    def __init__(self, show: Callable[[str], object], takes_log: bool) -> None:
+        self.takes_log = takes_log  # whether the user can add a Raft log to this call
+        self._show = show
+        self._parts: dict[str, tuple[str, str]] = {}  # the key of a part -> its name, and how to read it
+        self._settled: set[str] = set()  # the keys of the parts that were read, or that a note has named
+        self._copies: set[str] = set()  # the files that a note has called copies
+
+    def add_part(self, path: str | Path, advice: str, name: str = "") -> None:
+        """Have the last note name a part of the arguments, unless it gets read. Its first advice counts."""
+        self._parts.setdefault(_key(path), (name or str(path), advice))
+
+    def mark_read(self, paths: Iterable[str | Path]) -> None:
+        self._settled.update(map(_key, paths))
+
+    def unread(self) -> list[str]:
+        """Return the notes on what was not read so far, one for each way to read it."""
+        by_advice: dict[str, list[str]] = {}
+        for key, (name, advice) in self._parts.items():
+            if key not in self._settled:
+                by_advice.setdefault(advice, []).append(name)
+        return [f"Not read: {listed(names, MAX_NAMED)}. {advice}" for advice, names in by_advice.items()]
+
+    def show_unread(self) -> None:
+        notes = self.unread()
+        self._settled.update(self._parts)
+        for note in notes:
+            self._show(note)
+
+    def show_copies(self, files: Collection[str], note: str) -> None:
+        """Show a note on copies at once, unless an earlier one was about all these files."""
+        if not self._copies.issuperset(files):
+            self._copies.update(files)
+            self._show(note)
+
+
+_current: ContextVar[SourceNotes | None] = ContextVar("source_notes", default=None)
+
+
+@contextmanager
+def source_notes(show: Callable[[str], object] = warn, *, takes_log: bool = False) -> Iterator[SourceNotes]:
+    """Yield the notes of the running call. The outermost block begins that call, and only its arguments apply."""
+    if (running := _current.get()) is not None:
+        yield running
+        return
+    notes = SourceNotes(show, takes_log)
+    token = _current.set(notes)
+    try:
+        yield notes
+    finally:  # An error such as "no such job" rests on the same part.
+        _current.reset(token)
+        notes.show_unread()
+
+
+def not_read(what: str, advice: str) -> None:
+    """Say that a part without a path of its own was left out."""
+    with source_notes() as notes:
+        notes.add_part(what, advice)
+
+
+def mark_read(*paths: str | Path) -> None:
+    with source_notes() as notes:
+        notes.mark_read(paths)
+
+
+def show_unread() -> None:
+    """Show the notes before the call ends, because it now waits for the user or prints its error."""
+    with source_notes() as notes:
+        notes.show_unread()
+
+
+def _key(path: str | Path) -> str:
+    """Return the same text for each name of a file, such as the symlink `latest.snap`."""
+    if "://" not in str(path):
+        with suppress(OSError, ValueError):
+            return os.path.realpath(path)
+    return str(path)

@@ -1,0 +1,59 @@
+"""The notes on snapshots that were just read: whether they are copies, and what else their sources have."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from snapkit._internal.parameters import expand_home
+from snapkit._internal.source_notes import not_read, source_notes
+from snapkit.archive.copy_marks import is_redacted, lacks_records
+from snapkit.archive.model import Archive, Source
+
+_REDACTED = (
+    "a redacted copy: its secrets, and many other values, are made up. Answers can miss what was in templates, "
+    "commands, variables and metadata, such as a cause or an attack."
+)
+_SALVAGED = "a salvaged copy: it may lack records. Jobs can look down, and objects can look absent."
+
+
+def note_on_copies(archives: Sequence[Archive]) -> str:
+    """Return the note that each answer on these files shows. Empty if none of them differs from its original."""
+    redacted = [archive.source for archive in archives if is_redacted(archive.meta)]
+    salvaged = [archive.source for archive in archives if lacks_records(archive.meta)]
+    sentences = []
+    if redacted:
+        sentences.append(f"{_subject(redacted)} is {_REDACTED}")
+    if len(redacted) > 1:
+        sentences.append("Unless they were redacted with one key, they show changes and restores that never happened.")
+    if 0 < len(redacted) < len(archives):
+        sentences.append("Such a copy differs from the backups in ways that nobody caused.")
+    if salvaged:
+        sentences.append(f"{_subject(salvaged)} is {_SALVAGED}")
+    return " ".join(sentences)
+
+
+def _subject(files: Sequence[str]) -> str:
+    if len(files) == 1:
+        return files[0]
+    return f"Each of {len(files):,} files, such as {files[0]},"
+
+
+def note_copies(archives: Sequence[Archive]) -> None:
+    """Show the note on copies, once for all these files."""
+    if note := note_on_copies(archives):
+        with source_notes() as notes:
+            notes.show_copies([archive.source for archive in archives], note)
+
+
+def note_rest(source: Source, archive: Archive) -> None:
+    """Note what else a source of one snapshot has: the other saves in a bundle, or the rest of a directory."""
+    for warning in archive.warnings:
+        if warning.leaves_out_saves:
+            advice = "To read all, extract or split the file, and specify its backups."
+            not_read(f"the other backups in {archive.source}", f"{warning.message}. {advice}")
+    if archive.kind == "raft directory" and isinstance(source, str | os.PathLike):
+        from snapkit.archive.unread import note_beside_state  # Opening one file needs no search for backups.
+
+        note_beside_state(Path(expand_home(source)))
