@@ -45,6 +45,9 @@ class SourceNotes:
     def mark_read(self, paths: Iterable[str | Path]) -> None:
         self._settled.update(map(_key, paths))
 
+    def unread_keys(self) -> set[str]:
+        return self._parts.keys() - self._settled
+
     def unread(self) -> list[str]:
         """Return the notes on what was not read so far, one for each way to read it."""
         by_advice: dict[str, list[str]] = {}

@@ -6,12 +6,14 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from snapkit._internal.source_notes import mark_read, not_read
 from snapkit.archive import describe
 from snapkit.archive.backup_search import listed_names, why_not_decrypted
 from snapkit.archive.locations import Location, has_backup_suffix
 from snapkit.archive.model import NOT_READ
 from snapkit.archive.neighbours import neighbours, own_state, states_in
 from snapkit.archive.series_files import OnNote, backups_below, is_pattern, paths_matching
+from snapkit.archive.unread import note_beside_state
 from snapkit.checks.as_backup import as_backup
 from snapkit.errors import SourceError
 from snapkit.findings import Report, UnreadableSource
@@ -34,6 +36,8 @@ class Sources:
             return as_backup(report)
         if report.source in self.states:  # Their neighbours are verified too, or named in a note.
             return replace(report, finding_list=tuple(each for each in report.finding_list if each.check != NOT_READ))
+        if any(each.check == NOT_READ for each in report.finding_list):
+            note_beside_state(Path(source))
         return report
 
 
@@ -72,18 +76,19 @@ def find_sources(
             _add_name(sources, name)
             continue
         if states:
-            files, states = _select(Path(name), files, states, on_note, needs_one, needs_snapshot)
+            files, states = _select(Path(name), files, states, needs_one, needs_snapshot)
             if not any(_is_at_top(file, Path(name)) for file in files):
                 sources.to_verify += states  # The first report is about what other commands read.
         _add_files(sources, files)
         sources.to_verify += states
         sources.states.update(map(describe, states))
     sources.to_verify = list(dict.fromkeys(sources.to_verify))
+    mark_read(*sources.to_verify)
     return sources
 
 
 def _select(
-    folder: Path, files: list[Location], states: list[str], on_note: OnNote, needs_one: bool, needs_snapshot: bool
+    folder: Path, files: list[Location], states: list[str], needs_one: bool, needs_snapshot: bool
 ) -> tuple[list[Location], list[str]]:
     """Return those of a directory's backups and states that the options work with. Note all that is left out."""
     own = states[0]
@@ -93,11 +98,11 @@ def _select(
     elif needs_snapshot and own_state(folder) is None:
         states = []
     if own not in states:
-        on_note(f"With these options, the Raft data or the unpacked snapshot in {own} is not read.")
+        not_read(f"the Raft data or the unpacked snapshot in {own}", "To check it, run verify without these options.")
     paths = [*map(Path, states), *(Path(file.address) for file in files)]
     covered = {part for path in paths for part in (path, *path.parents)}
     if others := [path for path in neighbours(folder) if path not in covered]:
-        on_note(f"Not read: {listed_names(others)}. Verify each backup among them by its name.")
+        not_read(listed_names(others), "Verify each backup among them by its name.")
     return files, states
 
 
