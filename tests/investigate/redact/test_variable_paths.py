@@ -1,0 +1,34 @@
+"""The profile `training` tells a variable in a task event from an e-mail address."""
+
+from pathlib import Path
+
+import pytest
+
+import snapkit
+from snapkit.investigate.redact.redactor import redact
+from tests.support import samples
+
+SECRET = "7c9e6679-7425-40de-944b-e07fc1f90ae7"
+
+
+@pytest.mark.parametrize(
+    ("message", "part", "is_kept"),
+    [
+        ("nomad.var.block(shared/db@default.global)", "shared/db@default.global", True),
+        ("nomad.var.list(a@shop.global), nomad.var.get(orders@shop.global)", "orders@shop.global", True),
+        ("nomad.var.block(shared/db@default.global) alice@example.global", "alice", False),
+        ("nomad.var.block(users/alice@example.com)", "alice", False),
+        ("nomad.var.block(users/alice@example.com@default.global)", "alice", False),
+        ("nomad.var.block(users/alice.smith@example.global)", "smith", False),
+        ("vault.read(users/alice@example.global)", "alice", False),
+        ("nomad.var.block(hosts/10-20-30-40@default.global)", "10-20-30-40", False),
+        (f"nomad.var.block(tokens/{SECRET}@default.global)", SECRET, False),
+    ],
+)
+def test_only_a_variable_is_kept(message: str, part: str, is_kept: bool, tmp_path: Path) -> None:
+    event = {"Type": "Template", "DisplayMessage": f"Missing: {message}"}
+    alloc = {"ID": "a", "TaskStates": {"main": {"Events": [event]}}}
+    original = samples.archive({"allocs": [alloc], "acl_tokens": [{"AccessorID": "t", "SecretID": SECRET}]})
+    redact(original, tmp_path / "copy.snap", profile="training")
+    with snapkit.open(tmp_path / "copy.snap") as copy:
+        assert (part.encode() in b"".join(copy.chunks())) == is_kept
