@@ -45,19 +45,23 @@ def _host_volume(request: VolumeRequest, node: Node, volumes: Mapping[str, HostV
         return
     offered = node.host_volumes.get(request.first_source)
     is_dynamic = offered is not None and bool(offered.ID)
-    if offered is None or (is_dynamic and volumes is not None and not _serves(volumes.get(offered.ID), request)):
+    if offered is None or (is_dynamic and volumes is not None and why_unusable(volumes.get(offered.ID), request)):
         yield f"{HOST_VOLUME} {request.Source}"
     if not request.ReadOnly and (offered is None or offered.ReadOnly):
         yield f"{WRITABLE} {HOST_VOLUME} {request.Source}"
 
 
-def _serves(volume: HostVolume | None, request: VolumeRequest) -> bool:
-    """Whether a dynamic host volume is ready, and has the capability that a task group requests."""
-    if volume is None or volume.State != "ready":
-        return False
+def why_unusable(volume: HostVolume | None, request: VolumeRequest) -> str:
+    """Return why a dynamic host volume can't serve a request, such as `it is not ready`. Empty if it can."""
+    if volume is None:
+        return "it is not registered"
+    if volume.State != "ready":
+        return "it is not ready"
     default = "single-node-reader-only" if request.ReadOnly else "single-node-writer"
     wanted = Capability(request.AccessMode or default, request.AttachmentMode or "file-system")
-    return volume.RequestedCapabilities is None or wanted in volume.RequestedCapabilities
+    if volume.RequestedCapabilities is None or wanted in volume.RequestedCapabilities:
+        return ""
+    return f"not as {wanted.AccessMode} ({wanted.AttachmentMode})"
 
 
 def _network(network: Network, node: Node, resources: NodeResources) -> Iterator[str]:

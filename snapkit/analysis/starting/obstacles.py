@@ -148,6 +148,11 @@ class StartCheck:
             if all(need in demand.unmet(node) for node in nodes):
                 return Obstacle(kind, f"no node has {need.text}", need.text)
         text = " and ".join(need.text for need in needs_of_closest)
+        if last_check == Check.EQUIPMENT:
+            closest = [node for node in nodes if next(demand.unmet(node)).check == last_check]
+            job, group = demand.feasibility.job, demand.feasibility.group
+            if reason := self._cluster.placement.unusable_volume(job, group, closest):
+                return Obstacle(kind, reason, text)
         subject = "no node" if needs_of_closest == needs else "no matching node"
         verb = "has both" if len(needs_of_closest) == 2 else "has"
         return Obstacle(kind, f"{subject} {verb} {text}", text)

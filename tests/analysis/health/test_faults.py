@@ -312,6 +312,15 @@ def test_a_forbidden_capability_is_not_masked():
     assert "capabilities: net_admin" in found.why
 
 
+@pytest.mark.parametrize(("text", "is_shown"), [("data[0]", True), ("data[4711]", False), ("other[0]", False)])
+def test_only_the_index_of_a_volume_is_not_masked(text, is_shown):
+    volumes = {"data": {"Type": "host", "Source": "data", "PerAlloc": True}}
+    tasks = [{"Env": {"DEBUG": "0", "PIN": "4711"}}]
+    spec = job(TaskGroups=[{"Name": "app", "Count": 1, "Volumes": volumes, "Tasks": tasks}])
+    found = health_of(allocs=[failed(Job=spec, events=[{"Type": "Driver Failure", "DriverError": f"missing {text}"}])])
+    assert (text in found.why) == is_shown
+
+
 def test_a_stopped_job_notes_the_evaluations_that_keep_it():
     [note] = health_of(jobs=[job(Stop=True)], evals=[RETRY]).notes
     assert "1 delayed evaluation" in note.detail

@@ -412,6 +412,34 @@ def test_a_failed_evaluation_names_the_key_that_the_servers_may_lack():
     assert "28996e52" in why
 
 
+@pytest.mark.parametrize(
+    ("fields", "problem"),
+    [
+        ({"Namespace": "other"}, "it is in namespace other"),
+        ({"State": "pending"}, "it is not ready"),
+        ({"RequestedCapabilities": [{"AccessMode": "single-node-reader-only"}]}, "not as single-node-writer"),
+    ],
+)
+def test_an_unusable_volume_is_not_called_missing(fields, problem):
+    group = {"Name": "app", "Count": 1, "Volumes": {"data": {"Type": "host", "Source": "uploads"}}}
+    tables = {
+        "nodes": [NODE | {"HostVolumes": {"uploads": {"ID": "v1"}}}],
+        "jobs": [job(TaskGroups=[group])],
+        "host_volumes": [{"ID": "v1", "Namespace": job()["Namespace"], "State": "ready"} | fields],
+    }
+    _, why = judged(**tables, evals=[refused("missing compatible host volumes")])
+    assert why.startswith(f"client1 has host volume uploads, but {problem}")
+    assert list(snapkit.start_obstacles(samples.archive(tables | {"allocs": [alloc()]})).Why) == [why]
+
+
+@pytest.mark.parametrize(("offered", "missing"), [("data[0]", "data[1]"), ("data", "data[0]")])
+def test_a_missing_per_alloc_volume_is_named_with_its_index(offered, missing):
+    node = NODE | {"HostVolumes": {offered: {"Name": offered}}}
+    group = {"Name": "app", "Count": 2, "Volumes": {"data": {"Type": "host", "Source": "data", "PerAlloc": True}}}
+    _, why = judged(nodes=[node], jobs=[job(TaskGroups=[group])], evals=[refused("missing compatible host volumes")])
+    assert why == f"no node has the host volume {missing}"
+
+
 def test_a_volume_that_only_its_node_knows_is_named():
     node = NODE | {"HostVolumes": {"uploads": {"ID": "v1"}}}
     group = {"Name": "app", "Count": 1, "Volumes": {"data": {"Type": "host", "Source": "uploads"}}}
