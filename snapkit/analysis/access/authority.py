@@ -60,8 +60,8 @@ class Authority:
 
     @property
     def enabled(self) -> bool:
-        """Whether ACLs are enabled. If the snapshot has no token, they are disabled, and every request is allowed."""
-        return bool(self._accessors_by_secret)
+        """Whether ACLs are enabled. If a complete snapshot has no token, they are not, and anything is allowed."""
+        return bool(self._accessors_by_secret) or self._snapshot._lacks_records
 
     def has(self, secret: str) -> bool:
         return secret in self._accessors_by_secret

@@ -337,7 +337,7 @@ def who_could(
         for workload, where in access.own_variables(required):
             why = "its own variables, without a policy"
             rows.append(PossibleActor(None, workload, "workload", "yes", [where], why))
-        if access.holders.tokens:  # otherwise ACLs are disabled, and everybody has a row
+        if not access.holders.are_acls_off:  # otherwise everybody has a row
             rows = with_submitters(rows, required, partial(_actors, earlier, access))
     dtypes = {"Where": "object", "Expired": "boolean", "ExpirationTime": TIME, "CreateTime": TIME}
     return typed_frame(

@@ -42,7 +42,8 @@ def _claim(cluster: ClusterState, volume: str, holder_id: str) -> Fault:
     holder = cluster.allocs_by_id.get(holder_id)
     name = f"allocation {holder_id[:8]}"
     if holder is None:
-        status = "That allocation no longer exists."
+        absence = "is not among the intact records" if cluster.snapshot._lacks_records else "no longer exists"
+        status = f"That allocation {absence}."
     else:
         node = cluster.nodes.get(holder.NodeID)
         name += f" on {node.Name}" if node is not None else ""

@@ -167,6 +167,8 @@ def _unplaced_slot(
 
 
 def _why_absent(cluster: ClusterState, job: Job, group: JobGroup) -> Fault:
+    if cluster.snapshot._lacks_records:
+        return Fault(Kind.UNPLACED, "an allocation is not among the intact records")
     if why := _why_not_scheduled(cluster, job):
         return Fault(Kind.UNPLACED, why)
     if (job.key, group.Name) in cluster.failed_groups:  # the job summary still counts collected allocations
@@ -217,6 +219,8 @@ def live_slot(cluster: ClusterState, alloc: Alloc) -> Slot:
     """Return the slot of an allocation that should be running."""
     node = cluster.nodes.get(alloc.NodeID)
     if node is None:
+        if cluster.snapshot._lacks_records:
+            return _slot("unknown", alloc, Kind.NODE_LOST, "the allocation's node is not among the intact records")
         return _slot("failed", alloc, Kind.NODE_LOST, "the allocation's node no longer exists")
     if node.Status == "disconnected" or alloc.ClientStatus == "unknown":
         contact = f"{node.Name} reconnected, but has not reported on the allocation yet"
@@ -241,9 +245,10 @@ def live_slot(cluster: ClusterState, alloc: Alloc) -> Slot:
 
 def _troubled_slot(cluster: ClusterState, alloc: Alloc, tasks: Mapping[str, TaskRun]) -> Slot | None:
     """Return the slot of a live allocation with a task that crashes or can't start. None for other allocations."""
+    created = None if cluster.snapshot._lacks_records else cluster.variable_created
     problems = []
     for name, task in tasks.items():
-        if problem := task_problem(alloc, name, task, cluster.now, cluster.variable_created):
+        if problem := task_problem(alloc, name, task, cluster.now, created):
             problems.append(problem)
     if not problems:
         delay = start_delay(tasks, cluster.now)

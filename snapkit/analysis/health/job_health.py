@@ -56,8 +56,11 @@ def judge(cluster: ClusterState, job: Job) -> JobHealth:
     return _masked(cluster, _with_notes(cluster, health, job, job_slots), job)
 
 
-def deleted_job_health(running: Sequence[Alloc]) -> JobHealth:
+def deleted_job_health(cluster: ClusterState, running: Sequence[Alloc]) -> JobHealth:
     """Return the health of a job that was purged while these allocations run."""
+    if cluster.snapshot._lacks_records:
+        why = f"the job is not among the intact records, but {_still_run(running)}"
+        return JobHealth("unknown", why, _proof(running), works=None)
     return JobHealth("stopped", f"the job no longer exists, but {_still_run(running)}", _proof(running))
 
 

@@ -117,10 +117,11 @@ def _needs_name(fault: Fault, alloc: Alloc) -> bool:
     return fault.kind not in (Kind.CHECK_FAILED, Kind.SLOW_START, Kind.UNHEALTHY) and len(alloc.tasks) > 1
 
 
-def task_problem(alloc: Alloc, name: str, task: TaskRun, now: int, created: _Created) -> TaskProblem | None:
+def task_problem(alloc: Alloc, name: str, task: TaskRun, now: int, created: _Created | None) -> TaskProblem | None:
     """Return why a task that should be running is not. Return None if it is running or about to start.
 
-    `created` returns when the variable with a namespace and path was created; None if it does not exist.
+    `created` returns when the variable with a namespace and path was created; None if it does not exist. It is None
+    itself if the snapshot may have lost variables.
     """
     events = unplanned_events(task)
     fault = None
@@ -150,7 +151,7 @@ def task_problem(alloc: Alloc, name: str, task: TaskRun, now: int, created: _Cre
     )
 
 
-def _missing(events: Sequence[TaskEvent], created: _Created) -> Fault | None:
+def _missing(events: Sequence[TaskEvent], created: _Created | None) -> Fault | None:
     """Return the template dependency that a task has lacked since its last start."""
     for event in reversed(events):
         if event.Type in ("Started", "Restarting"):
@@ -162,11 +163,14 @@ def _missing(events: Sequence[TaskEvent], created: _Created) -> Fault | None:
         noun = next((noun for prefix, noun in SOURCES.items() if source.startswith(prefix)), "source")
         kind, summary = Kind.TEMPLATE, f"its {noun} {name} is missing"
         predicate = f"waits for the {noun} {name}, which a template needs. The {noun} is missing."
-        since = created(match["namespace"] or "default", name) if noun == "variable" else None
+        since = created(match["namespace"] or "default", name) if created and noun == "variable" else None
         # A client reports the same while its requests are refused.
         if noun == "Vault secret":
             kind, summary = Kind.VAULT, f"{summary} or forbidden"
             predicate = f"waits for the Vault secret {name}, which is missing, or forbidden by a Vault policy."
+        elif noun == "variable" and created is None:
+            summary = f"{summary} or forbidden"
+            predicate = f"waits for the variable {name}, which a template needs."
         elif since is not None and since > event.Time:
             return None
         elif since is not None:

@@ -20,7 +20,7 @@ from snapkit.analysis.health.desired_allocations import live_slot
 from snapkit.analysis.health.job_states import NOT_FINE
 from snapkit.analysis.starting.obstacles import Obstacle, ObstacleKind, StartCheck
 from snapkit.archive import Source
-from snapkit.archive.copy_marks import describe_copy
+from snapkit.archive.copy_marks import is_redacted
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot, enter_snapshot
 
@@ -101,7 +101,7 @@ def jobs_at_risk(
 
 def _is_faithful(snapshot: Snapshot) -> bool:
     """Whether it has all records with their real values. A lost node or a made-up label would look like an obstacle."""
-    return snapshot.salvage is None and not describe_copy(snapshot.archive.meta)
+    return not snapshot._lacks_records and not is_redacted(snapshot.archive.meta)
 
 
 def _starts_again(job: Job) -> bool:

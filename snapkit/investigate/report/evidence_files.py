@@ -25,8 +25,9 @@ class EvidenceFile(NamedTuple):
 
 
 def usable_snapshots(checked: Sequence[CheckedSource]) -> list[Snapshot]:
-    """Return the snapshots that were opened completely and are from one cluster, the oldest first."""
+    """Return the snapshots that have all their records and are from one cluster, the oldest first."""
     whole = [source.snapshot for source in checked if source.snapshot is not None and not source.damage]
+    whole = [snapshot for snapshot in whole if not snapshot._lacks_records]
     counts = Counter(snapshot.meta.cluster_id for snapshot in reversed(whole) if snapshot.meta.cluster_id is not None)
     if counts:
         [(cluster_id, _)] = counts.most_common(1)  # In a tie, that of the last snapshot wins.
@@ -49,7 +50,7 @@ def evidence_files(
     for name, source in zip(names, sources, strict=True):
         file = EvidenceFile(name, source.report.source, "damaged", None, None, source.sha256, source.argument)
         snapshot = source.snapshot
-        if snapshot is not None and not source.damage:
+        if snapshot is not None and not source.damage and not snapshot._lacks_records:
             file = file._replace(verdict="foreign", taken=snapshot.meta.taken, raft_index=snapshot.meta.index)
             if any(snapshot is other for other in used):
                 file = file._replace(verdict="intact" if source.report.ok else "errors")

@@ -124,6 +124,8 @@ class InputComparison:
             if removal.is_cause and (trigger := removal.end_of_workaround()):
                 return [*losses, trigger]
         problem = "which does not exist" if self._record(read.key) is None else "which the job has no access to"
+        if outage.cluster.snapshot._lacks_records:
+            problem = "which may be missing or forbidden"
         reason = f"{version_name(edit.action)} of job {self._name} needs variable {read.path}, {problem}"
         fields = paths_in(edit.action.changes, "Templates", "Secrets")
         release = SuspectChange(edit.action, rank, [], fields).because(reason)

@@ -18,7 +18,7 @@ from snapkit.analysis.access.task_reads import variables_read
 from snapkit.analysis.actions import Action, object_name
 from snapkit.analysis.health.desired_allocations import current_deployment
 from snapkit.analysis.health.faults import Kind
-from snapkit.archive.copy_marks import kind_of_copy
+from snapkit.archive.copy_marks import is_redacted
 from snapkit.investigate.why.names import job_name
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.readiness import missing_node
@@ -45,7 +45,7 @@ def recovery_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep
     source = _snapshot_before(outage, action)
     if source is None or action.table not in _AFFECTED:
         return None
-    if _is_redacted(source):
+    if is_redacted(source.archive.meta):
         return _use_original(source, action)
     if action.table == "variables":
         return _variable_step(outage, suspects, source)
@@ -62,10 +62,6 @@ def _snapshot_before(outage: Outage, action: Action) -> Snapshot | None:
     """Return the last snapshot before an action, if it has the object."""
     earlier = outage.series.snapshots[: outage.series.position(action)]
     return earlier[-1] if earlier and action.key in earlier[-1].records(action.table) else None
-
-
-def _is_redacted(source: Snapshot) -> bool:
-    return kind_of_copy(source.archive.meta) == "redacted copy"
 
 
 def _use_original(source: Snapshot, action: Action) -> NextStep:
@@ -181,7 +177,7 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> NextStep | None:
     if has_failed and outage.last_good is not None:
         seen = outage.last_good
     source = next(snapshot for snapshot in outage.series.snapshots if (snapshot.meta.index or 0) == seen.index)
-    if _is_redacted(source):
+    if is_redacted(source.archive.meta):
         return _use_original(source, cause.action)
     live, saved = outage.now.spec, seen.spec or outage.spec
     if live is not None and live.kind != saved.kind:

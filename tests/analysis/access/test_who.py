@@ -282,10 +282,9 @@ def test_a_policy_lost_in_a_salvage_may_have_granted_anything(open_: Open) -> No
         "acl_tokens": [samples.struct("ACLToken", **ROOT), samples.struct("ACLToken", **token("t", "lost"))],
         "namespaces": [samples.struct("Namespace", Name="shop")],
     }
-    whole = samples.archive(made)
-    with open_(whole[:-40], salvage=True) as snap:
-        assert snap.salvage is not None
-        assert could(snap, "submit-job") == {"t": "unknown"}
+    state = forge.state(*(samples.records(table, *rows) for table, rows in made.items()))
+    with open_(forge.archive(state, forge.meta_json(len(state), SnapkitCopy="salvaged"))) as snap:
+        assert could(snap, "submit-job") == {"t": "unknown", "Anonymous Token": "unknown"}
 
 
 # -- who could have done it
@@ -702,10 +701,8 @@ def at(
         )
     )
     identity = f"2-{index}-{1_795_471_701_682 + seconds * 1_000}"
-    whole = forge.archive(state, forge.meta_json(len(state), Index=index, ID=identity))
-    if damaged:
-        return open_(whole[:-40], salvage=True)
-    return open_(whole)
+    mark = {"SnapkitCopy": "salvaged"} if damaged else {}
+    return open_(forge.archive(state, forge.meta_json(len(state), Index=index, ID=identity, **mark)))
 
 
 def between(before: snapkit.Snapshot, after: snapkit.Snapshot, **values: Any) -> dict[str, tuple[str, str]]:

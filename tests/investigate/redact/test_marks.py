@@ -4,7 +4,7 @@ import pytest
 import requests
 
 import snapkit
-from snapkit.archive.copy_marks import MARK
+from snapkit.archive.copy_marks import LACKS_RECORDS, MARK
 from snapkit.investigate.redact.redactor import redact
 from snapkit.snapshot.salvage import write_salvaged
 from tests.support.agents import servers
@@ -26,3 +26,5 @@ def test_a_real_server_restores_a_marked_copy_and_saves_no_mark(each_release, tm
             assert requests.get(namespace_url, timeout=30).json()["Name"] == "shop"
             with snapkit.open(copy) as sent, snapkit.open(requests.get(snapshot_url, timeout=60).content) as saved:
                 assert (sent.archive.meta[MARK], MARK in saved.archive.meta) == (kind, False)
+                assert (LACKS_RECORDS in sent.archive.meta) == (kind == "salvaged")
+                assert LACKS_RECORDS not in saved.archive.meta
