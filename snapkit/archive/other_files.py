@@ -19,6 +19,7 @@ ADVICE = "A snapshot is a gzipped tar archive, as `nomad operator snapshot save`
 STATE_DUMP = rb'(?:\xef\xbb\xbf)?\s*\{\s*"ACLPolicies"\s*:'
 _BUNDLE_MEMBER = re.compile(rb"(?:\./)?nomad-debug-\d{4}-[\w-]+/")
 _BOLT_MAGIC = slice(16, 20)
+_AS_LOG = "with `snapkit log`, or with the option `--log` of commands such as `search`"
 _AS_BYTES = "Save it again with `nomad operator snapshot save FILE` or `curl -o FILE`, which preserve all bytes."
 
 _ENCRYPTIONS = (
@@ -118,7 +119,10 @@ def _describe_boltdb(path: Path | None) -> tuple[str, str]:
             if isinstance(buckets, dict) and is_client_state(buckets):
                 return CLIENT_STATE, SOURCE_ADVICE
             if isinstance(buckets, dict) and b"logs" in buckets:
-                return "the Raft log of a server", "Pass the server's data directory, or read it with `snapkit log`."
+                return (
+                    "the Raft log of a server",
+                    f"Read it {_AS_LOG}. For the state, pass the server's data directory.",
+                )
     return "a BoltDB file, such as a server's raft.db or a client's state.db", SOURCE_ADVICE
 
 
@@ -128,6 +132,8 @@ def describe_content(head: bytes) -> tuple[str, str]:
         return "the file is empty", ADVICE
     if not head.strip(b"\0"):
         return "it begins with zeros", ADVICE
+    if head[_BOLT_MAGIC] == MAGIC.to_bytes(4, "little"):  # `reject_other_nomad_file()` sees only the outer file
+        return "a BoltDB file, such as a server's raft.db", f"Unpack a Raft log first, and read it {_AS_LOG}."
     if head[257:262] == b"ustar":
         return "a tar that is not gzipped", ADVICE
     for signature, description, advice in _FORMATS:

@@ -82,6 +82,11 @@ def write_raft_snapshot(
     return WrittenRaftSnapshot(os.fspath(target), snapshot.meta.index, age, peers_json(snapshot.meta.servers))
 
 
+def is_from_server(snapshot: Snapshot) -> bool:
+    """Whether a state is a server's Raft snapshot. An unpacked archive has the same files, but no CRC in meta.json."""
+    return snapshot.archive.kind == RAFT_DIRECTORY and "CRC" in snapshot.archive.meta
+
+
 def peers_json(servers: Iterable[Mapping[str, Any]]) -> str:
     """Return the content of raft/peers.json in the form that these servers read.
 
