@@ -99,4 +99,4 @@ def test_an_old_backup_of_another_cluster_is_refused(tmp_path):
     with pytest.raises(snapkit.SnapshotError, match="different clusters") as refusal:
         backups_of_one_cluster(str(tmp_path))
     assert "backups = " in refusal.value.advice
-    assert [file.path for file in backups_of_one_cluster(f"{tmp_path}/prod-*")] == list(map(str, paths))
+    assert [file.path for file in backups_of_one_cluster(f"{tmp_path}/prod-*").backups] == list(map(str, paths))

@@ -68,6 +68,8 @@ INTRUSION = _investigation(
     f"why payments/payments {WEEK}",
     f"history jobs/default/metrics-agent {WEEK}",
     f"history jobs/payments/payments {WEEK}",
+    "search . stratum",
+    "search '*.snap' stratum",
 )
 #: Mistakes that a new user makes.
 SLIPS = [
@@ -85,6 +87,8 @@ SLIPS = [
     "overview fridy.snap",
     "recover thursday.snap search -o recovered",
     "who friday.snap --can submit",
+    "search friday.snap",
+    "search friday.snap two words",
 ]
 STORIES = [
     Story("outage", "outage", OUTAGE),

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Protocol
 
 from snapkit.archive import describe
-from snapkit.archive.backup_search import choose_backups
+from snapkit.archive.backup_search import Found, choose_backups
 from snapkit.archive.locations import BackupAccess, Location
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -48,13 +49,10 @@ def _require_one(sources: Mapping[str, str], advice: str) -> None:
         raise SnapshotError(message, "", advice)
 
 
-def backups_of_one_cluster(
-    sources: str | Sequence[str], on_note: Callable[[str], object] = lambda note: None
-) -> list[Location]:
+def backups_of_one_cluster(sources: str | Sequence[str]) -> Found:
     """Return the backups in directories, patterns or URLs, the newest first. Raise unless they are of one cluster.
 
     A header has the servers, but no cluster ID. So if the servers differ, one backup of each set is opened.
-    `on_note` receives a sentence about the copies that were left out, if there are any.
     """
     if isinstance(sources, str):
         sources = [sources]
@@ -65,8 +63,6 @@ def backups_of_one_cluster(
         raise SourceError(
             f"There is no backup. {found.note}".strip(), describe(sources[0]), _CHECK_PARAMETER
         ).with_directory()
-    if found.copies:
-        on_note(found.copies_note)
     backups = sorted(found.backups, key=found.time_of, reverse=True)
     by_servers: dict[frozenset[str], list[Location]] = defaultdict(list)
     for file in backups:
@@ -77,7 +73,7 @@ def backups_of_one_cluster(
         for files in by_servers.values():
             clusters = _first_cluster_id(files) | clusters
             _require_one(clusters, _CHOOSE_CLUSTER)
-    return backups
+    return replace(found, backups=backups)
 
 
 def _first_cluster_id(files: Iterable[Location]) -> dict[str, str]:

@@ -66,6 +66,16 @@ def add_object(storage, bucket, key="prod"):
     storage.client.put_object(Bucket=bucket, Key=key, Body=MONDAY.read_bytes())
 
 
+def test_a_search_covers_a_prefix(bucket):
+    url = f"s3://{bucket}/prod/"
+    ran = run("search", f"{url}*.snap", "storefront", "--json")
+    rows = json.loads(ran.out)
+    assert ({row["File"] for row in rows}, ran.err) == ({f"{url}{day}.snap" for day in DAYS}, "")
+    assert ran.out.replace(url, "prod/") == run("search", "prod/*.snap", "storefront", "--json").out
+    with snapkit.Backups(url) as backups:
+        assert len(backups.search(["storefront"])) == len(rows)
+
+
 def limit_credentials(minio, bucket, prefix, monkeypatch):
     import boto3
 

@@ -1,0 +1,95 @@
+"""`snapkit search` tells its text from its files, and does not request the text as a URL."""
+
+import shutil
+import tarfile
+import threading
+from http.server import HTTPServer, SimpleHTTPRequestHandler
+from pathlib import Path
+
+import pytest
+
+from snapkit.cli.search_arguments import files_and_text
+from snapkit.errors import SnapshotError
+from tests.conftest import DATA, path_of
+
+from . import failed, run
+
+pytestmark = pytest.mark.essential
+
+LOCAL = ["a.snap", "latest", "months", "months/may", "months/*/*", "all.tar", "server", "-", "a.snap latest"]
+NAMED = ["typo.snap", "s3://ours/prod", "memory://ours/prod/", "https://ours.invalid/a.snap?key=1"]
+URLS = ["https://x.invalid/x.sh", "http://x.invalid/cdn.snapshots/", "ftp://x.invalid/x", "stratum+tcp://x.invalid:1"]
+URLS_LIKE_BACKUPS = ["s3://theirs", "ftp://x.invalid/", "https://x.invalid/loot.snap"]
+
+
+@pytest.fixture(autouse=True)
+def evidence(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("months/may").mkdir(parents=True)
+    Path("web").mkdir()
+    Path("web/sh").write_text("#!/bin/sh\n")
+    for name in ("a.snap", "latest", "months/may/b.snap"):
+        shutil.copy(path_of("v2.0.5/wednesday"), name)
+    shutil.copytree(DATA / "who-did-it/server", "server")
+    with tarfile.open("all.tar", "w") as tar:
+        tar.add("a.snap")
+
+
+def split(*words):
+    return files_and_text(list(words), has_log=False)
+
+
+@pytest.mark.parametrize("source", LOCAL + NAMED)
+def test_a_url_is_the_text_if_it_is_last_and_is_refused_if_it_is_first(source):
+    files = source.split()
+    for url in URLS + URLS_LIKE_BACKUPS if source in LOCAL else URLS:
+        assert split(*files, url) == (files, url)
+        with pytest.raises(SnapshotError, match="put the text last"):
+            split(url, *files)
+    for word in ("stratum", "web"):
+        assert split(word, *files) == split(*files, word) == (files, word)
+
+
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [
+        ("https://ours.invalid/latest", "web/sh"),
+        ("https://ours.invalid/latest", "web"),
+        ("https://ours.invalid/latest", URLS[0]),
+        ("s3://ours/prod/", "other.snap"),
+        ("latest", "a.snap"),
+        *(("months/may", text) for text in ("a.snap", "", "http://[", "x" * 5000, "\0", "/**/x")),
+    ],
+    ids=lambda word: ascii(word[:30]),
+)
+def test_the_documented_order_works_with_a_text_that_looks_like_a_file(file, text):
+    assert split(file, text) == ([file], text)
+
+
+@pytest.mark.parametrize(
+    "typed", ["a.snap", "a.snap URL latest", "a.snap URL URL", "x URL a.snap", "monhts URL", "a.snap latest months"]
+)
+def test_other_orders_are_refused(typed):
+    with pytest.raises(SnapshotError, match="put the text last"):
+        split(*typed.replace("URL", URLS[0]).split())
+
+
+def test_only_the_file_gets_a_request(monkeypatch):
+    monkeypatch.setenv("no_proxy", "*")
+    requested = set()
+
+    class Handler(SimpleHTTPRequestHandler):
+        def log_message(self, *_):
+            requested.add(self.path)
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        url = f"http://127.0.0.1:{server.server_port}"
+        try:
+            failed(run("search", f"{url}/x.sh", "a.snap"))
+            assert "`snapkit search FILE TEXT`" in failed(run("grep", f"{url}/x.sh", "a.snap"))
+            assert run("search", f"{url}/x.sh", "--log", "server").status == 1
+            assert run("search", f"{url}/latest", f"{url}/x.sh").status == 1
+        finally:
+            server.shutdown()
+    assert requested == {"/latest"}
