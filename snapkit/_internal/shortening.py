@@ -1,5 +1,18 @@
 """Shortens long strings. An ellipsis stands for what was cut, and a string that fits keeps all its text."""
 
+from collections.abc import Sequence
+from pathlib import Path
+
+MAX_LISTED = 3  # files in a message
+
+
+def listed_names(names: Sequence[str | Path]) -> str:
+    """Return the first names of some files, and how many more there are."""
+    text = ", ".join(map(str, names[:MAX_LISTED]))
+    if len(names) > MAX_LISTED:
+        text += f" and {len(names) - MAX_LISTED:,} more"
+    return text
+
 
 def shorten(text: str, limit: int = 500) -> str:
     """Cut the end, so that the result has at most `limit` characters."""

@@ -13,10 +13,7 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
 
-from snapkit._internal.display.html import plain_line
-from snapkit._internal.display.text import listed
-
-MAX_NAMED = 3  # parts in one note
+from snapkit._internal.shortening import listed_names
 
 
 class SeriesWarning(UserWarning):
@@ -25,7 +22,8 @@ class SeriesWarning(UserWarning):
 
 def warn(note: str) -> None:
     """Show a note on each call, and without the temporary path of a notebook's cell."""
-    warnings.warn_explicit(plain_line(note), SeriesWarning, "snapkit", 0)
+    line = "".join(character if character.isprintable() else "\N{REPLACEMENT CHARACTER}" for character in note)
+    warnings.warn_explicit(line, SeriesWarning, "snapkit", 0)
 
 
 class SourceNotes:
@@ -54,7 +52,7 @@ class SourceNotes:
         for key, (name, advice) in self._parts.items():
             if key not in self._settled:
                 by_advice.setdefault(advice, []).append(name)
-        return [f"Not read: {listed(names, MAX_NAMED)}. {advice}" for advice, names in by_advice.items()]
+        return [f"Not read: {listed_names(names)}. {advice}" for advice, names in by_advice.items()]
 
     def show_unread(self) -> None:
         notes = self.unread()

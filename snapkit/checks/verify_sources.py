@@ -6,9 +6,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from snapkit._internal.shortening import listed_names
 from snapkit._internal.source_notes import mark_read, not_read
 from snapkit.archive import describe
-from snapkit.archive.backup_search import listed_names, why_not_decrypted
+from snapkit.archive.backup_search import why_not_decrypted
 from snapkit.archive.locations import Location, has_backup_suffix
 from snapkit.archive.model import NOT_READ
 from snapkit.archive.neighbours import neighbours, own_state, states_in

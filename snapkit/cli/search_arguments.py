@@ -36,7 +36,7 @@ def files_and_text(words: list[str], *, has_log: bool) -> tuple[list[str], str]:
     first = words[0]
     is_plain_word = not likeness[first] and "://" not in first
     if is_plain_word and (likeness[text] or (is_file(text) and not is_file(first))):
-        if "://" in text and not likeness[text]:  # The first word may as well be a mistyped directory.
+        if "://" in text and (is_file(first) or first.endswith("/")):  # It may be a wrong directory, and no text.
             raise SnapshotError(_UNCLEAR, advice=_USAGE)
         text, *files = words
     least = min(likeness[file] for file in files)

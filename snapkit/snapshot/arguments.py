@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from functools import wraps
 from typing import Any, TypeVar, cast
 
-from snapkit.snapshot.opening import enter_snapshot
+from snapkit.snapshot.opening import enter_snapshots
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -34,10 +34,10 @@ def opens_snapshots(function: F) -> F:
         except TypeError:
             return function(*args, **kwargs)  # Python's own error names the function
         with ExitStack() as stack:
-            for name in names:
-                source = bound.arguments.get(name)
-                if source is not None or parameters[name].annotation == _REQUIRED:
-                    bound.arguments[name] = enter_snapshot(stack, cast("Any", source))
+            given = bound.arguments
+            used = [name for name in names if given.get(name) is not None or parameters[name].annotation == _REQUIRED]
+            snapshots = enter_snapshots(stack, [given[name] for name in used])
+            given.update(zip(used, snapshots, strict=True))
             return function(*bound.args, **bound.kwargs)
 
     shown = dict(parameters)  # by `help()`

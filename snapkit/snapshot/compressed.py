@@ -11,18 +11,14 @@ import tempfile
 import threading
 from bisect import bisect_left, bisect_right
 from collections import OrderedDict
-from collections.abc import Hashable, Iterator
-from contextlib import contextmanager
-from typing import IO, TYPE_CHECKING, Any
+from collections.abc import Hashable
+from typing import IO, Any
 
 import cramjam
 
 from snapkit.archive.records import RecordOffsets
 from snapkit.archive.spool import Spool
 from snapkit.errors import SnapshotError
-
-if TYPE_CHECKING:
-    from snapkit.snapshot.snapshot import Snapshot
 
 BLOCK = 1 << 19  # bytes of records that are compressed together
 CACHED_BYTES = 100 << 20  # of the decompressed tables that a series keeps
@@ -72,18 +68,6 @@ class CompressedState:
         """Free the memory and the file."""
         self._current = 0, 0, b""
         self._file.close()
-
-
-@contextmanager
-def staying_compressed(snapshot: Snapshot) -> Iterator[None]:
-    """Free the whole state of a compressed snapshot again, if a search in this block has expanded it."""
-    was_compressed = snapshot._whole is None
-    yield
-    if was_compressed and snapshot._whole is not None:
-        vars(snapshot).pop("_searcher", None)
-        snapshot._values_by_key.clear()
-        snapshot._whole.close()
-        snapshot._whole = None
 
 
 class RecentTables:

@@ -46,7 +46,7 @@ def test_a_url_is_the_text_if_it_is_last_and_is_refused_if_it_is_first(source):
         assert split(*files, url) == (files, url)
         with pytest.raises(SnapshotError, match="put the text last"):
             split(url, *files)
-    for word in ("stratum", "web"):
+    for word in ("stratum",) if "://" in source else ("stratum", "web"):
         assert split(word, *files) == split(*files, word) == (files, word)
 
 
@@ -67,11 +67,17 @@ def test_the_documented_order_works_with_a_text_that_looks_like_a_file(file, tex
 
 
 @pytest.mark.parametrize(
-    "typed", ["a.snap", "a.snap URL latest", "a.snap URL URL", "x URL a.snap", "monhts URL", "a.snap latest months"]
+    "typed", ["a.snap", "a.snap URL latest", "a.snap URL URL", "x URL a.snap", "monhts/ URL", "a.snap latest months"]
 )
 def test_other_orders_are_refused(typed):
     with pytest.raises(SnapshotError, match="put the text last"):
         split(*typed.replace("URL", URLS[0]).split())
+
+
+def test_a_word_before_a_url_is_the_text_unless_it_is_a_path():
+    assert split("stratum", "https://ours.invalid/latest") == (["https://ours.invalid/latest"], "stratum")
+    with pytest.raises(SnapshotError, match="put the text last"):
+        split("web", "s3://theirs/x")
 
 
 def test_only_the_file_gets_a_request(monkeypatch):

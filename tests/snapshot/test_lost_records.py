@@ -132,6 +132,6 @@ def test_a_copy_of_a_copy_still_lacks_records(cut: Path, tmp_path: Path) -> None
 def test_an_export_says_that_records_are_lost(cut: Path, tmp_path: Path) -> None:
     with snapkit.open(cut) as snapshot:
         export(snapshot, tmp_path / "tables", tables=["jobs"])
-        with pytest.raises(snapkit.SnapshotError, match="file name"):
-            export(snapshot, tmp_path / "jobs.csv", tables=["jobs"])
+        export(snapshot, tmp_path / "jobs.csv", tables=["jobs"])  # Scripts rely on the name that they chose.
+    assert (tmp_path / "jobs.csv").exists()
     assert (tmp_path / "tables" / "SALVAGED.txt").exists()

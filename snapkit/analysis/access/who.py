@@ -43,7 +43,7 @@ from snapkit.analysis.access.scopes import (
 from snapkit.analysis.access.submitters import with_submitters
 from snapkit.archive import Source
 from snapkit.errors import NotInSnapshotError, SnapshotError
-from snapkit.snapshot import Snapshot, enter_snapshot, opens_snapshots
+from snapkit.snapshot import Snapshot, enter_snapshot, enter_snapshots, opens_snapshots
 
 # -- permissions
 
@@ -331,8 +331,9 @@ def who_could(
         raise SnapshotError("The arguments are swapped.", "", "Pass the snapshot first, and then the capability.")
     required = required_right(capability, namespace, path, scope, name)
     with ExitStack() as stack:
-        access = Access(enter_snapshot(stack, snapshot), now)
-        earlier = None if since is None else Access(enter_snapshot(stack, since), now)
+        opened = enter_snapshots(stack, [snapshot] if since is None else [snapshot, since])
+        access = Access(opened[0], now)
+        earlier = None if since is None else Access(opened[1], now)
         rows = _actors(earlier, access, required)
         for workload, where in access.own_variables(required):
             why = "its own variables, without a policy"

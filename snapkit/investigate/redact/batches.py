@@ -42,12 +42,14 @@ class Redacted(NamedTuple):
 class RecordRedactor:
     """Redacts records. It can be sent to a worker process."""
 
-    def __init__(self, profile: Profile, key: bytes, known: KnownSecrets, algorithm: int) -> None:
-        self._arguments = pickle.dumps((profile, key, known, algorithm))
+    def __init__(
+        self, profile: Profile, key: bytes, known: KnownSecrets, algorithm: int, namespaces: tuple[str, ...] = ()
+    ) -> None:
+        self._arguments = pickle.dumps((profile, key, known, algorithm, namespaces))
         self._known = known
         # The prefix provides domain separation from other hashes of the key. Changing it would change all pseudonyms.
         pseudonym_key = hashlib.sha256(b"snapkit redact\0" + key).digest()
-        self.names = Pseudonyms(pseudonym_key, algorithm, renames_claims=profile == "strict")
+        self.names = Pseudonyms(pseudonym_key, algorithm, renames_claims=profile == "strict", namespaces=namespaces)
         self.values = ValueRedactor(profile, self.names)
         self._structs = StructRedactor(self.values)
         self._quotes = EventRedactor(profile)

@@ -9,6 +9,7 @@ from snapkit._internal.source_notes import source_notes
 from snapkit.archive.age_encryption import Identity
 from snapkit.archive.backup_search import find_backups
 from snapkit.archive.locations import BackupAccess
+from snapkit.archive.model import STATE
 from snapkit.archive.series_files import is_pattern, paths_matching, time_or_zero
 from snapkit.archive.storage import describe, is_directory_url, is_listable
 from snapkit.archive.subdirectories import Contents, is_doubtful, search_below
@@ -46,7 +47,10 @@ def _in_directory(directory: str, identity: Identity | None) -> list[str]:
     # Only this search looks deep into bundles, and into encrypted files.
     found = find_backups([directory], BackupAccess(b"", identity), recursive=is_plain_tree)
     backups = [file.address for file in found.backups if not Path(file.address).is_fifo()]
-    return [str(Path(file)) for file in (*contents.snapshots, *backups)]
+    files = [Path(file) for file in (*contents.snapshots, *backups)]
+    # A directory that has both a state and further snapshots would stand for those.
+    parents = {parent for file in files for parent in file.parents}
+    return [str(file / STATE if file in parents else file) for file in files]
 
 
 def _in_bucket(url: str, identity: Identity | None) -> list[str]:

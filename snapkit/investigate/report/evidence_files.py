@@ -8,6 +8,7 @@ from datetime import datetime
 from pathlib import PurePosixPath
 from typing import Literal, NamedTuple
 
+from snapkit.archive.copy_marks import is_redacted
 from snapkit.investigate.report.sections import CheckedSource
 from snapkit.snapshot import Snapshot
 
@@ -22,6 +23,7 @@ class EvidenceFile(NamedTuple):
     raft_index: int | None
     sha256: str  # empty for a directory
     argument: str  # the source, quoted for a shell
+    is_redacted: bool = False
 
 
 def usable_snapshots(checked: Sequence[CheckedSource]) -> list[Snapshot]:
@@ -52,6 +54,7 @@ def evidence_files(
         snapshot = source.snapshot
         if snapshot is not None and not source.damage and not snapshot._lacks_records:
             file = file._replace(verdict="foreign", taken=snapshot.meta.taken, raft_index=snapshot.meta.index)
+            file = file._replace(is_redacted=is_redacted(snapshot.archive.meta))
             if any(snapshot is other for other in used):
                 file = file._replace(verdict="intact" if source.report.ok else "errors")
             elif snapshot in discarded:

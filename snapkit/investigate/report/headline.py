@@ -264,6 +264,9 @@ def _evidence(files: Sequence[EvidenceFile]) -> Answer:
             share = f"{len(names):,} of {len(files):,} files" if len(files) > 1 else "1 file"
             answer = f"{share} {words}"
             return Answer("Evidence", answer, f"{limit}: {listed(names, 2)}.", "down")
+    if redacted := sum(file.is_redacted for file in files):
+        share = f"{redacted:,} of {len(files):,} files" if len(files) > 1 else "1 file"
+        return Answer("Evidence", f"{share} redacted", "For complete answers, ask for the originals.", "impaired")
     subject = {1: "The file is", 2: "Both files are"}.get(len(files), f"All {len(files):,} files are")
     return Answer("Evidence", f"{subject} intact", "Checksums rule out damage, but not forgery.")
 

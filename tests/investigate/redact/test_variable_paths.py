@@ -17,6 +17,8 @@ SECRET = "7c9e6679-7425-40de-944b-e07fc1f90ae7"
         ("nomad.var.block(shared/db@default.global)", "shared/db@default.global", True),
         ("nomad.var.list(a@shop.global), nomad.var.get(orders@shop.global)", "orders@shop.global", True),
         ("nomad.var.block(shared/db@default.global) alice@example.global", "alice", False),
+        ("nomad.var.block(shared/db@shop.eu)", "shared/db@shop.eu", True),
+        ("nomad.var.block(users/alice@example.global)", "alice", False),
         ("nomad.var.block(users/alice@example.com)", "alice", False),
         ("nomad.var.block(users/alice@example.com@default.global)", "alice", False),
         ("nomad.var.block(users/alice.smith@example.global)", "smith", False),
@@ -28,7 +30,8 @@ SECRET = "7c9e6679-7425-40de-944b-e07fc1f90ae7"
 def test_only_a_variable_is_kept(message: str, part: str, is_kept: bool, tmp_path: Path) -> None:
     event = {"Type": "Template", "DisplayMessage": f"Missing: {message}"}
     alloc = {"ID": "a", "TaskStates": {"main": {"Events": [event]}}}
-    original = samples.archive({"allocs": [alloc], "acl_tokens": [{"AccessorID": "t", "SecretID": SECRET}]})
+    token = {"AccessorID": "t", "SecretID": SECRET}
+    original = samples.archive({"allocs": [alloc], "acl_tokens": [token], "namespaces": [{"Name": "shop"}]})
     redact(original, tmp_path / "copy.snap", profile="training")
     with snapkit.open(tmp_path / "copy.snap") as copy:
         assert (part.encode() in b"".join(copy.chunks())) == is_kept
