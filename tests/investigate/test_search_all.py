@@ -54,6 +54,7 @@ def test_several_files_have_the_rows_of_each():
     assert json.loads(found[list(wanted[0])].to_json(orient="records")) == wanted
 
 
+@pytest.mark.filterwarnings("ignore:Not read")  # when they are opened
 def test_a_damaged_file_gives_no_partial_answer():
     Path(FILES[2]).write_bytes(Path(FILES[2]).read_bytes()[:5000])
     assert FILES[2] in failed(run("search", *FILES, "stratum"))
@@ -61,6 +62,7 @@ def test_a_damaged_file_gives_no_partial_answer():
         assert set(backups.search("stratum").File) == {FILES[1]}
 
 
+@pytest.mark.filterwarnings("ignore:Not read")  # when they are opened
 def test_older_backups_copies_and_unpacked_snapshots_are_named():
     assert run("redact", FILES[0], "week/shared.snap").status == 0
     snapkit.unpack(FILES[1], "week/unpacked")

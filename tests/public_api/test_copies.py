@@ -82,7 +82,8 @@ def test_the_report_leaves_out_the_copy(source, tmp_path):
     run("report", source, "-o", tmp_path / "report.html")
     page = (tmp_path / "report.html").read_text()
     assert "friday.snap" in page
-    assert Path(COPY).name not in page
+    assert f"Not read: {COPY} (redacted copy)" in page
+    assert page.count(Path(COPY).name) == 1
 
 
 @pytest.mark.parametrize("source", ["b", "b/*.snap"])

@@ -86,6 +86,11 @@ def test_a_lost_record_may_exist(table: str, command: list[str], claim: str, tmp
     assert claim not in answer(*command, without(table, FRIDAY, tmp_path))
 
 
+def test_a_job_whose_allocations_are_lost_is_not_called_down(tmp_path: Path) -> None:
+    healthy = snapkit.health(FRIDAY).query("State == 'healthy'").index
+    assert set(snapkit.health(without("allocs", FRIDAY, tmp_path)).State[healthy]) == {"unknown"}
+
+
 def test_why_does_not_take_a_lost_job_for_absent(tmp_path: Path) -> None:
     copy = without("jobs", WEEK[-2], tmp_path)
     assert "registered after" not in answer("why", "checkout", copy, FRIDAY)

@@ -162,13 +162,14 @@ def _unplaced_slot(
 ) -> Slot:
     """Return the slot of an unplaced allocation. `fault` has the scheduler's reason, if it recorded one."""
     proof = tuple(f"evals/{each.ID}" for each in evals if each.Status in ("blocked", "failed"))[:1]
+    if fault is None and cluster.snapshot._lacks_records:
+        lost = Fault(Kind.UNPLACED, "an allocation is not among the intact records", group=group.Name)
+        return Slot("unknown", lost.summary, faults=(lost,))
     fault = fault or _why_absent(cluster, job, group)._replace(group=group.Name)
     return Slot("failed" if fault.kind == Kind.COLLECTED else "waiting", fault.summary, evals=proof, faults=(fault,))
 
 
 def _why_absent(cluster: ClusterState, job: Job, group: JobGroup) -> Fault:
-    if cluster.snapshot._lacks_records:
-        return Fault(Kind.UNPLACED, "an allocation is not among the intact records")
     if why := _why_not_scheduled(cluster, job):
         return Fault(Kind.UNPLACED, why)
     if (job.key, group.Name) in cluster.failed_groups:  # the job summary still counts collected allocations
