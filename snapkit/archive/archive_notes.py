@@ -22,12 +22,17 @@ def note_on_copies(archives: Sequence[Archive]) -> str:
     """Return the note that each answer on these files shows. Empty if none of them differs from its original."""
     redacted = [archive.source for archive in archives if is_redacted(archive.meta)]
     salvaged = [archive.source for archive in archives if lacks_records(archive.meta)]
+    return describe_copies(redacted, salvaged, len(archives))
+
+
+def describe_copies(redacted: Sequence[str], salvaged: Sequence[str], total: int) -> str:
+    """Return that note, given the names of the copies among `total` files."""
     sentences = []
     if redacted:
         sentences.append(f"{_subject(redacted)} is {_REDACTED}")
     if len(redacted) > 1:
-        sentences.append("Unless they were redacted with one key, they show changes and restores that never happened.")
-    if 0 < len(redacted) < len(archives):
+        sentences.append("Unless they were redacted with one key, they can show changes and restores that nobody made.")
+    if 0 < len(redacted) < total:
         sentences.append("Such a copy differs from the backups in ways that nobody caused.")
     if salvaged:
         sentences.append(f"{_subject(salvaged)} is {_SALVAGED}")
@@ -47,12 +52,16 @@ def note_copies(archives: Sequence[Archive]) -> None:
             notes.show_copies([archive.source for archive in archives], note)
 
 
+def note_other_saves(file: str, reason: str) -> None:
+    advice = "To read all, extract or split the file, and specify its backups."
+    not_read(f"the other backups in {file}", f"{reason}. {advice}")
+
+
 def note_rest(source: Source, archive: Archive) -> None:
     """Note what else a source of one snapshot has: the other saves in a bundle, or the rest of a directory."""
     for warning in archive.warnings:
         if warning.leaves_out_saves:
-            advice = "To read all, extract or split the file, and specify its backups."
-            not_read(f"the other backups in {archive.source}", f"{warning.message}. {advice}")
+            note_other_saves(archive.source, warning.message)
     if archive.kind == "raft directory" and isinstance(source, str | os.PathLike):
         from snapkit.archive.unread import note_beside_state  # Opening one file needs no search for backups.
 

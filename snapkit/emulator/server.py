@@ -29,6 +29,7 @@ from snapkit._internal.nomad_releases import EMULATED_RELEASE
 from snapkit._internal.parameters import check_arguments, normalize_arguments
 from snapkit._internal.progress import paused
 from snapkit.archive import age_encryption
+from snapkit.archive.archive_notes import note_copies
 from snapkit.emulator.api.core import Server, Session
 from snapkit.emulator.cluster import NO_FAULTS, Faults, SimulatedCluster
 from snapkit.emulator.served_states import Days, log_of
@@ -121,6 +122,7 @@ class ServedCluster(Site):
             if self.days is not None:
                 self.days.chosen.cluster = self
             with closed_on_error(self._state):  # no other day is open yet
+                note_copies([self._state.snapshot.archive])
                 self._start(listener, tls)
 
     # -- start and stop

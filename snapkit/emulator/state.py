@@ -23,6 +23,8 @@ from snapkit._internal.files import WINDOWS, closed_on_error, path_is_dir, pread
 from snapkit._internal.time_units import MILLISECOND
 from snapkit.analysis.access.authority import Authority
 from snapkit.archive import Source, age_encryption
+from snapkit.archive.archive_notes import note_other_saves
+from snapkit.archive.unwrapping import SeveralSaves
 from snapkit.checks import verify
 from snapkit.emulator.api import ApiError
 from snapkit.emulator.api.table import Cache
@@ -172,10 +174,14 @@ def _decrypt(source: Source, identity: age_encryption.Identity | None) -> tuple[
         nonlocal in_memory
         in_memory = True
 
+    def note_wrapper(wrapper: str) -> None:
+        if isinstance(wrapper, SeveralSaves):
+            note_other_saves(name, f"The snapshot is wrapped in: {wrapper}")
+
     try:
         with (
             read_errors(name),
-            archive.open_decrypted(source, identity, on_encrypted=note_encrypted) as stream,
+            archive.open_decrypted(source, identity, on_encrypted=note_encrypted, on_wrapped=note_wrapper) as stream,
             closed_on_error(temporary_file(name, in_memory)) as file,
         ):
             shutil.copyfileobj(stream, file, CHUNK)

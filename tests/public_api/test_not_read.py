@@ -215,6 +215,12 @@ def test_the_law_holds_for_unpack_which_takes_only_archives(form, parsed):
     check_law(partial(notes_of_command, "unpack FORM OUT"), form, parsed, uses_log=False)
 
 
+def test_a_served_bundle_is_not_taken_for_all_its_backups():
+    bundles()
+    with pytest.warns(SeriesWarning, match="^Not read: the other backups in all.tar"):
+        snapkit.serve("all.tar").close()
+
+
 def test_backups_name_what_they_skip_and_their_report_names_the_older_ones():
     days("d/1.snap", "d/2/", "d/3.snap")
     with pytest.warns(SeriesWarning, match=r"^Not read: d/2/\. "), snapkit.Backups("d", newest=1) as backups:

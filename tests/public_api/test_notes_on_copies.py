@@ -30,6 +30,7 @@ FUNCTIONS = {
     "triage": snapkit.triage,
     "why": lambda a, b: snapkit.why(None, a, b),
     "handout": snapkit.handout,
+    "serve": lambda _, b: snapkit.serve(b).close(),
     "Backups": lambda a, b: snapkit.Backups([a, b]).close(),
 }
 WIDGETS = {
@@ -107,4 +108,5 @@ def test_the_first_screen_of_the_report_has_the_note_and_calls_no_copy_intact(se
 def test_copies_with_other_keys_are_not_compared_without_a_word(tmp_path):
     for original in ORIGINALS:
         snapkit.redact_snapshot(original, tmp_path / original.name, profile="training")
+    assert REDACTED in run("fleet", "history", tmp_path, "jobs/default/blog").err
     assert "Unless they were redacted with one key" in run("triage", tmp_path).err.splitlines()[0]
