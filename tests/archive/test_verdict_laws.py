@@ -82,7 +82,7 @@ def test_damage_that_a_checksum_proves_never_passes(form):
     for damage in DAMAGES:
         if is_provable(form, damage):
             # A server falls back on its older Raft snapshot if the newest lacks a file.
-            skipped = f"and not .*{forms.RAFT_NAME}" if damage.startswith("no ") else None
+            skipped = f"(and not|Not read:) .*{forms.RAFT_NAME}" if damage.startswith("no ") else None
             assert accepting(write_form(damage, form, damage), unless_it_says=skipped) == {}
 
 
