@@ -44,6 +44,7 @@ OTHERS = {
     "a salvaged copy": (lambda: run("verify", MONDAY, "--salvage", "share/saved.snap"), 1),
     "an unpacked snapshot": (lambda: snapkit.unpack(MONDAY, "share/a/monday"), 1),
     "a bare state": (lambda: shutil.copy(snapkit.unpack(MONDAY, "u") / "state.bin", "share"), 1),
+    "a renamed state": (lambda: shutil.copy(snapkit.unpack(MONDAY, "u") / "state.bin", "share/monday.bin"), 2),
     "a snapshot unpacked in place": (lambda: shutil.unpack_archive(MONDAY, "share", "gztar", filter="data"), 1),
     "a bundle": (bundle, 2),
     "a damaged file": (lambda: Path("share/cut.snap").write_bytes(MONDAY.read_bytes()[:-900]), 2),
@@ -68,6 +69,13 @@ def test_the_verdict_names_the_file_with_secrets_and_the_note_the_rest():
     ran = run("redact", "--check", "share")
     assert "snapkit redact share/a/monday.snap shared.snap" in ran.out
     assert "Not read: share/a/b/monday.snap. " in ran.err
+
+
+@pytest.mark.parametrize("source", ["share", "share.tar", "share/friday.snap"])
+def test_a_verdict_on_more_than_a_snapshot_says_what_it_covers(source):
+    with tarfile.open("share.tar", "w") as tar:
+        tar.add("share")
+    assert ("Only Nomad snapshots were checked" in run("redact", "--check", source).out) == (".snap" not in source)
 
 
 def test_the_older_originals_do_not_fail_a_clean_copy():

@@ -290,6 +290,19 @@ def test_the_log_of_another_server_is_still_named():
     assert "the Raft log in b/server/raft" in note
 
 
+def test_a_backup_in_a_data_directory_below_the_backups_is_named():
+    server_and_backups("d/host/server")
+    shutil.move("d/monday.snap", "d/host")
+    assert notes_of_command("timeline FORM", ["d"], log="d/host")[-1].startswith("Not read: d/host/monday.snap. ")
+
+
+def test_a_broken_link_to_a_backup_is_named():
+    days("d/1.snap")
+    Path("d/old").mkdir()
+    Path("d/old/2.snap").symlink_to("not-mounted/2.snap")
+    assert notes_of_command("inspect FORM", ["d"])[-1].startswith("Not read: d/old/2.snap. ")
+
+
 def test_an_open_log_counts_as_read():
     server("d/server")
     with snapkit.open_log("d") as log:

@@ -67,7 +67,7 @@ def _in_bucket(url: str, identity: Identity | None) -> list[str]:
 
 def _note_others(contents: Contents) -> None:
     with source_notes() as notes:
-        for raft in contents.servers:
+        for raft in contents.servers.values():
             notes.add_part(raft, "A Raft log can't be redacted. Don't share it.", f"the Raft data in {raft}")
         for file in contents.doubtful:
             notes.add_part(file, "Such a file can have a cluster's state. Check it by its name, or move it away.")
