@@ -29,6 +29,7 @@ from snapkit._internal.display.frame_layout import display_order, layout_of, mai
 from snapkit._internal.display.html import escaped, without_math
 
 MAX_COLUMNS = 100  # unless the user sets `display.max_columns`. No table has as many, but a pivot table can
+MAX_PROSE_LENGTH = 2_000  # characters of a cell in a table of one or two columns, which has room for sentences
 SCREEN = 116  # characters that JupyterLab shows beside its file browser, on a screen of 1366 pixels
 CHARACTER = 0.56  # the average width of a character, in em
 MIN_WIDTH = 20  # characters of a column whose text wraps
@@ -94,7 +95,7 @@ def _max_columns() -> int | None:
 def _pandas_html(frame: pd.DataFrame) -> str | None:
     options: list[Any] = ["display.show_dimensions", False, "display.max_columns", _max_columns()]
     if pd.get_option("display.max_colwidth") == PANDAS_LENGTH:
-        options += ["display.max_colwidth", MAX_LENGTH]
+        options += ["display.max_colwidth", MAX_LENGTH if len(frame.columns) > 2 else MAX_PROSE_LENGTH]
     with pd.option_context(*options):
         html: str | None = frame._repr_html_()  # type: ignore[operator]
     return html

@@ -30,6 +30,12 @@ def test_long_texts_are_cut_only_where_the_user_wants_it() -> None:
         assert "..." in (to_html(messages) or "")
 
 
+def test_a_table_of_two_columns_has_room_for_long_sentences() -> None:
+    reasons = pd.DataFrame({"Name": ["web"], "Reason": ["word " * 300 + "last"]})
+    assert "word last" in (to_html(reasons) or "")
+    assert "word last" not in (to_html(reasons.assign(Kind="job")) or "")
+
+
 def test_importing_snapkit_in_a_kernel_leaves_other_frames_alone() -> None:
     program = """
 import ipykernel, pandas
