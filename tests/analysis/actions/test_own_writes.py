@@ -16,6 +16,7 @@ from snapkit.analysis.records.packed import is_dead
 from snapkit.diff.history import history
 from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.investigate.triage import triage
+from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.snapshot.edit import Edits, edited
 from tests.support import forge
 from tests.support.forge import pack
@@ -81,6 +82,14 @@ def test_triage_does_not_report_a_rollback():
     for finding in triage(BEFORE, AFTER).finding_list:
         assert 2 not in [action.version for action in finding.actions]
         assert "rolled back" not in [action.action for action in finding.actions]
+
+
+@pytest.mark.essential
+def test_triage_does_not_count_a_rollback_among_the_actions_of_users():
+    with snapkit.open(BEFORE) as before, snapkit.open(AFTER) as after:
+        cluster = ClusterActions([before, after], log=None, reveal=False)
+    assert "rolled back" in [action.action for action in cluster.all_actions]
+    assert "rolled back" not in [action.action for action in cluster.user_actions]
 
 
 @pytest.mark.parametrize(
