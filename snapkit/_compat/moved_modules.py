@@ -72,15 +72,17 @@ MOVED = {
     "snapkit.fleet.protection": "snapkit.investigate.fleet.retention_decisions",
     "snapkit.fleet.upgrade": "snapkit.investigate.fleet.store_migration",
     "snapkit.formats": "snapkit._internal.formats",
+    "snapkit.investigate.overview.health_tables": "snapkit.analysis.health.health_tables",
     "snapkit.investigate.triage.indicators": "snapkit.analysis.indicators.definitions",
     "snapkit.investigate.triage.job_contents": "snapkit.analysis.indicators.job_contents",
     "snapkit.investigate.triage.scripts": "snapkit.analysis.indicators.scripts",
+    "snapkit.jupyter.progress": "snapkit._internal.cell_progress",
     "snapkit.memory": "snapkit._internal.memory",
     "snapkit.overview.case": "snapkit.investigate.case",
     "snapkit.overview.evidence_files": "snapkit.investigate.report.evidence_files",
     "snapkit.overview.first_screen": "snapkit.investigate.report.first_screen",
     "snapkit.overview.headline": "snapkit.investigate.report.headline",
-    "snapkit.overview.health": "snapkit.investigate.overview.health_tables",
+    "snapkit.overview.health": "snapkit.analysis.health.health_tables",
     "snapkit.overview.incident": "snapkit.investigate.backups",
     "snapkit.overview.job_rows": "snapkit.investigate.report.job_rows",
     "snapkit.overview.next_steps": "snapkit.investigate.report.checklists",
@@ -148,7 +150,15 @@ SPLIT = {
     "snapkit.cli.save_serve": ("snapkit.cli.save", "snapkit.cli.serve"),
 }
 #: Modules of the library that earlier releases loaded together with others, so programs may use them without an import.
-DEFERRED = ("snapkit.archive.salvage", "snapkit.snapshot")
+DEFERRED = (
+    "snapkit.archive.salvage",
+    "snapkit.investigate",
+    "snapkit.investigate.charts",
+    "snapkit.investigate.charts.chart",
+    "snapkit.investigate.charts.frames",
+    "snapkit.jupyter",
+    "snapkit.snapshot",
+)
 
 
 def current_path(old: str) -> str | None:

@@ -28,10 +28,10 @@ from snapkit._internal.schema.codec import maps
 from snapkit._internal.schema.types import Field, fields, table_type
 from snapkit._internal.shortening import shorten
 from snapkit._internal.time_units import SECOND
+from snapkit.analysis.health.health_tables import failure_reason
 from snapkit.archive.backup_search import backups_in
 from snapkit.checks.evidence import describe_file, refuse_folder_of
 from snapkit.errors import SnapshotError
-from snapkit.investigate.overview.health_tables import failure_reason
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import split_object
 

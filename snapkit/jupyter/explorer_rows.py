@@ -20,9 +20,9 @@ from snapkit._internal.schema.types import fields, table_type
 from snapkit.analysis.access.who import permissions
 from snapkit.analysis.actions.discarded import discarded
 from snapkit.analysis.health.cluster_health import ClusterHealth
+from snapkit.analysis.health.health_tables import add_health, placements, worst_first
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.investigate.case import source_code
-from snapkit.investigate.overview.health_tables import add_health, placements, worst_first
 from snapkit.investigate.why import why
 from snapkit.jupyter.browser import neighbours, open_neighbour
 from snapkit.jupyter.grid_code import selection_code

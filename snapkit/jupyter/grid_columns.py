@@ -25,8 +25,8 @@ from snapkit._internal.display.text import size_text
 from snapkit._internal.schema.codec import go_duration, parse_time
 from snapkit._internal.shortening import shorten_with_length
 from snapkit._internal.time_units import DAY, MICROSECOND, SECOND
+from snapkit.analysis.health.health_tables import TONES, Tone
 from snapkit.errors import SnapshotError, suggest
-from snapkit.investigate.overview.health_tables import TONES, Tone
 from snapkit.snapshot.condition_notes import notes_on, warn
 from snapkit.snapshot.condition_operators import quantity_of
 from snapkit.snapshot.conditions import FIELD, Condition, all_of, comparison_of, parse_condition

@@ -12,8 +12,8 @@ import pandas as pd
 from snapkit._internal.display.dates import TIME_WITHOUT_YEAR
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.shortening import shorten
+from snapkit.analysis.health.health_tables import TONES
 from snapkit.errors import NotInSnapshotError
-from snapkit.investigate.overview.health_tables import TONES
 from snapkit.snapshot import Snapshot
 
 MAX_ROWS = 30  # of one section

@@ -25,8 +25,8 @@ from snapkit._internal.schema.codec import go_duration
 from snapkit._internal.schema.types import ANY, BY_TABLE, TYPES, Type, fields, table_type
 from snapkit._internal.shortening import shorten, shorten_with_length
 from snapkit.analysis.health.cluster_health import ClusterHealth
+from snapkit.analysis.health.health_tables import TONES, Tone, failure_reason
 from snapkit.errors import SnapshotError
-from snapkit.investigate.overview.health_tables import TONES, Tone, failure_reason
 from snapkit.jupyter.browser import is_recoverable
 from snapkit.jupyter.summary import Section, Summaries
 from snapkit.snapshot import Snapshot

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
+from snapkit._internal import cell_progress
 from snapkit._internal.progress import Status
-from snapkit.jupyter import progress
 
 from ..conftest import ROOT, path_of
 
@@ -204,8 +204,8 @@ def test_the_stop_button_interrupts_the_work_and_leaves_no_file(kernel: Kernel, 
 
 
 def test_the_bar_is_escaped_and_shows_percentage_and_time() -> None:
-    shown = progress._render(Status("Reading <b>.snap", 0.75, "75%, 12 s"))
+    shown = cell_progress._render(Status("Reading <b>.snap", 0.75, "75%, 12 s"))
     assert shown["text/plain"] == "Reading <b>.snap: 75%, 12 s"
     assert "&lt;b&gt;.snap" in shown["text/html"]
     assert 'value="0.75"' in shown["text/html"]
-    assert "<progress" not in progress._render(Status("Saving", None, "2 s"))["text/html"]
+    assert "<progress" not in cell_progress._render(Status("Saving", None, "2 s"))["text/html"]

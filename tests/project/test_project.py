@@ -138,18 +138,13 @@ def test_the_viewer_has_the_version_of_the_package() -> None:
     assert viewer["version"] == __version__
 
 
-# -- the small core
+# -- the packages that read a snapshot
 
-#: What opens, shows and verifies a snapshot. `docs/design.md` names it, because it can be read on its own.
-CORE = ("_internal", "archive", "checks", "snapshot")
-
-
-def test_the_design_page_names_the_core() -> None:
-    [listed] = re.findall(r"The core is ([^.]+)\.", (ROOT / "docs/design.md").read_text(encoding="utf-8"))
-    assert tuple(re.findall(r"`(\w+)/`", listed)) == CORE
+#: The part of the core that opens, shows and verifies a snapshot. `docs/design.md` says that it can be read on its own.
+READING = ("_internal", "archive", "checks", "snapshot")
 
 
-def test_the_core_imports_no_other_package() -> None:
+def test_reading_a_snapshot_loads_no_other_package() -> None:
     program = f"""
 import sys, snapkit
 file = {str(DATA / "v2.0.5" / "thursday.snap")!r}
@@ -160,12 +155,12 @@ print(*{{name.split(".")[1] for name in sys.modules if name.startswith("snapkit.
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, cwd=ROOT, check=True)
     packages = {folder.parent.name for folder in (ROOT / "snapkit").glob("*/__init__.py")}
-    assert packages & set(done.stdout.split()) == {*CORE, "_compat"}
+    assert packages & set(done.stdout.split()) == {*READING, "_compat"}
 
 
-def test_no_module_of_the_core_names_another_package() -> None:
-    packages = {folder.parent.name for folder in (ROOT / "snapkit").glob("*/__init__.py")} - {*CORE, "_compat"}
-    modules = [path for folder in CORE for path in (ROOT / "snapkit" / folder).rglob("*.py")]
+def test_no_module_that_reads_a_snapshot_names_another_package() -> None:
+    packages = {folder.parent.name for folder in (ROOT / "snapkit").glob("*/__init__.py")} - {*READING, "_compat"}
+    modules = [path for folder in READING for path in (ROOT / "snapkit" / folder).rglob("*.py")]
     found = {}
     for path in modules:
         names = re.findall(r"^ *(?:from|import) snapkit\.(\w+)", path.read_text(encoding="utf-8"), re.MULTILINE)

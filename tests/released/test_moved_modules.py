@@ -75,6 +75,9 @@ def test_a_path_that_never_existed_is_not_found():
         "from snapkit.runbooks import backups; assert backups is snapkit.restore.backup_choice",
         "snapkit.open; snapkit.archive.salvage.Salvage",
         "snapkit.Client; assert snapkit.snapshot.Snapshot is snapkit.Snapshot",
+        "assert snapkit.jupyter.bar_chart is snapkit.bar_chart",
+        "assert snapkit.investigate.charts.frames.bar_chart is snapkit.bar_chart",
+        "from snapkit.jupyter import progress; progress.install",
         "from snapkit.analysis.why import *; assert why is snapkit.why",
     ],
 )

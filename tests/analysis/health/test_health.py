@@ -13,8 +13,8 @@ import pytest
 import snapkit
 from snapkit._internal.model.jobs import Periodic
 from snapkit._internal.schema.credentials import MASKED
+from snapkit.analysis.health.health_tables import failures
 from snapkit.analysis.health.periodic_jobs import next_run
-from snapkit.investigate.overview.health_tables import failures
 from tests.support import samples
 
 HERE = Path(__file__).parent

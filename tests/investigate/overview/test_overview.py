@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 import pytest
 
 import snapkit
-from snapkit.investigate.overview.health_tables import failure_reason, failures, job_health, placements
+from snapkit.analysis.health.health_tables import failure_reason, failures, job_health, placements
 from snapkit.investigate.overview.overview import Overview, OverviewPart, overview
 from tests.cli import output_of
 from tests.conftest import path_of

@@ -1,6 +1,6 @@
 """Builds tables of job and node health, failures and placements, and maps each state to a color.
 
-`snapkit.analysis.health` determines the states. Only `job_health()` and `OverviewRow.state` use the legacy job states
+`cluster_health.py` determines the states. Only `job_health()` and `OverviewRow.state` use the legacy job states
 of the first release.
 """
 
