@@ -17,7 +17,8 @@ from snapkit.cli.output import echo, width
 STEPS = (
     (
         "Nomad schedules jobs on a cluster of machines. A snapshot is a backup of the cluster's entire "
-        "state. This demo uses the snapshots of a real cluster from one week. Would Monday's snapshot restore?",
+        "state. This demo uses snapshots of a test cluster, whose times were spread over one week. "
+        "Is Monday's snapshot intact?",
         "verify monday.snap",
     ),
     (
