@@ -101,9 +101,31 @@ def copy_outside(app: Sphinx, error: Exception | None) -> None:
             shutil.copyfile(ROOT / name, target)
 
 
+PAGE_LINK = re.compile(r"\]\(([\w/-]+)\.md[#)]")
+#: The index does not link to the answers, because the learners' copy of the manual lacks them.
+ANSWERS = "reference/course-answers"
+
+
+def add_navigation(app: Sphinx, docname: str, source: list[str]) -> None:
+    """Build the sidebar from the sections of the index. A code host would show a `toctree` as a code block."""
+    if docname != "index":
+        return
+    introduction, *sections = source[0].split("\n## ")
+    links = {"Start": PAGE_LINK.findall(introduction)}
+    for section in sections:
+        heading, _, text = section.partition("\n")
+        links[heading] = PAGE_LINK.findall(text)
+    links["Reference"].append(ANSWERS)
+    home = {page: heading for heading, pages in links.items() for page in pages}  # the last section that links to it
+    for heading, pages in links.items():
+        entries = "\n".join(page for page in dict.fromkeys(pages) if home[page] == heading)
+        source[0] += f"\n```{{toctree}}\n:hidden:\n:caption: {heading}\n\n{entries}\n```\n"
+
+
 def setup(app: Sphinx) -> None:
     app.add_directive("commands", Commands)
     for language in ("cron", "hcl"):  # Pygments' HCL lexer supports only Terraform
         app.add_lexer(language, TextLexer)
+    app.connect("source-read", add_navigation)
     app.connect("source-read", link_outside)
     app.connect("build-finished", copy_outside)

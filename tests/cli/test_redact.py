@@ -116,10 +116,10 @@ def test_the_commands_of_the_documentation_run(tmp_path: Path, monkeypatch: pyte
     page = (ROOT / "docs" / "redaction.md").read_text(encoding="utf-8")
     commands = [shlex.split(line) for line in re.findall(r"^\$ snapkit (.*)", page, re.M)]
     assert len(commands) == page.count("\n$ snapkit ") > 1
-    data = tmp_path / "data" / "v2.0.5"
+    data = tmp_path / "data/nightly/intrusion"
     data.mkdir(parents=True)
     for day in ("monday", "tuesday"):
-        (data / f"{day}.snap").write_bytes(path_of(f"v2.0.5/{day}").read_bytes())
+        (data / f"{day}.snap").write_bytes(path_of(f"nightly/intrusion/{day}").read_bytes())
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SNAPKIT_REDACT_KEY", "a key")
     for command in commands:
