@@ -62,6 +62,8 @@ class ServedCluster(Site):
 
     Attributes:
         address: The value for NOMAD_ADDR: `http://127.0.0.1:PORT`, `https://…` or `unix://…`.
+        source: The name of the snapshot that was served at the start. A URL has no credentials here.
+        original: That snapshot as an argument for `snapkit.verify()`. A URL keeps its credentials, so don't show it.
         uds: The path of the unix socket; None for TCP.
         http_auth: The `user:password` that each request needs; None if none is needed.
         allow_anonymous: Whether the snapshot's own ACLs apply to requests without a token.
@@ -118,6 +120,7 @@ class ServedCluster(Site):
             if len(sources) > 1 or log_of(served) is not None:
                 self.days = Days(sources, identity, partial(SimulatedCluster, caches_responses=True, **options))
                 served = self.days.chosen.source  # the newest
+            self.original = served
             super().__init__(served, faults=faults, caches_responses=self.days is not None, **options)
             if self.days is not None:
                 self.days.chosen.cluster = self

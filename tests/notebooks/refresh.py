@@ -19,7 +19,7 @@ from nbclient.exceptions import CellExecutionError
 ROOT = Path(__file__).parents[2]
 NOTEBOOKS = sorted(path for path in (ROOT / "notebooks").rglob("*.ipynb") if ".ipynb_checkpoints" not in path.parts)
 RANDOM = re.compile(r'"model_id": "\w+"|masked:[0-9a-f]+')  # widget IDs and masks differ in each run
-TEMPORARY = re.compile(re.escape(tempfile.gettempdir()) + r"/(\.snapkit-\w+\.tmp|restore-lesson-\w+)")  # of a demo
+TEMPORARY = re.compile(re.escape(tempfile.gettempdir()) + r"/\.snapkit-\w+\.tmp")  # of a demo
 COPY = re.compile(re.escape(tempfile.gettempdir()) + r"/tmp\w+/notebooks/")  # where a notebook runs
 
 
@@ -30,6 +30,8 @@ def executed(path: Path) -> nbformat.NotebookNode:
     recorded = {cell.id: cell.outputs for cell in notebook.cells if "recorded" in cell.metadata.get("tags", ())}
     with tempfile.TemporaryDirectory() as copy:
         shutil.copytree(ROOT / "data", Path(copy, "data"))
+        for backup in Path(copy, "data").rglob("*.snap"):
+            backup.chmod(0o600)  # Otherwise, the umask of the checkout would decide whether outputs have a warning.
         folder = Path(copy, path.parent.relative_to(ROOT))
         folder.mkdir(parents=True)
         client = NotebookClient(notebook, record_timing=False, store_widget_state=False, coalesce_streams=True)
