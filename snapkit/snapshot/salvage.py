@@ -6,6 +6,7 @@ import os
 from typing import Any
 
 from snapkit import archive
+from snapkit._internal.file_privacy import warn_if_shared
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.schema.codec import pick
 from snapkit._internal.schema.types import TIME_TABLE
@@ -37,6 +38,7 @@ def write_salvaged(snapshot: Snapshot, target: str | os.PathLike[str], *, overwr
         meta = marked(meta, "salvaged")
         meta[LACKS_RECORDS] = snapshot._lacks_records
     archive.write(target, {**meta, "Version": 1}, snapshot.chunks(), snapshot.meta.size, overwrite=overwrite)
+    warn_if_shared(target)
 
 
 def _default_meta(snapshot: Snapshot) -> dict[str, Any]:

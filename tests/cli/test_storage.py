@@ -203,3 +203,20 @@ def test_a_store_on_a_full_disk_hides_neither_the_metrics_nor_the_skipped_prunin
     assert "Nothing was pruned" in ran.out
     assert "without --store" in " ".join(ran.out.split())
     assert "snapkit_fleet_check_status 2" in Path("m.prom").read_text()
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("flushes", range(6))
+def test_ctrl_c_in_any_flush_of_unpack_leaves_nothing(monkeypatch, flushes):
+    monkeypatch.setattr(os, "fsync", mock.Mock(side_effect=[*[None] * flushes, KeyboardInterrupt]))
+    with pytest.raises(KeyboardInterrupt):
+        snapkit.unpack(MONDAY, "out")
+    assert not list(Path().iterdir())
+
+
+def test_a_file_system_without_the_options_of_buckets_is_read(monkeypatch):
+    def open_as_smb(_system, _path, mode, block_size=None):
+        return MONDAY.open(mode)
+
+    monkeypatch.setattr("fsspec.implementations.memory.MemoryFileSystem.open", open_as_smb)
+    assert snapkit.verify("memory://nas/a.snap").ok

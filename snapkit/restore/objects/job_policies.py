@@ -32,7 +32,7 @@ def note_policies(client: Client, snapshot: Snapshot, steps: Sequence[Step]) -> 
         try:
             lost = [policy for policy in policies if not _applies(find(policy.Name), job)]
         except ServerError as error:
-            if error.status != 400 and step.action != "same":  # 400: the cluster has no ACLs, so it needs no policy
+            if "ACL support disabled" not in error.body and step.action != "same":  # Without ACLs, no policy is needed.
                 step._add_notes(_unchecked(policies))
             continue
         missing = [policy for policy in lost if find(policy.Name) is None and _applies(policy, job)]

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from snapkit._internal.file_privacy import warn_if_shared
 from snapkit._internal.files import publish, temporary_name
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy
@@ -57,6 +58,7 @@ class SafetySave:
                 details |= _save(client, path)
             else:
                 publish(Path(downloaded.path), Path(path), overwrite=True)
+                warn_if_shared(path)
                 details |= _journal_details(downloaded)
             report = verify(path)
             details["verified"] = report.summary
