@@ -15,6 +15,7 @@ from snapkit.analysis.access.rotation import rotate_key_command
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.client.client import Client
 from snapkit.client.polling import poll
+from snapkit.client.served import is_served_snapshot
 from snapkit.errors import SnapshotError
 from snapkit.restore.backup_choice import ListedBackup
 from snapkit.restore.planning.preflight_inputs import RegionServer, oldest_release, region_servers, release
@@ -134,7 +135,7 @@ def newer_tokens(live: Snapshot, record: LockOutRecord) -> list[AclObject]:
 
 def check_parts(client: Client, situation: Situation, record: LockOutRecord, compared: Part) -> Parts:
     """Check the root keys, the jobs, their allocations and the nodes. `compared` is the part on the differences."""
-    keys, reencryption = _check_keys(situation, record)
+    keys, reencryption = _check_keys(client, situation, record)
     health = ClusterHealth(situation.live)
     old = leftovers.old_allocations(client, record.index, jobs.restart_obstacles(health))
     _, servers = region_servers(client)
@@ -144,12 +145,13 @@ def check_parts(client: Client, situation: Situation, record: LockOutRecord, com
     return Parts(keys, _check_jobs(situation, health), compared, allocations, reencryption, nodes)
 
 
-def _check_keys(situation: Situation, record: LockOutRecord) -> tuple[Part, Part]:
+def _check_keys(client: Client, situation: Situation, record: LockOutRecord) -> tuple[Part, Part]:
     """Return the parts on new secrets and on old variables."""
-    if not record.can_rotate_key:
+    rotate = rotate_key_command(situation.live)
+    # The record is not enough: up to snapkit 0.13.0, a proxy's 404 for the rotation counted as "unsupported".
+    if not record.can_rotate_key and (not rotate or is_served_snapshot(client)):
         return Part("They were not checked, because this server can't rotate a root key."), Part("")
     keys = root_keys.old_keys(situation.live, record.index)
-    rotate = rotate_key_command(situation.live)
     if keys.active:  # The rotation that replaces this key also re-encrypts the variables.
         return check_details.keys_part(keys, rotate), Part("")
     reencryption = check_details.reencryption_part(keys, rotate, f"root_keys/old@{record.index}", situation.accepted)

@@ -13,7 +13,7 @@ from snapkit._internal.model.decoding import read
 from snapkit._internal.model.variables import RootKey
 from snapkit._internal.schema.codec import pick, text_field
 from snapkit.client.client import Client
-from snapkit.client.typed_reads import find_as
+from snapkit.runbooks.lock_out.old_releases import KEYRING_SINCE, list_if_supported
 from snapkit.snapshot import Snapshot
 
 #: The nonce and the tag of AES-GCM have 28 bytes, and a variable without items is `null` or `{}`.
@@ -36,8 +36,8 @@ class OldKeys(NamedTuple):
 
 
 def live_keys(client: Client) -> list[RootKey]:
-    """Return the metadata of the root keys. Nomad has no keyring before 1.4."""
-    return find_as(client, "/v1/operator/keyring/keys", list[RootKey]) or []
+    """Return the metadata of the root keys."""
+    return list_if_supported(client, "/v1/operator/keyring/keys", list[RootKey], KEYRING_SINCE)
 
 
 def prepublished_keys(client: Client) -> list[str]:

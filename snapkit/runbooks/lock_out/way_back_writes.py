@@ -14,9 +14,8 @@ from snapkit._internal.display.html import plain_line
 from snapkit._internal.files import atomic, path_exists, read_errors
 from snapkit._internal.model.acl import Token
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ServerError
+from snapkit.client.cluster_errors import ServerError, is_invalid_request
 from snapkit.runbooks.live_tokens import put_token
-from snapkit.runbooks.lock_out.procedure import REJECTED
 from snapkit.runbooks.lock_out.removed import POLICIES, TOKENS
 from snapkit.runbooks.lock_out.way_back import Item, Stage
 from snapkit.runbooks.lock_out.ways_in import policy_path
@@ -49,7 +48,7 @@ class WayBackWriter:
             try:
                 self._write(item)
             except ServerError as error:
-                if error.status not in REJECTED:  # A newer release can reject what an older one has stored.
+                if not is_invalid_request(error):  # A newer release can reject what an older one has stored.
                     raise
                 self._update(replace(self._record, returning=""))
                 rejected[item.version.id] = plain_line(error.body)

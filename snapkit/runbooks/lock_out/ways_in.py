@@ -8,8 +8,9 @@ from urllib.parse import quote
 from snapkit._internal.model.acl import BindingRule, Policy
 from snapkit._internal.model.servers import AgentSelf
 from snapkit.client.client import Client
-from snapkit.client.typed_reads import find_as, get_as, incomplete_response, parse_response
+from snapkit.client.typed_reads import get_as, incomplete_response, parse_response
 from snapkit.runbooks.live_servers import gossip_members
+from snapkit.runbooks.lock_out.old_releases import BINDING_RULES_SINCE, list_if_supported
 from snapkit.runbooks.lock_out.reduction import is_way_in, policy_body, reduced
 
 _RULES_PATH = "/v1/acl/binding-rules"
@@ -33,7 +34,7 @@ class LivePolicy(NamedTuple):
 def ways_in(client: Client) -> list[WayIn]:
     """Return what could create or read a new token. An auth method grants nothing without its binding rules."""
     found = []
-    for rule in find_as(client, _RULES_PATH, list[BindingRule]) or ():  # Nomad 1.4 has no logins.
+    for rule in list_if_supported(client, _RULES_PATH, list[BindingRule], BINDING_RULES_SINCE):
         if not rule.ID:
             raise incomplete_response(client, _RULES_PATH, "the ID of a binding rule")
         name = f"{rule.ID[:8]} of {rule.AuthMethod or 'an unknown auth method'}"

@@ -1,0 +1,172 @@
+"""Only Nomad can say that an object does not exist, or that it is written."""
+
+from contextlib import suppress
+from itertools import product
+
+import pytest
+
+import snapkit
+from snapkit.client.cluster_errors import RedirectError, ServerError
+from tests.client.raw import http, listening
+from tests.restore.restoring import FRIDAY, client_of
+from tests.runbooks.lock_out.responder import add_binding_rule, put_auth_method, put_policy, rules_of
+from tests.support.agents import bootstrap, servers, wait_for_key
+from tests.support.proxy import FAULTS, NOT_FOUND, SUCCESS, proxy_to
+
+WIDE = 'node { policy = "write" }'
+NARROW = 'node { policy = "read" }'
+ID = "11111111-2222-3333-4444-555555555555"
+
+
+@pytest.fixture
+def admin():
+    with snapkit.serve(FRIDAY) as cluster:
+        yield client_of(cluster)
+
+
+@pytest.fixture
+def proxy(admin):
+    with proxy_to(admin.address) as proxy:
+        yield proxy
+
+
+@pytest.fixture
+def client(admin, proxy):
+    return admin.at(proxy.address)
+
+
+@pytest.fixture
+def backup(admin):
+    """Since this backup, the policy `changed` was narrowed, and `gone` deleted."""
+    put_policy(admin, "changed", WIDE)
+    put_policy(admin, "gone", WIDE)
+    with admin.snapshot() as snapshot:
+        put_policy(admin, "changed", NARROW)
+        admin.delete("acl/policy/gone")
+        yield snapshot
+
+
+@pytest.mark.essential(cases=1)
+@pytest.mark.parametrize("fault", NOT_FOUND)
+def test_recover_replaces_no_policy_whichever_of_four_requests_are_lost(admin, proxy, client, backup, fault):
+    for turns in product("x.", repeat=3):  # `x.x.` is a load balancer with one of two routes.
+        proxy.lose("GET /v1/acl/policy/changed", fault, ("x", *turns))
+        with suppress(snapkit.SnapshotError):
+            snapkit.recover(client, backup, ["acl_policies/changed"])
+        assert len(proxy.turns) < 4
+        assert rules_of(admin, "changed") == NARROW, turns
+
+
+@pytest.mark.essential(cases=1)
+@pytest.mark.parametrize("fault", NOT_FOUND)
+def test_find_repeats_a_lost_request_and_fails_without_a_route(proxy, client, fault):
+    proxy.lose("GET .*", fault)
+    assert client.find("job/web", namespace="shop").value["ID"] == "web"
+    proxy.lose("GET .*", fault, "xx")
+    with pytest.raises(ServerError, match="proxy"):
+        client.find("job/web", namespace="shop")
+
+
+def test_only_a_404_without_nomads_text_costs_further_requests(proxy, client):
+    assert client.find("job/none") is None
+    assert len(proxy.seen) == 1
+    assert client.find("nothing") is None
+    assert len(proxy.seen) == 1 + 3
+
+
+@pytest.mark.parametrize("page", [b"<html>Sorry</html>", b""])
+def test_a_deleted_object_comes_back_through_a_proxy_with_error_pages(admin, proxy, client, backup, page):
+    proxy.error_page = page
+    snapkit.recover(client, backup, ["acl_policies/gone"])
+    assert rules_of(admin, "gone") == WIDE
+
+
+@pytest.mark.essential(cases=1)
+@pytest.mark.parametrize("fault", [*SUCCESS, *(name for name in FAULTS if name not in SUCCESS)])
+@pytest.mark.parametrize("turns", ["x" * 9, "x"])
+def test_a_write_that_a_proxy_answers_is_neither_written_nor_rejected(proxy, client, backup, fault, turns):
+    proxy.lose("PUT /v1/acl/policy/gone", fault, turns)
+    with pytest.raises(snapkit.SnapshotError, match=r"was not written|may have been written") as caught:
+        snapkit.recover(client, backup, ["acl_policies/gone"])
+    assert "rejected" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        "jobs",
+        "job/web/evaluate",
+        "var/a",
+        "namespace/a",
+        f"node/{ID}/eligibility",
+        f"allocation/{ID}/stop",
+        f"client/allocation/{ID}/restart",
+        "service/web/a",
+        f"acl/token/{ID}",
+        "acl/role",
+        "operator/keyring/rotate",
+        "operator/autopilot/configuration",
+    ],
+)
+def test_an_empty_200_is_no_write(path):
+    with listening(http()) as server, pytest.raises(ServerError, match="confirmation"):
+        snapkit.Client(server.address).put(path, {})
+
+
+@pytest.mark.parametrize(
+    ("location", "shown", "is_advised"),
+    [
+        ("/oauth2/start?rd=secret", "{}/oauth2/start", False),
+        ("login", "{}/v1/login", False),
+        ("//sso.example.com/login/v1/jobs", "http://sso.example.com/login/v1/jobs", False),
+        ("https://sso.example.com/?next=/v1/jobs", "https://sso.example.com/", False),
+        ("/v1/jobs?cookie=secret", "{}/v1/jobs", False),
+        ("https://me:secret@nomad.example.com/v1/jobs", "https://nomad.example.com/v1/jobs", True),
+    ],
+)
+def test_only_a_redirect_to_the_same_endpoint_is_advised_as_the_address(location, shown, is_advised):
+    with listening(http(status="302 Found", Location=location)) as server, pytest.raises(RedirectError) as caught:
+        snapkit.Client(server.address).jobs()
+    assert caught.value.message.endswith(f"redirects to {shown.format(server.address)}.")
+    assert ("If that address is correct" in caught.value.advice) == is_advised
+
+
+@pytest.mark.nomad
+def test_each_release_is_believed_at_once(tmp_path, each_release):
+    with servers(tmp_path, 1) as (server,), proxy_to(server.address) as proxy:
+        secret = bootstrap(server.address)
+        wait_for_key(server.address, secret)
+        client = snapkit.Client(proxy.address, token=secret)
+        missing = ["job/a", "job/a/versions", "var/a", "namespace/a", "acl/policy/a", "acl/role/name/a", "volume/csi/a"]
+        missing += [f"acl/token/{ID}", f"allocation/{ID}"]
+        if each_release != "1.4.9":
+            missing += ["node/pool/a", "acl/auth-method/a", f"acl/binding-rule/{ID}"]
+        assert [client.find(path) for path in missing] == [None] * len(missing)
+        assert len(proxy.seen) == len(missing)
+
+        # Each of these raises an error if it does not count as done.
+        task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/true"}}
+        job = {"Job": {"ID": "a", "Datacenters": ["dc1"], "TaskGroups": [{"Name": "g", "Tasks": [task]}]}}
+        for path in ("validate/job", "job/a/plan", "jobs"):
+            client.put(path, job)
+        client.put("job/a/evaluate", {"JobID": "a"})
+        client.put("namespace/a", {"Name": "a"})
+        client.put("var/a", {"Items": {"k": "v"}}, cas=0)
+        assert client.put("var/a", {"Items": {"k": "w"}}, cas=0, accept=(409,)).status == 409
+        put_policy(client, "a", WIDE)
+        client.put("acl/role", {"Name": "a", "Policies": [{"Name": "a"}]})
+        token = client.put("acl/token", {"Type": "management"}).value["AccessorID"]
+        client.put("operator/keyring/rotate", {})
+        client.put("operator/autopilot/configuration", client.get("operator/autopilot/configuration").value)
+        client.put("system/gc", {})
+        written = ["job/a", "namespace/a", "var/a", "acl/policy/a", f"acl/token/{token}"]
+        if each_release != "1.4.9":
+            client.put("node/pool/a", {"Name": "a"})
+            put_auth_method(client)
+            add_binding_rule(client)
+            (rule,) = client.get("acl/binding-rules").value
+            written += ["node/pool/a", f"acl/binding-rule/{rule['ID']}"]
+        for path in written:
+            assert client.find(path)
+            client.delete(path, purge="true")
+            assert client.find(path) is None
