@@ -38,8 +38,7 @@ def given(tmp_path):
 
 
 @pytest.fixture
-def copies(given, tmp_path, monkeypatch):
-    monkeypatch.setenv("NOMAD_REGION", "production")
+def copies(given, tmp_path):
     links = write_copies(tmp_path / "round", given, Path("round"))
     return {name: nbformat.read(tmp_path / url, 4) for name, url, _ in links.links}
 
@@ -64,7 +63,6 @@ def test_the_copies_have_the_parameters_and_no_outputs(copies, given):
         values = start(notebook)
         assert all(values[key] == given[key] for key in given.keys() & values.keys()), name
         assert values["run"].start().text.startswith("GAME DAY")
-        assert "NOMAD_REGION" in notebook.cells[2].source
         assert not [cell for cell in notebook.cells if cell.get("outputs")]
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import shlex
 from collections.abc import Mapping
@@ -19,7 +18,6 @@ from snapkit.training.game_day.instructions import NO_FIREWALL, WHERE, Round, ru
 CHOICES = sorted({disaster.runbook for disaster in DISASTERS.values()})
 _ASSIGNMENT = re.compile(r"^(\w+) = .*$", re.MULTILINE)
 _LINK = re.compile(r"\[([^]]+)\]\((?:\.\./\.\./)?([^)]+)\)")
-_NO_REGION = 'import os\n\nos.environ.pop("NOMAD_REGION", None)  # The practice cluster is not in that region.\n\n'
 _BANNER = (
     "> **Run no `systemctl` today**, even if the manual says so: it can't reach the practice cluster, and would hit a "
     f"real agent on this machine. For work on a machine, this copy gives a call on `cluster`. Run it {WHERE}, in its "
@@ -56,8 +54,7 @@ def _prepare_code(cells: list[dict[str, Any]], parameters: Mapping[str, object],
     start = "".join(start_cell["source"])
     definition = f"import snapkit\nfrom {Round.__module__} import Round\n\ngame_day = {this_round!r}"
     start = start.replace("import snapkit\n", definition, 1)
-    start = re.sub(r"snapkit\.\w+(?=\.from_parameters)", r"game_day.adapt(\g<0>)", start)
-    start_cell["source"] = _NO_REGION + start if "NOMAD_REGION" in os.environ else start
+    start_cell["source"] = re.sub(r"snapkit\.\w+(?=\.from_parameters)", r"game_day.adapt(\g<0>)", start)
 
 
 def _prepare_text(cells: list[dict[str, Any]], runbook: str, this_round: Round) -> None:
