@@ -21,7 +21,7 @@ from snapkit._internal.schema.types import BY_BYTE
 from snapkit.errors import SnapshotError
 from snapkit.restore.planning.impact import Effect
 from snapkit.snapshot import Snapshot
-from snapkit.training.answers import Feedback, Name, Solution, judge_answer, name, only, record_name, text_of
+from snapkit.training.answers import Feedback, Name, Solution, file_name, judge_answer, name, only, record_name, text_of
 from snapkit.training.exercise_files import DAYS, shelf
 from snapkit.training.learner import ExerciseContent, Question
 
@@ -72,8 +72,8 @@ def _why_is_it_down(exercise: Any) -> Iterator[Solution]:
     yield Solution("e", nodes)
     # f: Which is the newest backup with the working version of that object?
     working = [day for day in DAYS if not _changed_keys(monday, backups[day], "acl_policies")]
-    later = [_file(f"{day}.snap") for day in DAYS if day not in working]
-    yield Solution("f", [_file(f"{working[-1]}.snap")], {"changed": [frozenset().union(*later)]})
+    later = [file_name(f"{day}.snap") for day in DAYS if day not in working]
+    yield Solution("f", [file_name(f"{working[-1]}.snap")], {"changed": [frozenset().union(*later)]})
 
 
 def _changed_keys(before: Snapshot, after: Snapshot, table: str) -> list[tuple[str, ...]]:
@@ -82,9 +82,9 @@ def _changed_keys(before: Snapshot, after: Snapshot, table: str) -> list[tuple[s
 
 def _damaged_backups(exercise: Any) -> Iterator[Solution]:
     # a: Which files can't be opened?
-    yield Solution("a", [_file(file) for file in shelf() if not _opens(exercise.folder / file)])
+    yield Solution("a", [file_name(file) for file in shelf() if not _opens(exercise.folder / file)])
     # b: Which file is the good backup?
-    by_kind = {kind: [_file(file)] for file, kind in shelf().items()}
+    by_kind = {kind: [file_name(file)] for file, kind in shelf().items()}
     yield Solution("b", by_kind["whole"], by_kind)
     # c: What is wrong with each file?
     yield Solution("c", shelf())
@@ -96,10 +96,6 @@ def _opens(path: Path) -> bool:
     except SnapshotError:
         return False
     return True
-
-
-def _file(file: str) -> Name:
-    return name(file) | name(file.removesuffix(".snap"))
 
 
 def _the_intruder(exercise: Any) -> Iterator[Solution]:
@@ -125,7 +121,7 @@ def _the_intruder(exercise: Any) -> Iterator[Solution]:
     yield Solution("e", tokens, {"deleted": used_token, "management": management}, all_tokens)
     # f: When do you store the new password?
     too_early = {choice: [name(choice)] for choice in ("at once", "after the lock-out")}
-    yield Solution("f", [name("after the check")], too_early)
+    yield Solution("f", [name("after the check") | name("after check")], too_early)
 
 
 def _token_names(tokens: pd.DataFrame) -> list[Name]:
@@ -148,9 +144,9 @@ def object_name(effect: Effect) -> Name:
 
 
 def _the_drill(exercise: Any) -> Iterator[Solution]:
-    mistakes = {file: [_file(file)] for file in ("friday.snap", "wednesday.snap")}
+    mistakes = {file: [file_name(file)] for file in ("friday.snap", "wednesday.snap")}
     # a: Which backup do you restore?
-    yield Solution("a", [_file(exercise.backup_name)], mistakes)
+    yield Solution("a", [file_name(exercise.backup_name)], mistakes)
     # c: Which tokens stopped working?
     ended = [each for each in exercise.effects() if each.table == "acl_tokens" and each.happens == "goes away"]
     yield Solution("c", [object_name(token) for token in ended])
@@ -172,7 +168,7 @@ def judge(exercise: Any, letter: str, answer: Any) -> Feedback:
     for mistake, expected_answer in solution.mistakes.items():
         if mistake in question.mistakes and not judge_answer(answer, expected_answer):
             return question.mistakes[mistake]
-    return f'{feedback} For a hint, run {exercise.variable}.hint("{letter}").'
+    return f'{feedback} For a hint, run `{exercise.variable}.hint("{letter}")`.'
 
 
 def read_content(file: str) -> dict[int, dict[str, Any]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Any
@@ -38,7 +39,9 @@ class Reply:
         return " ".join([self.head, self.message, *links]).strip()
 
     def _repr_html_(self) -> str:
-        return f"<p>{coloured(self.head, BLUE)} {escaped(self.message)}</p>{links_html(self.links)}"
+        text = "<br>".join(map(escaped, self.message.splitlines()))
+        text = re.sub("`([^`]+)`", r'<code style="white-space:pre-wrap">\1</code>', text)
+        return f"<p>{coloured(self.head, BLUE)} {text}</p>{links_html(self.links)}"
 
 
 class Exercise:

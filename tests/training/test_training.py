@@ -295,7 +295,7 @@ TYPICAL = [
     (4, "f", 4, "It is clean"),
     (6, "a", "friday.snap", "is all of it there"),
     (6, "a", "wednesday", "newer good backup"),
-    (6, "a", "monday", 'not that one. For a hint, run drill.hint("a")'),
+    (6, "a", "monday", 'not that one. For a hint, run `drill.hint("a")`'),
 ]
 
 
