@@ -6,8 +6,9 @@ import builtins
 import os
 from collections.abc import Mapping, MutableMapping
 
-#: A socket that does not exist. Without NOMAD_ADDR, commands would use the agent on this machine.
-NO_CLUSTER = {"NOMAD_ADDR": "unix:///no-cluster-in-this-course", "NOMAD_TOKEN": ""}
+from snapkit.client.connection import NO_CLUSTER_ADDRESS
+
+NO_CLUSTER = {"NOMAD_ADDR": NO_CLUSTER_ADDRESS, "NOMAD_TOKEN": ""}
 #: The certificates stay: they select no cluster, and a runbook for a real incident needs them.
 OF_REAL_CLUSTER = ("NOMAD_REGION", "NOMAD_NAMESPACE", "NOMAD_HTTP_AUTH", "SNAPKIT_TOKEN_AFTER")
 _practice_addresses: set[str] = set()  # those that this module has given to the kernel

@@ -54,6 +54,13 @@ def test_a_real_kernel_leaves_the_cluster(tmp_path):
     assert notebook.cells[0].outputs[0].text.strip() == NO_CLUSTER["NOMAD_ADDR"]
 
 
+def test_the_error_without_a_cluster_does_not_ask_for_a_real_address(monkeypatch):
+    monkeypatch.setattr("snapkit.client.connection.RETRY_DELAYS", ())
+    with pytest.raises(SnapshotError, match="intended") as caught:
+        Client.from_env(NO_CLUSTER).leader()
+    assert "NOMAD_ADDR" not in caught.value.advice
+
+
 @pytest.mark.parametrize("key", ["one-job-back", "the-drill", 5])
 def test_a_cell_follows_the_cluster_of_its_exercise(in_cell, key):
     exercise = training.exercise(key)
