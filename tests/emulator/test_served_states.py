@@ -177,6 +177,13 @@ def test_a_damaged_backup_is_an_error_only_for_those_who_choose_it(tmp_path: Pat
         assert ask(week, "/v1/at/monday/jobs").ok
 
 
+def test_an_empty_backup_is_named_because_it_may_be_the_newest(tmp_path):
+    (tmp_path / "monday.snap").write_bytes(WEEK[0].read_bytes())
+    (tmp_path / "tuesday.snap").touch()
+    with pytest.warns(UserWarning, match="Not read: .*tuesday.snap"), snapkit.serve(tmp_path) as week:
+        assert week.source.endswith("monday.snap")
+
+
 def test_sources_that_can_not_be_switched_are_refused(tmp_path: Path) -> None:
     with WEEK[0].open("rb") as stream, pytest.raises(SnapshotError, match="A stream can be read only once"):
         snapkit.serve([WEEK[1], stream])
