@@ -3,7 +3,7 @@
 from contextlib import ExitStack
 from weakref import WeakKeyDictionary
 
-from snapkit._internal.files import temporary_folder
+from snapkit._internal.files import path_exists, temporary_folder
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError
 
@@ -41,7 +41,7 @@ class DemoFiles:
         """Delete the journal and the saved states now. Raise SnapshotError if a rollback still needs them."""
         from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
 
-        if self.journal.exists() and state_of(read(self.journal)) not in (*CHANGED_NOTHING, "rolled back"):
+        if path_exists(self.journal) and state_of(read(self.journal)) not in (*CHANGED_NOTHING, "rolled back"):
             message = "Nothing was deleted, because a rollback needs these files."
             raise SnapshotError(message, "", "Undo the restore first.")
         for file in self._folder.glob("*"):
