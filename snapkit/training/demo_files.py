@@ -1,5 +1,7 @@
 """The files of the restore lesson, which last as long as its demo cluster."""
 
+from __future__ import annotations
+
 from contextlib import ExitStack
 from weakref import WeakKeyDictionary
 
