@@ -74,3 +74,11 @@ def test_a_busy_server_does_not_count_as_absent_before_a_rescue(client, monkeypa
         run._live_peers()
     fail_requests(monkeypatch, "GET /v1/status/peers", NO_GATEWAY)
     assert run._live_peers() == []
+
+
+def test_one_404_of_a_proxy_hides_no_server_before_a_rescue(client, monkeypatch):
+    run = snapkit.ServerWillNotStart(address=client.address, data_dir=".")
+    fail_requests(monkeypatch, "GET /v1/status/peers", (404, ""), times=1)
+    assert run._live_peers() == client.peers() != []
+    fail_requests(monkeypatch, "GET .*", (404, ""))
+    assert run._live_peers() == []
