@@ -12,7 +12,10 @@ import pytest
 from tests.conftest import DATA
 
 #: Add a new release at the end. An unchanged notebook then keeps its name in `RESULTS` and in the IDs of the tests.
-RELEASES = ["4979528b", "943e0e47", "ab110b6b", "bfa7edd3", "c201ed13", "d3273888", "18f047f9", "80883029", "ef9b41e1"]
+RELEASES = [
+    "4979528b", "943e0e47", "ab110b6b", "bfa7edd3", "c201ed13", "d3273888", "18f047f9", "80883029", "ef9b41e1",
+    "e38eedcf",
+]  # fmt: skip
 FILES = {file.stem.removeprefix("notebooks-"): file for file in Path(__file__).parent.glob("notebooks-*.json")}
 
 
@@ -79,6 +82,11 @@ RESULTS = {
     "ef9b41e1/03-compare-snapshots": {"len(jobs) > 0": True},
     "ef9b41e1/04-restore": {"outcome.status": "restored", "stage": "undone"},
     "ef9b41e1/08-why-is-it-down": {"len(down) > 0": True, "bool(answer.place)": True},
+    "e38eedcf/01-open-and-verify": {"len(snap.jobs) > 0": True, "folder.exists()": False},
+    "e38eedcf/02-explore-state": {"len(answer) > 0": True},
+    "e38eedcf/04-restore": {"outcome.status": "restored", "journal.exists()": False},
+    "e38eedcf/05-forensics": {"len(hits) > 0": True, "len(rotate) > 0": True},
+    "e38eedcf/07-who-did-it": {"len(followed) > 0": True},
 }
 WITH_TRUTH_TEST = {"943e0e47/07-who-did-it"}  # It has `if found`, which still works, with a warning.
 PARAMETERS = {"06-fleet": {"backups": "../data/v2.0.5/[tw]*.snap"}}  # its sample takes long to write
