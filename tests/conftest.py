@@ -23,11 +23,12 @@ ROOT = Path(__file__).resolve().parent.parent
 DATA = ROOT / "data"
 ORACLES = ROOT / "tests" / "oracles"
 
-#: Every real archive, as `<cluster>/<day>`. `who-did-it` and `outage` have no recorded answers, and `larger` others.
+#: Every real archive, as `<cluster>/<day>`. `who-did-it` and `outage` have no recorded answers.
+#: `larger` and `edits` have other kinds of answers.
 ARCHIVES = sorted(
     str(path.relative_to(DATA).with_suffix(""))
     for path in DATA.glob("*/*.snap")
-    if path.parent.name not in ("who-did-it", "outage", "larger")
+    if path.parent.name not in ("who-did-it", "outage", "larger", "edits")
 )
 #: Every copy that a server kept under its data directory.
 RAFT_DIRECTORIES = sorted(str(path.parent.relative_to(DATA)) for path in DATA.rglob("raft-snapshots/*/meta.json"))
