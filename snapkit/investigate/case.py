@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -38,6 +39,8 @@ from snapkit.snapshot.ids import split_object
 DEFAULT = "case.jsonl"
 TIMEOUT = 5.0  # seconds to wait for another writer
 MAX_FACT_LENGTH = 2_000  # characters. Notes are not truncated
+#: The address of a cluster. The URL of a file has a path.
+_ADDRESS = re.compile(r"https?://[^/]+/?|unix://.+")
 TASK_FIELDS = ("Driver", "User", "Config", "Env", "Artifacts")  # they define what a task runs
 
 
@@ -210,15 +213,31 @@ def mark_object(snapshot: Snapshot, table: str, key: Sequence[str], position: in
     names = [str(value.get(name) or "") for name in kind.description] if kind is not None else []
     title = " ".join(part for part in (table, *names, "/".join(key)) if part)
     call = f"get({', '.join(map(repr, (table, *key)))})" if key else f"at({table!r}, {position})"
-    return Mark(title, facts, [examined(snapshot)], f"import snapkit\nsnapkit.open({source_code(snapshot)}).{call}\n")
+    return Mark(title, facts, [examined(snapshot)], f"import snapkit\n{opening_code(snapshot)}.{call}\n")
+
+
+def opening_code(snapshot: Snapshot) -> str:
+    """Return the Python expression that opens a snapshot again. For a live cluster, it fetches the current state."""
+    source = snapshot.meta.source
+    if _ADDRESS.fullmatch(source):
+        return f"snapkit.Client.from_env(address={source!r}).snapshot()"
+    if snapshot.salvage is None:
+        return f"snapkit.open({source_code(snapshot)})"
+    salvage = True if snapshot.salvage.intact else "suspect"
+    return f"snapkit.open({_absolute(source)!r}, salvage={salvage!r})"
 
 
 def source_code(snapshot: Snapshot) -> str:
-    """Return the source of a snapshot as a Python literal. A path is made absolute, so that it works anywhere."""
+    """Return a snapshot as an argument in Python code: its path or URL, if that is enough to open it."""
     source = snapshot.meta.source
-    if path_exists(source):
-        source = str(Path(source).absolute())
-    return repr(source)
+    if _ADDRESS.fullmatch(source) or snapshot.salvage is not None:
+        return opening_code(snapshot)
+    return repr(_absolute(source))
+
+
+def _absolute(source: str) -> str:
+    """Return a path that works in any directory. A URL is unchanged."""
+    return str(Path(source).absolute()) if path_exists(source) else source
 
 
 def facts_of(table: str, value: Any) -> dict[str, str]:

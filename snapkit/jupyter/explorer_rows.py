@@ -22,11 +22,11 @@ from snapkit.analysis.actions.discarded import discarded
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.health.health_tables import add_health, placements, worst_first
 from snapkit.errors import RecordError, SnapshotError
-from snapkit.investigate.case import source_code
+from snapkit.investigate.case import opening_code
 from snapkit.investigate.why import why
 from snapkit.jupyter.browser import neighbours, open_neighbour
-from snapkit.jupyter.grid_code import selection_code
-from snapkit.jupyter.grid_columns import Positions
+from snapkit.jupyter.grid_code import selection_code, sorting_code
+from snapkit.jupyter.grid_columns import Column, Positions
 from snapkit.jupyter.links import with_links
 from snapkit.jupyter.tree import Record
 from snapkit.snapshot import Snapshot
@@ -177,11 +177,13 @@ class RowReader:
                     frame[column] = self._snapshot.table(name, [column], reveal=self._reveal)[column].array
         return frame
 
-    def code(self, place: Place, columns: Sequence[str]) -> str:
-        """Return the Python code that returns these columns of the rows of a place that match its filter."""
+    def code(self, place: Place, columns: Sequence[str], sorting: tuple[Column, bool] | None) -> str:
+        """Return the Python code that returns these columns of the sorted rows of a place that match its filter."""
         call = self._call_code(place, columns)
-        steps = HEALTH_CODE.get(place.table, ()) if "Health" in columns else ()
-        lines = ["import snapkit", f"snap = snapkit.open({source_code(self._snapshot)})"]
+        steps = list(HEALTH_CODE.get(place.table, ())) if "Health" in columns else []
+        if sorting is not None:
+            steps.append(self._sorting_code(place, *sorting))
+        lines = ["import snapkit", f"snap = {opening_code(self._snapshot)}"]
         if place.filter.strip():
             lines += [f"rows = {call}", *steps, *self._filter_code(place)]
         elif steps:
@@ -199,6 +201,12 @@ class RowReader:
             return f"snapkit.{COMPUTED[place.table]}(snap)"
         names = [name for name in columns if place.table not in WITH_HEALTH or name not in ("Health", "Why")]
         return f"snap.table({place.table!r}, {names!r}{reveal})"
+
+    def _sorting_code(self, place: Place, column: Column, descending: bool) -> str:
+        if (place.table, column.name) != ("jobs", "Health"):
+            return sorting_code(column, descending)
+        worst_first = "rows = rows.loc[health.index.union(rows.index, sort=False)]"
+        return f"{worst_first}[::-1]" if descending else worst_first
 
     def _filter_code(self, place: Place) -> list[str]:
         """Return the lines that filter `rows`: with pandas if it has a short way, and otherwise with a browser."""

@@ -23,6 +23,7 @@ from snapkit.jupyter.grid_columns import (
     STATE_TONES,
     STATES,
     Cell,
+    Column,
     Mask,
     Positions,
     apply_filter,
@@ -100,6 +101,14 @@ class Grid:
     def columns(self) -> list[str]:
         """The names of the columns that are shown."""
         return [column.name for column in self._columns]
+
+    @property
+    def sorting(self) -> tuple[Column, bool] | None:
+        """The column by which the rows are sorted, and whether the order is descending."""
+        if self._sort is None:
+            return None
+        position, descending = self._sort
+        return self._columns[position], descending
 
     def show(
         self, frame: pd.DataFrame, label: str | None = None, *, filter: str = "", by_health: Positions | None = None

@@ -1,4 +1,4 @@
-"""Writes the filter of a grid as pandas code."""
+"""Writes the filter and the sort order of a grid as pandas code."""
 
 from __future__ import annotations
 
@@ -9,11 +9,13 @@ import pandas as pd
 
 from snapkit._internal.schema.codec import parse_time
 from snapkit.errors import SnapshotError
-from snapkit.jupyter.grid_columns import Column, Term, columns, condition_of, is_condition, terms
+from snapkit.jupyter.grid_columns import STATES, Column, Term, columns, condition_of, is_condition, terms
 from snapkit.snapshot.condition_operators import quantity_of
 from snapkit.snapshot.conditions import parse_condition
 
 _OPERATORS = {"and": " & ", "or": " | "}
+#: The text of a cell by the type of its value, which is what the grid sorts.
+_AS_TEXT: dict[type, str] = {list: "', '.join(map(str, value))", tuple: "'/'.join(map(str, value))"}
 
 
 class _NoPandasError(Exception):
@@ -30,6 +32,20 @@ def selection_code(frame: pd.DataFrame, filter: str) -> str | None:
         return f"rows[{_joined('and', [writer.term(term) for term in terms(filter)])}]"
     except (_NoPandasError, SnapshotError):  # the filter may be invalid
         return None
+
+
+def sorting_code(column: Column, descending: bool) -> str:
+    """Return the statement that sorts `rows` as the grid does."""
+    options = ", ascending=False" if descending else ""
+    if column.kind == "text" and column.name in STATES:
+        worst_first = column.series.iloc[column.order(descending=False)].dropna().unique()
+        ranks = {state: rank for rank, state in enumerate(worst_first)}
+        options += f", key=lambda values: values.map({ranks!r})"
+    elif column.kind == "object":
+        first = next(iter(column.series.dropna()), None)
+        text = _AS_TEXT.get(type(first), "str(value)")
+        options += f", key=lambda values: values.map(lambda value: {text} or None, na_action='ignore')"
+    return f"rows = rows.sort_values({column.name!r}{options}, kind='stable')"
 
 
 def _joined(word: str, parts: Sequence[str]) -> str:

@@ -371,7 +371,7 @@ def test_the_copied_code_has_the_health_and_imports_only_snapkit(opened, table, 
     with names["snap"]:
         health = eval(last, names)[["Health", "Why"]]
     assert len(health) > 0
-    assert health.equals(browser.grid.frame.iloc[sorted(browser.grid.positions)][["Health", "Why"]])
+    assert health.equals(browser.grid.frame.iloc[browser.grid.positions][["Health", "Why"]])
 
 
 def test_the_copied_code_works_if_all_nodes_are_healthy(opened):

@@ -147,7 +147,9 @@
           const onClick = () => act().catch((error) => showErrorMessage(NAME, error.message));
           toolbar.addItem(name, new icons.ToolbarButton({ ...options, onClick }));
         };
-        add("notebook", { label: "Open in a notebook" }, () => this.openNotebook());
+        let opening; // The second half of a double click would write another notebook.
+        const openOnce = () => (opening ??= this.openNotebook().finally(() => (opening = undefined)));
+        add("notebook", { label: "Open in a notebook" }, openOnce);
         add("stop", { icon: icons.stopIcon, tooltip: "Stop reading" }, async () => this.stop());
         add("again", { icon: icons.refreshIcon, tooltip: "Read again" }, () => this.read());
       }

@@ -1,0 +1,68 @@
+"""Copied code returns the rows in the order of the grid, also for a live or a salvaged snapshot."""
+
+import pytest
+
+import snapkit
+from tests.conftest import path_of
+
+pytest.importorskip("ipywidgets")
+
+
+def run_code(code):
+    *setup, last = code.splitlines()
+    names = {}
+    exec("\n".join(setup), names)
+    return eval(last, names)
+
+
+def sort_by(grid, name):
+    grid._receive(None, {"ask": "sort", "column": grid.columns.index(name)}, None)
+
+
+@pytest.mark.essential(cases=1)
+@pytest.mark.parametrize(
+    ("table", "filter", "names"),
+    [
+        ("jobs", "", ("Health", "Priority")),
+        ("jobs", "Type=service", ("ID", "Status", "Why")),
+        ("nodes", "", ("Health", "Name")),
+        ("allocs", "CreateTime>2020-01-01", ("ClientStatus", "CreateTime")),
+        ("acl_tokens", "", ("Policies",)),
+        ("Permissions", "", ("Name", "May")),
+    ],
+)
+def test_the_code_keeps_the_sort_order(opened, table, filter, names):
+    browser = snapkit.browse(opened("larger/larger"))
+    browser.show(table, filter)
+    for name in names:
+        for _ in range(2):  # The second click reverses the order.
+            sort_by(browser.grid, name)
+            rows = run_code(browser.grid.text("code"))
+            assert len(rows) > 1
+            assert list(rows.index) == list(browser.grid.frame.index[browser.grid.positions]), name
+
+
+def test_the_code_of_a_timeline_keeps_the_sort_order():
+    browser = snapkit.browse([path_of("v2.0.5/monday"), path_of("v2.0.5/tuesday")])
+    sort_by(browser.grid, "Message")
+    assert list(run_code(browser.grid.text("code")).index) == list(browser.grid.positions)
+    for _ in range(2):
+        sort_by(browser.grid, browser.grid.columns[0])
+    assert run_code(browser.grid.text("code"))["TimeEarliest"].dropna().is_monotonic_decreasing
+
+
+def test_the_code_fetches_a_live_cluster_and_has_no_token(monkeypatch):
+    with snapkit.serve(path_of("v2.0.5/monday")) as cluster:
+        browser = snapkit.browse(snapkit.Client(cluster.address, token=cluster.token), at="jobs/shop/web")
+        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
+        code = browser.grid.text("code")
+        assert cluster.token not in code
+        assert len(run_code(code)) == len(browser.grid.frame)
+        assert run_code(browser.mark().code)["ID"] == "web"
+
+
+def test_the_code_salvages_a_damaged_file(tmp_path):
+    content = path_of("larger/larger").read_bytes()
+    (tmp_path / "cut.snap").write_bytes(content[: len(content) // 2])
+    browser = snapkit.browse(snapkit.open(tmp_path / "cut.snap", salvage=True), at="nodes")
+    assert len(run_code(browser.grid.text("code"))) == len(browser.grid.frame) > 0
