@@ -338,6 +338,8 @@ TIME_TABLE_UNTIL = "1.9.2"  # the first release without a time table
 #: The structs whose empty fields Nomad omits (`codec:",omitempty"`). So a missing field may be empty, and does not mean
 #: that an older release wrote the record.
 OMIT_EMPTY = frozenset({"AllocatedPortMapping", "Allocation", "Evaluation", "NetworkResource", "Port", "VaultAccessor"})
+#: The pointers for which Nomad acts the same with nil and with zero, as `Struct.Field`, or `Struct` for all its fields.
+_ZERO_MEANS_UNSET = frozenset({"DesiredTransition", "TaskGroup.MaxRunDuration", "TaskGroup.ShutdownDelay"})
 
 #: How sensitive the text in a field is:
 #:
@@ -369,6 +371,8 @@ class Type:
     element: Type | None = None  # the type of the items of a list or map
     struct: str = ""  # the name of the struct
     content: Content = dataclasses.field(default="", compare=False)
+    #: Whether 0, false or an empty block differs from nil, as in a template's `uid = 0`.
+    zero_is_set: bool = dataclasses.field(default=False, compare=False)
 
     @property
     def nested(self) -> bool:
@@ -418,7 +422,7 @@ def parse_type(text: str, content: Content = "") -> Type:
     return Type(text, content=content)
 
 
-def _parse_field(name: str, definition: str) -> Field:
+def _parse_field(struct: str, name: str, definition: str) -> Field:
     """Parse a definition in nomad_types.json, such as `uint64 (in JSON: flags); since 1.4.14; time in ns`."""
     go_type, *marks = definition.split("; ")
     in_json: str | None = name
@@ -429,9 +433,13 @@ def _parse_field(name: str, definition: str) -> Field:
     go_type = go_type.partition(" (")[0]
     sensitivity = cast("Sensitivity", _value_of("sensitive: ", definition))
     content = _value_of("content: ", definition) or ("free" if sensitivity in ("free", "url") else "")
+    type_ = parse_type(go_type, cast("Content", "" if content == "names" else content))
+    is_pointer = go_type.endswith("?") and type_.element is None  # in a list or map, the items are the pointers
+    if is_pointer and _ZERO_MEANS_UNSET.isdisjoint((struct, f"{struct}.{name}")):
+        type_ = dataclasses.replace(type_, zero_is_set=True)
     return Field(
         name,
-        parse_type(go_type, cast("Content", "" if content == "names" else content)),
+        type_,
         in_json,
         since=_value_of("since ", definition),
         last=_value_of("last in ", definition),
@@ -505,7 +513,7 @@ def format_version_range(specifier: str) -> str:
 def fields(struct: str) -> Mapping[str, Field]:
     """Return the fields of a struct by name, from all known releases. Empty for an unknown struct."""
     definitions = _definitions()["structs"].get(struct, {})
-    return {name: _parse_field(name, definition) for name, definition in definitions.items()}
+    return {name: _parse_field(struct, name, definition) for name, definition in definitions.items()}
 
 
 @cache
