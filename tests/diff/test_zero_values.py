@@ -102,3 +102,16 @@ def test_the_preview_of_recover_shows_uid_0(live, backup, verb, monkeypatch):
         ran = run("recover", "--dry-run", backup, "jobs", *MAILER)
     assert ran.status == 1
     assert f'Uid of template "secrets/sasl_passwd" {verb}' in ran.out
+
+
+@pytest.mark.parametrize(("values", "sign"), [((None, 0), "+"), ((0, None), "-")])
+def test_history_shows_uid_0(values, sign, tmp_path):
+    files = []
+    for version, uid in enumerate(values):
+        task = {"Name": "app", "Templates": [{"DestPath": "local/app.conf", "Uid": uid}]}
+        index = 10 + version
+        stamps = {"Version": version, "CreateIndex": 10, "ModifyIndex": index, "JobModifyIndex": index}
+        job = {"Namespace": "default", "ID": "web", "TaskGroups": [{"Name": "web", "Tasks": [task]}], **stamps}
+        files.append(tmp_path / f"{version}.snap")
+        files[-1].write_bytes(samples.archive({"jobs": [job], "job_versions": [job]}))
+    assert f'{sign} Uid of template "local/app.conf": 0' in run("history", "jobs/default/web", *files).out
