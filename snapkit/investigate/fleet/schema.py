@@ -126,8 +126,13 @@ def load(connection: Connection) -> StoreMetadata:
         row["findings"] = tuple(Finding(**finding) for finding in row["findings"])
         backups[row["path"]] = Backup(**row | {"copy": stored.get("copy")})
     names = connection.execute("SELECT cluster_id, name FROM names").fetchall()
-    extracted = connection.execute("SELECT sha256, tables FROM snapshots").fetchall()
-    return StoreMetadata(backups, dict(names), {sha256: frozenset(tables) for sha256, tables in extracted})
+    return StoreMetadata(backups, dict(names), extracted_tables(connection))
+
+
+def extracted_tables(connection: Connection) -> dict[str, frozenset[str]]:
+    """Return the tables whose records an open store has, by the SHA-256 of each snapshot."""
+    rows = connection.execute("SELECT sha256, tables FROM snapshots").fetchall()
+    return {sha256: frozenset(tables) for sha256, tables in rows}
 
 
 #: Milliseconds as a timestamp. In a malicious snapshot, they may be out of range.
