@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import inspect
+import pickle
 import re
 from pkgutil import resolve_name
 from typing import Any
@@ -53,6 +54,14 @@ def test_a_wrong_name_is_refused(name: str) -> None:
     given: dict[str, Any] = {one.name: None for one in parameters if one.default is one.empty and one.name != "options"}
     with pytest.raises(TypeError, match=rf"^{function.__name__}\(\) has no argument 'keystroe'\. .*"):
         function(**given, keystroe="folder")
+
+
+def test_open_has_its_public_name_in_errors_and_pickles() -> None:
+    with pytest.raises(TypeError, match=r"^open\(\) has no argument 'reveal'"):
+        snapkit.open("backup.snap", reveal=True)
+    with pytest.raises(TypeError, match=r"^open\(\) missing"):
+        snapkit.open()
+    assert pickle.loads(pickle.dumps(snapkit.open)) is snapkit.open
 
 
 def test_a_misspelt_dry_run_writes_nothing() -> None:

@@ -22,7 +22,7 @@ def test_a_type_checker_sees_each_name_as_exported():
 
 
 def test_each_function_and_class_is_defined_under_its_public_name():
-    assert [name for name in snapkit._LAZY if getattr(snapkit, name).__name__ != name] == ["open"]
+    assert [name for name in snapkit._LAZY if getattr(snapkit, name).__name__ != name] == []
 
 
 @pytest.mark.parametrize(
