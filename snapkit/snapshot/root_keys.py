@@ -19,6 +19,7 @@ import msgspec
 
 from snapkit._internal import text_files
 from snapkit._internal.files import read_errors
+from snapkit._internal.opaque import Opaque
 from snapkit._internal.schema.codec import MSGSPEC_ERRORS
 from snapkit.errors import SnapshotError
 
@@ -57,6 +58,10 @@ class WrappedKey:
     place: str  # the file, relative to the keystore directory, or `IN_STATE`
     state: str = ""  # the state of the root key, such as `active`. Empty for a key in the snapshot, whose record has it
     created: int = 0  # the creation time in Unix nanoseconds. 0 for a key in the snapshot
+
+    def __post_init__(self) -> None:
+        for name in ("wrapped", "wrapped_rsa", "kek"):
+            object.__setattr__(self, name, Opaque(getattr(self, name)))
 
     def data_key(self) -> bytes:
         """Decrypt the data key. Check the signing key too, because an altered one shows that the copy is bad."""

@@ -21,6 +21,7 @@ import cramjam
 import msgpack
 import msgspec
 
+from snapkit._internal.opaque import Opaque
 from snapkit._internal.schema.credentials import Mask as Mask
 from snapkit._internal.schema.first_byte import is_list as is_list
 from snapkit._internal.schema.first_byte import is_map as is_map
@@ -654,7 +655,7 @@ def _entries_of_any_map(data: Buffer) -> Iterator[tuple[str, bytes]]:
         key = _name(unpacker.unpack())
         start = unpacker.tell()
         unpacker.skip()
-        yield key, bytes(memoryview(data)[start : unpacker.tell()])
+        yield key, Opaque(memoryview(data)[start : unpacker.tell()])
 
 
 def split_maps(records: Sequence[Buffer]) -> Sequence[Mapping[str, Buffer]]:

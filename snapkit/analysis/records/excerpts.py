@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import cast
 
+from snapkit._internal.opaque import Opaque
 from snapkit._internal.schema.credentials import Mask, mask_credentials
 from snapkit._internal.shortening import shorten
 from snapkit.snapshot.secrets import masker
@@ -22,10 +24,19 @@ class Excerpt:
     """
 
     words: str  # the template, such as `contacts {}`
-    value: str = ""
+    _value: str | Opaque = ""  # stored as `Opaque`, because pandas and `dataclasses.asdict()` read the fields
     #: Whether the value comes from a field that is not secret. If so, only the credentials in it are masked.
     public: bool = field(default=False, compare=False)
     free_text: bool = field(default=False, compare=False)  # whether random-looking strings in a public value are masked
+
+    def __post_init__(self) -> None:
+        if isinstance(self._value, str):
+            object.__setattr__(self, "_value", Opaque(self._value.encode(errors="surrogatepass")))
+
+    @property
+    def value(self) -> str:
+        """The unmasked value."""
+        return cast("Opaque", self._value).decode(errors="surrogatepass")
 
     @property
     def real(self) -> str:

@@ -7,6 +7,7 @@ import os
 import shlex
 from collections import Counter
 from collections.abc import Collection, Iterator
+from copy import deepcopy
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -27,6 +28,7 @@ from snapkit.archive import RereadableSource, Source, describe
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import Finding, Report, fragment
+from snapkit.restore.messages import SEE_MASKED_VALUES
 from snapkit.restore.options import Options, PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, PARTICIPLES, Effect
 from snapkit.restore.planning.job_effect import JobEffect
@@ -157,6 +159,8 @@ class Plan:
             if effect.is_replicated:
                 line += " (replication takes this back)"
             yield line
+        if any(effect.text for effect in self.effects):
+            yield SEE_MASKED_VALUES
         yield "Records that servers and clients write:"
         for name, live, restored in self.counts:
             yield f"  {name}: {live:,} now, {restored:,} after the restore"
@@ -212,8 +216,8 @@ class Plan:
             "schema": PLAN.schema,
             "id": self.id,
             "confirmation": self.confirmation,
-            "archive": dict(self.archive),
-            "live": dict(self.live),
+            "archive": deepcopy(dict(self.archive)),
+            "live": deepcopy(dict(self.live)),
             "effects": [asdict(effect) | {"key": list(effect.key)} for effect in self.effects],
             "counts": [list(count) for count in self.counts],
             "report": self.report.to_json(),
