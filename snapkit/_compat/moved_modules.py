@@ -26,6 +26,7 @@ MOVED = {
     "snapkit.schema": "snapkit._internal.schema",
     "snapkit.server": "snapkit.emulator",
     # modules
+    "snapkit.analysis.diff.field_groups": "snapkit.analysis.records.field_text",
     "snapkit.analysis.health.claims": "snapkit.analysis.health.csi_claims",
     "snapkit.analysis.health.equipment": "snapkit.analysis.health.node_requirements",
     "snapkit.analysis.health.evidence": "snapkit.analysis.health.cluster_state",
@@ -76,6 +77,7 @@ MOVED = {
     "snapkit.investigate.triage.indicators": "snapkit.analysis.indicators.definitions",
     "snapkit.investigate.triage.job_contents": "snapkit.analysis.indicators.job_contents",
     "snapkit.investigate.triage.scripts": "snapkit.analysis.indicators.scripts",
+    "snapkit.diff.field_groups": "snapkit.analysis.records.field_text",
     "snapkit.jupyter.progress": "snapkit._internal.cell_progress",
     "snapkit.memory": "snapkit._internal.memory",
     "snapkit.overview.case": "snapkit.investigate.case",

@@ -16,6 +16,9 @@ CHECKS = {
     for check_id, check in read_checks(__package__).items()
 }
 
+#: The arguments of `snapkit` that show what a preview's lines omit.
+FULL_DIFF = "diff FILE --live --all"
+SEE_MASKED_VALUES = f"To see the masked values that differ, run `snapkit {FULL_DIFF} --reveal`."
 
 #: The sections of the manual that the advice points to.
 SAVE_THE_DATA = manual_page("sticky-data.md#save-the-sticky-data")

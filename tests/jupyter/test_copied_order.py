@@ -26,7 +26,7 @@ def sort_by(grid, name):
         ("jobs", "", ("Health", "Priority")),
         ("jobs", "Type=service", ("ID", "Status", "Why")),
         ("nodes", "", ("Health", "Name")),
-        ("allocs", "CreateTime>2020-01-01", ("ClientStatus", "CreateTime")),
+        ("allocs", "ModifyTime>2020-01-01", ("ClientStatus", "ModifyTime")),
         ("acl_tokens", "", ("Policies",)),
         ("Permissions", "", ("Name", "May")),
     ],

@@ -130,9 +130,9 @@ def recover_to_files(browser):
 def shown_as_before(browser):
     """Return the word on the left of the selected row's change, or that of its deleted object. Empty for a new one."""
     details = text_of(browser.detail)
-    changed = re.search(r"mark-(\w+)[^→]{0,20}→|-namespace \"mark-(\w+)", details)
+    changed = re.search(r"mark-(\w+)(\" { policy = \"read\" })? →", details)
     if changed:
-        return {changed[1] or changed[2]}
+        return {changed[1]}
     return set(marks(details)[:1]) if re.search("purged|deleted|removed", details) else set()
 
 

@@ -1,0 +1,70 @@
+"""The text of a changed field."""
+
+import pytest
+
+from snapkit._internal.schema.codec import NIL, pack
+from snapkit._internal.schema.types import Type, fields
+from snapkit.analysis.records.field_diff import FieldChange
+from snapkit.analysis.records.field_labels import change_lines
+from snapkit.analysis.records.field_text import field_text
+
+LONG = "x" * 3_000
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (1, "1"),
+        (True, "true"),
+        ("a", "a "),
+        ("a\tb", "a b"),
+        ("A=1\n", "A=1"),
+        ("a\r\nb\r\n", "a\nb\n"),
+        ("a\nb\n", "a\nb \n"),
+        ("a\n\tb\n", "a\n b\n"),
+        (f"{LONG}a{LONG}", f"{LONG}b{LONG}"),
+        (f"first\n{LONG}a\n", f"first\n{LONG}b\n"),
+    ],
+    ids=range(10),
+)
+def test_the_two_sides_never_look_the_same(before, after):
+    text = field_text("Field", before, after)
+    was, now = text.brief().split(" → ")
+    assert was.strip() != now.strip()
+    if text.diff:
+        was, now = (line.strip()[1:] for line in text.text() if line.strip()[0] in "-+")
+        assert was != now
+    change = FieldChange("Field", "changed", pack(before), pack(after), Type("any"), secret=False)
+    was, now = change_lines([change], None)[0].split(": ", 1)[1].split(" → ")
+    assert was.strip() != now.strip()
+
+
+def test_a_long_value_shows_its_first_and_its_last_difference():
+    brief = field_text("Rule", f"{LONG} one, same, two {LONG}", f"{LONG} six, same, ten {LONG}").brief()
+    assert all(word in brief for word in ("one", "two", "six", "ten"))
+    assert len(brief) < 400
+
+
+def test_one_line_names_the_command_for_further_edits_of_a_text():
+    before = "".join(f"option_{number} = 1\n" for number in range(100))
+    assert field_text("", before, before.replace("_57 = 1", "_57 = 2")).brief() == '"option_57 = 1" → "option_57 = 2"'
+    assert field_text("", before, before.replace("7 = 1", "7 = 2")).brief().endswith("(more in `snapkit history`)")
+
+
+def test_a_block_omits_empty_fields_but_not_a_zero_that_was_set():
+    template = {"DestPath": "local/a", "Envvars": False, "Gid": None, "Uid": 0, "Splay": 5 * 10**9, "SourcePath": ""}
+    text = field_text('template "local/a"', None, template, "added", Type("struct", struct="Template"))
+    assert text.text() == ['    + template "local/a": Splay=5s, Uid=0']
+
+
+def test_a_zero_in_a_small_new_block_gets_its_line():
+    block = pack({"LostAfter": 0, "Replace": False, "StopOnClientAfter": None})
+    change = FieldChange("Disconnect", "changed", NIL, block, fields("TaskGroup")["Disconnect"].type, secret=False)
+    assert change_lines([change], None) == ["Disconnect.Replace added: false"]
+
+
+def test_text_from_a_snapshot_stays_text():
+    evil = "<b>\x1b[2J"
+    for text in (field_text(evil, None, {evil: {evil: f"{evil}\n{evil}"}}), field_text(evil, f"{evil}\na", evil)):
+        assert "<b>" not in text.html()
+        assert "\x1b" not in "".join([text.html(), *text.text()])
