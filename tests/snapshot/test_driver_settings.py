@@ -124,6 +124,7 @@ def test_files_have_the_lists(open_, tmp_path):
         ("Config.ports = null", ["orders"]),
         ("Config.mount.source = 'photos'", ["media"]),
         ("'type' in Config.logging", ["payments"]),
+        ("'volume_options' in Config.mount", ["media", "payments"]),
         ("Config.network_mode = 'host'", ["node-exporter", "traefik"]),
     ],
 )
