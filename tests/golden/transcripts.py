@@ -1,4 +1,4 @@
-"""Runs commands on a sample week, and records what a user reads."""
+"""Runs commands on a sample, and records what a user reads."""
 
 from __future__ import annotations
 
@@ -21,14 +21,19 @@ from tests.golden.fixed_clock import fixed_clock
 
 DAYS = [f"{day}.snap" for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
 WEEK = " ".join(DAYS)
-#: The commands run on the morning after the last backup of a week.
-SATURDAYS = {"outage": datetime(2026, 12, 12, 8, tzinfo=UTC), "intrusion": datetime(2026, 11, 14, 8, tzinfo=UTC)}
+#: The commands run on the morning after the last backup of a sample.
+MORNINGS = {
+    "nightly/outage": datetime(2026, 12, 12, 8, tzinfo=UTC),
+    "nightly/intrusion": datetime(2026, 11, 14, 8, tzinfo=UTC),
+    "edits": datetime(2027, 1, 2, 8, tzinfo=UTC),
+}
 
 
 class Story(NamedTuple):
     name: str
-    week: str  # a directory in data/nightly
+    sample: str  # a directory in data
     commands: Sequence[str]
+    files: Sequence[str] = DAYS  # the oldest first
 
     @property
     def golden_file(self) -> Path:
@@ -71,6 +76,14 @@ INTRUSION = _investigation(
     "search . stratum",
     "search '*.snap' stratum",
 )
+EDITS = [
+    "diff before.snap after.snap",
+    "diff before.snap after.snap --reveal",
+    "diff before.snap after.snap --table jobs",
+    "history jobs/default/orders before.snap after.snap",
+    "history jobs/default/prometheus before.snap after.snap --reveal",
+    "recover before.snap 'jobs/*/*' --overwrite --dry-run",
+]
 #: Mistakes that a new user makes.
 SLIPS = [
     "why search",
@@ -91,15 +104,16 @@ SLIPS = [
     "search friday.snap two words",
 ]
 STORIES = [
-    Story("outage", "outage", OUTAGE),
-    Story("intrusion", "intrusion", INTRUSION),
-    Story("slips", "outage", SLIPS),
+    Story("outage", "nightly/outage", OUTAGE),
+    Story("intrusion", "nightly/intrusion", INTRUSION),
+    Story("edits", "edits", EDITS, ["before.snap", "after.snap"]),
+    Story("slips", "nightly/outage", SLIPS),
 ]
 
 
 def record(story: Story) -> str:
-    """Return each command of a story with its output. Friday's snapshot is served as the live cluster."""
-    with _directory_of(story), fixed_clock(SATURDAYS[story.week]), snapkit.serve("friday.snap") as cluster:
+    """Return each command of a story with its output. Its last snapshot is served as the live cluster."""
+    with _directory_of(story), fixed_clock(MORNINGS[story.sample]), snapkit.serve(story.files[-1]) as cluster:
         environment = {"NOMAD_ADDR": cluster.address, "NOMAD_TOKEN": cluster.token or "", "NO_PROXY": "*"}
         with mock.patch.dict(os.environ, environment, clear=True):
             text = "\n".join(map(_transcript, story.commands))
@@ -122,8 +136,8 @@ def _directory_of(story: Story) -> Iterator[None]:
         directory = Path(temporary, "prod")
         directory.mkdir(mode=0o700)
         with chdir(directory):
-            for day in DAYS:
-                _write(day, (DATA / "nightly" / story.week / day).read_bytes(), 0o600)
+            for name in story.files:
+                _write(name, (DATA / story.sample / name).read_bytes(), 0o600)
             if story.commands is SLIPS:
                 _write("notes.txt", b"These are notes, not a snapshot.\n", 0o644)
                 _write("cut.snap", Path("friday.snap").read_bytes()[:5000], 0o600)

@@ -42,7 +42,7 @@ def write_all(client, word):
 
 
 def delete_all(client):
-    client.delete("/v1/job/web", purge=True)
+    client.delete("/v1/job/web", purge="true")
     client.delete("/v1/acl/policy/web")
     client.delete("/v1/var/web")
 
