@@ -96,7 +96,7 @@ def control(widget, label):
 
 def text_of(widget):
     markup = " ".join(each.value for each in widgets(widget) if isinstance(getattr(each, "value", None), str))
-    return html.unescape(re.sub(r"<[^>]*>", "", markup))
+    return html.unescape(re.sub(r"<[^>]*>", "", markup.replace("</div>", "\n")))
 
 
 def marks(text):
@@ -221,11 +221,15 @@ def test_a_file_that_was_replaced_since_the_comparison_is_refused(series):
 def test_what_a_restore_onto_new_servers_lost_is_recovered_although_its_index_is_higher(tmp_path, as_result):
     folder = unpacked("restore-in-the-middle", tmp_path) / "new/backups"
     lost, restored = folder / "night-4.snap", folder / "night-5.snap"
-    browser = snapkit.browse(snapkit.compare(lost, restored)) if as_result else snapkit.browse([restored, lost], restored)
+    browser = (
+        snapkit.browse(snapkit.compare(lost, restored)) if as_result else snapkit.browse([restored, lost], restored)
+    )
     select(browser, browser._rows.objects.index(("acl_policies", ("dev",))))
     recover_to_files(browser)
     with snapkit.open(lost) as before:
-        assert Path("recovered/dev.policy.hcl").read_text().strip() == before.get("acl_policies", "dev")["Rules"].strip()
+        assert (
+            Path("recovered/dev.policy.hcl").read_text().strip() == before.get("acl_policies", "dev")["Rules"].strip()
+        )
 
 
 # -- into a cluster
