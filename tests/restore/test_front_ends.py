@@ -36,6 +36,7 @@ def test_each_front_end_holds_a_job_back_until_its_data_is_in_place(tmp_path, mo
         status, screen = at_terminal([*RESUME, "--restart-lost"], [], {})
         assert (status, PUT_BACK in screen) == (1, True), screen
 
+        monkeypatch.setattr("snapkit.jupyter.wizard.DOUBLE_CLICK", 0)  # A person is slower than this test.
         wizard = snapkit.RestoreWizard(site.client, "night.snap", "restore.jsonl")
         wizard.restart_button.click()
         assert (site.rows("db"), PUT_BACK in wizard.outcome_view.value) == ("", True)

@@ -9,6 +9,7 @@ from snapkit.analysis.records.field_labels import change_lines
 from snapkit.analysis.records.field_text import field_text
 
 LONG = "x" * 3_000
+HINT = " … (more in `snapkit history`)"
 
 
 @pytest.mark.parametrize(
@@ -29,13 +30,13 @@ LONG = "x" * 3_000
 )
 def test_the_two_sides_never_look_the_same(before, after):
     text = field_text("Field", before, after)
-    was, now = text.brief().split(" → ")
+    was, now = text.brief().removesuffix(HINT).split(" → ")
     assert was.strip() != now.strip()
     if text.diff:
         was, now = (line.strip()[1:] for line in text.text() if line.strip()[0] in "-+")
         assert was != now
     change = FieldChange("Field", "changed", pack(before), pack(after), Type("any"), secret=False)
-    was, now = change_lines([change], None)[0].split(": ", 1)[1].split(" → ")
+    was, now = change_lines([change], None)[0].removesuffix(HINT).split(": ", 1)[1].split(" → ")
     assert was.strip() != now.strip()
 
 
@@ -48,7 +49,8 @@ def test_a_long_value_shows_its_first_and_its_last_difference():
 def test_one_line_names_the_command_for_further_edits_of_a_text():
     before = "".join(f"option_{number} = 1\n" for number in range(100))
     assert field_text("", before, before.replace("_57 = 1", "_57 = 2")).brief() == '"option_57 = 1" → "option_57 = 2"'
-    assert field_text("", before, before.replace("7 = 1", "7 = 2")).brief().endswith("(more in `snapkit history`)")
+    assert field_text("", before, before.replace("7 = 1", "7 = 2")).brief().endswith(HINT)
+    assert field_text("", before, f"{before}{LONG}").brief().endswith(HINT)
 
 
 def test_a_block_omits_empty_fields_but_not_a_zero_that_was_set():
