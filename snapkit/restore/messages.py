@@ -19,6 +19,8 @@ CHECKS = {
 #: The arguments of `snapkit` that show what a preview's lines omit.
 FULL_DIFF = "diff FILE --live --all"
 SEE_MASKED_VALUES = f"To see the masked values that differ, run `snapkit {FULL_DIFF} --reveal`."
+#: `--all` compares the encrypted data of a variable, and not its items.
+SEE_MASKED_ITEMS = "To see the values of the variables that differ, run `snapkit diff FILE --live --reveal`."
 
 #: The sections of the manual that the advice points to.
 SAVE_THE_DATA = manual_page("sticky-data.md#save-the-sticky-data")

@@ -159,3 +159,24 @@ def test_a_new_group_is_folded_in_a_notebook_and_takes_one_line_in_a_terminal(ma
     [summary] = [plain(text) for text in re.findall("<summary>(.*?)</summary>", page) if "thumbnails" in text][:1]
     assert "image=registry.example.org/shop/resizer:1.0.3" in summary
     assert len([line for line in masked["media"]["diff"].splitlines() if "thumbnails" in line]) == 1
+
+
+def test_the_command_that_a_preview_names_shows_the_masked_item_of_a_variable(monkeypatch):
+    backup = path_of("v2.0.5/monday")
+    with snapkit.serve(backup) as cluster:
+        monkeypatch.setenv("NOMAD_ADDR", cluster.address)
+        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
+        snapkit.Client.from_env().put("/v1/var/nomad/jobs/web", {"Items": {"mode": SECRET}}, namespace="shop")
+        preview = run("recover", backup, "variables/shop/nomad/jobs/web", "--overwrite", "--dry-run", columns=1_000).out
+        [command] = re.findall(r"`snapkit (diff .*?)`", preview)
+        shown = run(*(backup if word == "FILE" else word for word in command.split())).out
+    assert SECRET not in preview
+    assert SECRET in shown
+
+
+def test_a_preview_under_another_name_does_not_name_a_diff_that_lacks_its_changes():
+    with snapkit.serve(AFTER) as cluster:
+        client = snapkit.Client(cluster.address, token=cluster.token)
+        preview = snapkit.recover(client, BEFORE, ["jobs/payments"], name="orders", dry_run=True, overwrite=True)
+    assert "masked:" in str(preview.fields.to_numpy().tolist())
+    assert "--reveal" not in preview._repr_html_()

@@ -16,7 +16,7 @@ from snapkit.jupyter import wizard as wizard_module
 from snapkit.jupyter.changes import BACKWARDS, NO_VERSION
 from tests._internal.raftlog.disks import unpacked
 from tests.conftest import path_of
-from tests.support import agents
+from tests.support import agents, damage
 
 pytest.importorskip("ipywidgets")
 
@@ -283,6 +283,15 @@ def test_verify_says_that_the_file_is_no_longer_the_displayed_snapshot(series):
         Path("latest.snap").write_bytes(content)
         verify.click()
         assert "has changed since it was opened" in text_of(browser.object)
+
+
+def test_verify_does_not_call_a_file_changed_that_only_exceeds_the_default_limits():
+    pad = damage.raw_meta(lambda meta: meta + b" " * snapkit.Limits().document)
+    Path("large.snap").write_bytes(pad(path_of("v2.0.5/monday").read_bytes()))
+    assert "archive.limit" in set(snapkit.verify("large.snap").findings.Check)
+    browser = snapkit.browse(snapkit.open("large.snap", limits=snapkit.Limits(document=2**26, ratio=1e6)))
+    control(browser.widget, "Verify").click()
+    assert "What was checked" in text_of(browser.object)
 
 
 # -- a second click

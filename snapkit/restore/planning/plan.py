@@ -28,7 +28,7 @@ from snapkit.archive import RereadableSource, Source, describe
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import Finding, Report, fragment
-from snapkit.restore.messages import SEE_MASKED_VALUES
+from snapkit.restore.messages import FULL_DIFF
 from snapkit.restore.options import Options, PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, PARTICIPLES, Effect
 from snapkit.restore.planning.job_effect import JobEffect
@@ -159,8 +159,8 @@ class Plan:
             if effect.is_replicated:
                 line += " (replication takes this back)"
             yield line
-        if any(effect.text for effect in self.effects):
-            yield SEE_MASKED_VALUES
+        if any(effect.text for effect in self.effects if effect.table != "variables"):
+            yield f"To compare all fields, with their secrets, run `snapkit {FULL_DIFF} --reveal`."
         yield "Records that servers and clients write:"
         for name, live, restored in self.counts:
             yield f"  {name}: {live:,} now, {restored:,} after the restore"
