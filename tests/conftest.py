@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import cache
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import hypothesis
@@ -105,6 +106,14 @@ def open_() -> Iterator[Callable[..., snapkit.Snapshot]]:
     """Call `snapkit.open()`, and close the snapshot when the test ends."""
     with ExitStack() as stack:
         yield lambda *args, **kwargs: stack.enter_context(snapkit.open(*args, **kwargs))
+
+
+@pytest.fixture
+def public_path() -> Iterator[Path]:
+    """Return an empty directory that other users can enter. `tmp_path` is private, and the checkout may be."""
+    with TemporaryDirectory(dir="/tmp") as name:
+        Path(name).chmod(0o755)
+        yield Path(name)
 
 
 @pytest.fixture(autouse=True)

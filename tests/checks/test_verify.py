@@ -7,6 +7,7 @@ import gc
 import hashlib
 import io
 import re
+import shutil
 import sys
 from collections import Counter
 from collections.abc import Callable
@@ -255,8 +256,8 @@ def test_the_age_is_reported_on_request(private: Callable[[str], Path]) -> None:
     assert (finding.check, finding.severity, finding.message) == ("archive.age", "note", "The snapshot is 3.0 days old")
 
 
-def test_a_file_that_others_can_read_is_reported(private: Callable[[str], Path]) -> None:
-    path = private("v2.0.5/monday")
+def test_a_file_that_others_can_read_is_reported(private: Callable[[str], Path], public_path: Path) -> None:
+    path = Path(shutil.copy(private("v2.0.5/monday"), public_path))
     assert verify(path).finding_list == ()
     path.chmod(0o640)
     assert verify(path).finding_list == ()
@@ -491,8 +492,8 @@ def test_every_archive_has_expected_findings() -> None:
 
 
 @pytest.mark.parametrize("content", [b"These are notes.\n", b"", b"<html>403</html>"])
-def test_a_file_that_is_no_snapshot_exposes_no_tokens(tmp_path: Path, content: bytes) -> None:
-    path = tmp_path / "backup.snap"
+def test_a_file_that_is_no_snapshot_exposes_no_tokens(public_path: Path, content: bytes) -> None:
+    path = public_path / "backup.snap"
     path.write_bytes(content)
     path.chmod(0o644)
     assert [finding.check for finding in verify(path).finding_list] == ["archive.not-a-snapshot"]

@@ -1,7 +1,9 @@
 """A file with secrets that other users can read gets a warning."""
 
 import os
+import shutil
 import sys
+from contextlib import chdir
 from pathlib import Path
 
 import pytest
@@ -18,19 +20,25 @@ WARNING = "is readable by other users"
 
 
 @pytest.fixture(autouse=True)
-def _in_empty_directory(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+def _in_empty_directory(public_path):
+    with chdir(public_path):
+        yield
 
 
 @pytest.fixture
 def share(monkeypatch):
-    """Imitate Samba, which gives each new file the mode 0744."""
-    touch, chmod = Path.touch, Path.chmod
+    """Imitate Samba, which gives each new file the mode 0744, and each new directory 0755."""
+    touch, chmod, mkdir = Path.touch, Path.chmod, os.mkdir
 
     def create(path, *args, **options):
         touch(path, *args, **options)
         chmod(path, 0o744)
 
+    def create_directory(path, *args, **options):
+        mkdir(path, *args, **options)
+        chmod(Path(path), 0o755)
+
+    monkeypatch.setattr(os, "mkdir", create_directory)
     monkeypatch.setattr(Path, "touch", create)
     monkeypatch.setattr(Path, "chmod", lambda *_: None)
 
@@ -91,8 +99,73 @@ def test_only_a_private_mount_with_made_up_modes_is_exempt(monkeypatch, kind, op
 )
 def test_verify_checks_the_mode_of_an_unpacked_state(given, directory, state, warns):
     Path("case").mkdir()
+    Path("case").chmod(0o755)
     folder = snapkit.unpack(THURSDAY, "case/out")
     folder.chmod(directory)
     (folder / "state.bin").chmod(state)
     assert ("archive.mode" in set(snapkit.verify(given).findings.Check)) == warns
     assert ("archive.mode" in run("verify", given).out) == warns
+
+
+def backup_in(mode):
+    """Return a file with the mode 0644, two levels below a directory with the given mode."""
+    Path("top/night").mkdir(parents=True)
+    Path("top/night").chmod(0o755)
+    Path("top").chmod(mode)
+    path = Path(shutil.copyfile(THURSDAY, "top/night/a.snap"))
+    path.chmod(0o644)
+    return path
+
+
+def has_warning(path):
+    return any(finding.check == "archive.mode" for finding in snapkit.verify(path, level="archive").finding_list)
+
+
+@pytest.mark.parametrize(
+    ("mode", "warns"), [(0o700, False), (0o750, False), (0o744, False), (0o711, True), (0o755, True)]
+)
+def test_a_parent_that_keeps_other_users_out_ends_the_warning(mode, warns):
+    path = backup_in(mode)
+    assert has_warning(path) == warns
+    with chdir(path.parent):
+        assert has_warning("a.snap") == warns
+
+
+def test_the_parents_of_a_link_s_target_count():
+    private = backup_in(0o700)
+    Path("link.snap").symlink_to(private)
+    assert not has_warning("link.snap")
+    public = Path(shutil.copy(private, "public.snap"))
+    Path("top/link.snap").symlink_to(public.absolute())
+    assert has_warning("top/link.snap")
+    assert has_warning("top/../public.snap")
+
+
+def test_a_parent_on_another_file_system_does_not_count(monkeypatch):
+    path, stat = backup_in(0o700), Path.stat
+
+    def with_top_elsewhere(path, **options):
+        mode, inode, device, *rest = status = stat(path, **options)
+        return os.stat_result((mode, inode, device + 1, *rest)) if path.name == "top" else status
+
+    monkeypatch.setattr(Path, "stat", with_top_elsewhere)
+    assert file_privacy.mode_if_shared(path) == 0o644
+
+
+def test_a_parent_that_cannot_be_examined_is_skipped(monkeypatch):
+    path, stat = backup_in(0o700), Path.stat
+
+    def with_night_denied(path, **options):
+        if path.name == "night":
+            raise PermissionError
+        return stat(path, **options)
+
+    monkeypatch.setattr(Path, "stat", with_night_denied)
+    assert file_privacy.mode_if_shared(path) is None
+
+
+@pytest.mark.usefixtures("share")
+def test_the_advice_on_a_share_ends_the_warning(tmp_path):
+    with pytest.warns(UserWarning, match="Mount that file system with .* or write to a private directory"):
+        snapkit.unpack(THURSDAY, "out")
+    assert run("unpack", THURSDAY, tmp_path / "out").err == ""
