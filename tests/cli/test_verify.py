@@ -194,11 +194,36 @@ def test_a_single_file_has_details_and_several_have_one_line_each(made: Any) -> 
         "warning: made.warning: a place: a message. Advice.",
     ]
     assert output_of("verify", "warning", "clean", "note").splitlines() == [
-        "warning: OK; 1 warning",
+        "warning: OK; 1 warning (warning: made.warning)",
         "clean: OK",
         "note: OK; 1 note",
+        "warning: made.warning: only in warning: a place: a message. Advice.",
         "3 files: 3 OK",
     ]
+
+
+@pytest.mark.essential
+def test_a_rare_warning_stands_out_from_one_that_all_files_have(public_path: Path) -> None:
+    for night, sample in enumerate([MONDAY, path_of("v1.8.4/monday"), MONDAY]):
+        Path(shutil.copyfile(sample, public_path / f"{night}.snap")).chmod(0o644)
+    ran = run("verify", public_path)
+    assert (ran.status, ran.err) == (0, "")
+    first, old, last, common, *rare, total = ran.out.replace(f"{public_path}/", "").splitlines()
+    assert (first, last, total) == ("0.snap: OK; 1 warning", "2.snap: OK; 1 warning", "3 files: 3 OK")
+    assert old == "1.snap: OK; 3 warnings (warning: refs.identity-key, refs.variable-key)"
+    assert common.startswith("warning: archive.mode: in 3 files, such as 0.snap: ")
+    assert [line.split(": ")[1:3] for line in rare] == [
+        ["refs.variable-key", "only in 1.snap"],
+        ["refs.identity-key", "only in 1.snap"],
+    ]
+
+
+def test_all_lists_the_findings_of_several_files(made: Any) -> None:
+    ran = run("verify", "note", "warning", "--all")
+    lines = ran.out.splitlines()
+    assert [line for line in lines if ": OK" in line] == ["note: OK; 1 note", "warning: OK; 1 warning"]
+    assert "note: made.note: a place: a message. Advice." in lines
+    assert (lines[-1], ran.err) == ("2 files: 2 OK", "")
 
 
 def test_json_has_the_same_structure_for_one_and_many_files(made: Any) -> None:
@@ -377,7 +402,7 @@ def test_real_archives_are_ok(archive: str) -> None:
 
 def test_all_real_archives_can_be_checked_at_once() -> None:
     text = output_of("verify", *(path_of(archive) for archive in ARCHIVES)).splitlines()
-    assert len(text) == len(ARCHIVES) + 1
+    assert len([line for line in text if not line.startswith("warning: ")]) == len(ARCHIVES) + 1
     assert text[-1] == f"{len(ARCHIVES)} files: {len(ARCHIVES)} OK"
 
 
