@@ -11,6 +11,9 @@ from snapkit.analysis.actions import resembles
 _TUNING = re.compile(r"[+-]?[\d.]+ ?[a-zA-Z%]{0,3}|[a-zA-Z]{0,12}")
 #: Names of security-related settings.
 _SAFEGUARD = re.compile(r"(?i)alert|audit|auth|check|fraud|limit|mfa|monitor|secur|tls|verif")
+#: The name of a log level, and a level in a longer value, such as `app=info,hyper=warn`.
+_LOG_LEVEL_NAME = re.compile(r"(?i)log(?:ging)?[_.-]?level|verbos")
+_LOG_LEVEL = re.compile(r"(?i)(?<![\w./@-])(?:trace|debug|info|notice|warn|warning|error|critical|fatal)(?![\w./@:-])")
 #: Names and values of payment accounts: IBANs, and Bitcoin and Ethereum addresses.
 _ACCOUNT_NAME = re.compile(r"(?i)iban|wallet|payee|beneficiary|bank_?account")
 _ACCOUNT = re.compile(
@@ -22,6 +25,15 @@ _ACCOUNT = re.compile(
 def is_tuning(name: str, *values: str) -> bool:
     """Whether a setting is a number, a flag or a level, which users often change back and forth."""
     return not _SAFEGUARD.search(name) and all(map(_TUNING.fullmatch, values))
+
+
+def is_log_level(name: str, was: str, now: str) -> bool:
+    """Whether only a log level changed. That of an audit log does not count, because an intruder would lower it."""
+    if "audit" in name.lower():
+        return False
+    if _LOG_LEVEL_NAME.search(name) and all(map(_TUNING.fullmatch, (was, now))):
+        return True
+    return _LOG_LEVEL.sub("#", was) == _LOG_LEVEL.sub("#", now)
 
 
 def is_other_account(name: str, was: str, now: str) -> bool:

@@ -24,6 +24,7 @@ from snapkit.analysis.records.changed_fields import split_path, task_settings
 from snapkit.analysis.records.packed import Key, index_of, job_of, json_of, number
 from snapkit.investigate.triage.action_index import ClusterActions, is_first_version
 from snapkit.investigate.triage.changed_values import (
+    is_log_level,
     is_lookalike,
     is_other_account,
     is_tuning,
@@ -103,6 +104,8 @@ class JobIndicators:
     def _string_indicators(self, action: Action, change: ChangedSetting, is_release: bool) -> Iterator[Indicator]:
         """Yield the indicators of a changed string. `is_release`: the version deploys a new release."""
         path, _, key, was, now = change
+        if is_log_level(key, was, now):
+            return
         if (action, path) in self._reverts and not is_release and not is_tuning(key, was, now):
             yield Indicator("setting-reverted", path)
         if is_lookalike(was, now):
@@ -301,7 +304,9 @@ class JobIndicators:
         def other_job_has(value: str) -> bool:
             return any(other != job for other in self._environments.get((name, value), ()))
 
-        return len(was) >= MIN_LENGTH and other_job_has(was) and not other_job_has(now)
+        if len(was) < MIN_LENGTH or is_tuning(name, was, now):  # Jobs share such values by chance.
+            return False
+        return other_job_has(was) and not other_job_has(now)
 
     @cached_property
     def _environments(self) -> Mapping[tuple[str, str], set[Key]]:

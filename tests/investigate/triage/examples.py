@@ -234,8 +234,8 @@ EXAMPLES = {
         ("the variable is new too", [], [variable("nomad/jobs/web", key="a"), job()]),
     ),
     "job-keeps-to-itself": (
-        ("one of two jobs changes `MODE`", [env("a", MODE="fast"), env(MODE="fast")], env(MODE="slow")),
-        ("both do", [env("a", MODE="fast"), env(MODE="fast")], [env("a", MODE="slow"), env(MODE="slow")]),
+        ("one of two jobs changes `DB`", [env("a", DB="db-main"), env(DB="db-main")], env(DB="db-copy")),
+        ("both do", [env("a", DB="db-main"), env(DB="db-main")], [env("a", DB="db-copy"), env(DB="db-copy")]),
     ),
     "job-logs-off": (
         ("logs are disabled", *(job(task={"LogConfig": {"Disabled": off}}) for off in (False, True))),

@@ -212,3 +212,39 @@ def test_a_suspect_token_has_a_trail_with_steps_that_match_no_rule():
         "Other actions with the same token:",
         '  Job default/plain was registered with token "bob"',
     ]
+
+
+def severities_of_one_job(name, was, *values):
+    """Two jobs share a value, and one of them changes it."""
+    steps = [env(**{name: value}) for value in values]
+    return [finding.severity for finding in findings([env("other", **{name: was}), env(**{name: was})], *steps)]
+
+
+@pytest.mark.essential(cases=1)
+@pytest.mark.parametrize(
+    ("name", "was", "now"),
+    [
+        ("LOG_LEVEL", "info", "debug"),
+        ("AUTH_LOG_LEVEL", "WARN", "TRACE"),
+        ("RUST_LOG", "app=info,hyper=warn", "app=debug,hyper=warn"),
+        ("JAVA_OPTS", "-Dlog.level=info -Xmx1g", "-Dlog.level=debug -Xmx1g"),
+        ("VERBOSITY", "0", "4"),
+        ("TIMEOUT", "500ms", "800ms"),
+    ],
+)
+def test_a_log_level_or_other_tuning_is_only_a_note(name, was, now):
+    assert severities_of_one_job(name, was, now) == ["note"]
+    assert severities_of_one_job(name, was, now, was) == ["note"]
+
+
+@pytest.mark.parametrize(
+    ("name", "was", "now"),
+    [
+        ("API_KEY", "k8f7a6s5d4zzq", "p0o9i8u7y6xxw"),
+        ("AUDIT_LOG_LEVEL", "info", "fatal"),
+        ("LOG_LEVEL", "info", "info; ./payload"),
+        ("LOG_HOST", "info.internal", "debug.internal"),
+    ],
+)
+def test_a_shared_key_or_address_that_one_job_changes_is_a_warning(name, was, now):
+    assert severities_of_one_job(name, was, now) == ["warning"]
