@@ -45,6 +45,12 @@ def test_the_name_of_a_command_leads_to_its_function_before_its_package_is_loade
         snapkit.diff("a.snap", "b.snap")
 
 
+@pytest.mark.parametrize(("tried", "function"), [("load", "open"), ("read", "open"), ("save", "fetch")])
+def test_a_name_from_other_libraries_leads_to_the_function(tried, function):
+    with pytest.raises(AttributeError, match=rf"Use snapkit\.{function}\(\)"):
+        getattr(snapkit, tried)
+
+
 def test_verify_takes_its_file_as_src_or_as_source():
     path = path_of("v2.0.5/friday")
     assert snapkit.verify(source=path, level="archive").source == snapkit.verify(src=path, level="archive").source
