@@ -56,8 +56,9 @@ AUDIT = Format("audit")  # the audit log of user writes
 CASE = Format("case")  # the notes about an incident
 #: The steps of a restore. All versions have the same lines. But some readers of version 1 ignore the steps after the
 #: upload, and so would leave nodes ineligible. Some of version 2 ignore the saved disks, and so would delete data.
+#: Some of version 3 renew no node identities, so a restarted server would reject the clients.
 #: Each line has its own version, so these readers also refuse an earlier journal that this release has continued.
-JOURNAL = Format("journal", 3, {1: lambda line: line, 2: lambda line: line})
+JOURNAL = Format("journal", 4, {1: lambda line: line, 2: lambda line: line, 3: lambda line: line})
 TIMELINE = Format("timeline")  # the attempts of a runbook's steps
 LOCK_OUT = Format("lock-out")  # the progress of a lock-out
 PLAN = Format("plan")  # the plan of a restore

@@ -9,7 +9,7 @@ import pytest
 import snapkit
 from tests.cli import run
 
-from .work_directories import cells_of, plan_in, restore, unpack
+from .work_directories import cells_of, entries_of, plan_in, restore, unpack
 
 HERE = Path(__file__).parent
 NOTEBOOKS = ["01-open-and-verify", "02-explore-state", "04-restore", "05-forensics", "07-who-did-it"]
@@ -43,6 +43,23 @@ def test_a_journal_with_a_renewal_resumes_without_an_upload(serve, work):
     served = serve(f"{work}.snap", plan_in(work))
     ran = restore("--resume", f"{work}/restore.jsonl", "--timeout", "0")
     assert (json.loads(ran.out)["Status"], served.uploads) == ("restored", 0), ran
+
+
+def test_a_resumed_journal_gets_a_format_that_releases_without_the_renewal_refuse(serve):
+    journal = "restores/asked/restore.jsonl"
+    serve("restores/asked.snap", plan_in("restores/asked"))
+    assert restore("--resume", journal, "--timeout", "0").status == 0
+    first, *_, last = entries_of(journal)
+    assert (first["schema"], last["schema"]) == ("snapkit.journal/3", "snapkit.journal/4")
+
+
+def test_a_journal_of_format_4_resumes_and_rolls_back(serve):
+    journal = shutil.copy(HERE / "stored-journal-4/restore.jsonl", "restores/asked")
+    served = serve("restores/asked.snap", plan_in("restores/asked"))
+    ran = restore("--resume", journal, "--timeout", "0")
+    assert (json.loads(ran.out)["Status"], served.uploads) == ("restored", 0), ran
+    ran = run("restore", "--rollback", journal, *served.options, "--json")
+    assert (json.loads(ran.out)["Status"], served.uploads) == ("rolled back", 1), ran
 
 
 def test_a_journal_with_a_renewal_rolls_back(serve):
