@@ -30,10 +30,11 @@ def test_sizes_by_table_equal_nomad_s() -> None:
     assert sorted((row["Count"], row["Bytes"]) for row in found) == sorted((s["Count"], s["Sum"]) for s in stats)
     assert list(found[0]) == ["Table", "Count", "Bytes", "Share"]
     assert found[0]["Table"] == "allocs"
-    head, _, first, *_, last = [line.split() for line in output_of("sizes", FRIDAY).splitlines() if line.strip()]
+    head, _, first, *_, last, hint = [line.split() for line in output_of("sizes", FRIDAY).splitlines() if line.strip()]
     assert head == ["Table", "Count", "Bytes", "Share"]
     assert first[:3] == ["allocs", str(found[0]["Count"]), f"{found[0]['Bytes']:,}"]
     assert last == [str(len(found)), "rows"]
+    assert hint[-2:] == ["--by", "parent."]
 
 
 @pytest.mark.parametrize("by", ["namespace", "job", "parent", "version", "group", "field", "object"])
