@@ -160,8 +160,9 @@ def _identities(identity: Identity) -> list[Any]:
     if is_encrypted(text.encode()):
         raise IdentityError("The identity is itself encrypted.", name, "Decrypt it with `age -d` and use the result.")
     if text.lstrip().startswith(_PEM):
+        stripped = "".join(f"{line}\n" for _, line in _lines(text))  # A copy from a terminal can have spaces.
         try:
-            return [pyrage.ssh.Identity.from_buffer(text.encode())]
+            return [pyrage.ssh.Identity.from_buffer(stripped.encode())]
         except pyrage.IdentityError as error:
             advice = "Use an unencrypted ed25519 or RSA key."
             raise IdentityError(f"The SSH key can't decrypt age files ({error}).", name, advice) from error

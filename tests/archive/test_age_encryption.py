@@ -148,6 +148,7 @@ def test_ssh_keys_are_recipients_and_identities(make: Callable[[], Any], tmp_pat
     for recipient in (public, f"{public} somebody@somewhere", tmp_path / "id.pub"):
         sealed = encrypt(SMALL, recipient)
         assert decrypt(sealed, tmp_path / "id") == decrypt(sealed, text) == SMALL
+    assert decrypt(sealed, "\n  " + text.replace("\n", "  \r\n  ")) == SMALL  # as copied from a terminal
     with pytest.raises(WrongIdentityError):
         decrypt(sealed, MINE)
 
