@@ -28,6 +28,8 @@ def files_and_text(words: list[str], *, has_log: bool) -> tuple[list[str], str]:
     *files, text = words
     if len(files) == 1 and (path_is_file(files[0]) or _likeness(files[0]) == _Likeness.CERTAIN):
         return files, text
+    if len(files) == 1 and _is_backup_url(files[0]) and _is_only_named_like_directory(text):
+        return files, text
     likeness = {word: _likeness(word) for word in words}
     if not files:
         if likeness[text] == _Likeness.CERTAIN or not has_log:
@@ -43,6 +45,18 @@ def files_and_text(words: list[str], *, has_log: bool) -> tuple[list[str], str]:
     if least < likeness[text] or (least == likeness[text] and len(files) > 1):
         raise SnapshotError(_UNCLEAR, advice=_USAGE)
     return files, text
+
+
+def _is_backup_url(word: str) -> bool:
+    from snapkit.archive.locations import has_backup_suffix
+    from snapkit.archive.storage import describe
+
+    return "://" in word and has_backup_suffix(describe(word))
+
+
+def _is_only_named_like_directory(word: str) -> bool:
+    """Whether a word such as `prod` is also a directory. `prod/` and `.` were probably meant as one."""
+    return not word.endswith(("/", os.sep, ".")) and os.path.isdir(word)  # noqa: PTH112 - never raises
 
 
 def _likeness(word: str) -> _Likeness:

@@ -44,8 +44,9 @@ def test_a_url_is_the_text_if_it_is_last_and_is_refused_if_it_is_first(source):
     files = source.split()
     for url in URLS + URLS_LIKE_BACKUPS if source in LOCAL else URLS:
         assert split(*files, url) == (files, url)
+        slash = "/" if url.endswith(".snap") and Path(source).is_dir() else ""  # Without it, the word is the text.
         with pytest.raises(SnapshotError, match="put the text last"):
-            split(url, *files)
+            split(url, *f"{source}{slash}".split())
     for word in ("stratum",) if "://" in source else ("stratum", "web"):
         assert split(word, *files) == split(*files, word) == (files, word)
 
@@ -57,6 +58,8 @@ def test_a_url_is_the_text_if_it_is_last_and_is_refused_if_it_is_first(source):
         ("https://ours.invalid/latest", "web"),
         ("https://ours.invalid/latest", URLS[0]),
         ("s3://ours/prod/", "other.snap"),
+        ("https://ours.invalid/a.snap?key=1", "months"),
+        ("s3://ours/a.snap.age", "server"),
         ("latest", "a.snap"),
         *(("months/may", text) for text in ("a.snap", "", "http://[", "x" * 5000, "\0", "/**/x")),
     ],
