@@ -52,7 +52,7 @@ def compile_query(pattern: str | bytes | Pattern, *, regex: bool = False, ignore
     if isinstance(pattern, re.Pattern):
         compiled, tree = _compile(pattern.pattern, pattern.flags | flags)
     elif not isinstance(pattern, str | bytes | bytearray | memoryview):
-        advice = "For a list of texts, use `snapkit.Backups(FILES).search(texts)`."
+        advice = "For several texts, use `snapkit.Backups(FILES).search(texts)` with a list, or with `open(FILE)`."
         raise SnapshotError(f"The text to search for has the type {type(pattern).__name__}.", "", advice)
     elif not pattern:
         raise SnapshotError("The text to search for is empty.")

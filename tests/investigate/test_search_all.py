@@ -1,5 +1,6 @@
 """`snapkit search` and `Backups.search()` on several backups and a Raft log."""
 
+import io
 import json
 import re
 import shutil
@@ -155,3 +156,37 @@ def test_damage_in_a_data_directory_is_named():
 
 def test_a_log_has_no_tables():
     assert "--table" in failed(run("search", "stratum", "--log", SERVER, "--table", "jobs"))
+
+
+INDICATORS = "\ufeffstratum\r\n\r\n  \r\nsvc-backup\r\n"
+
+
+@pytest.mark.parametrize(
+    ("encoding", "read"),
+    [
+        ("utf-8", lambda path: path.read_text(encoding="utf-8").splitlines(keepends=True)),
+        ("utf-8", lambda path: path.read_text(encoding="cp1252").splitlines()),
+        ("utf-8", lambda path: path.read_bytes().decode().split("\n")),
+        ("utf-8", lambda path: path.read_bytes().splitlines(keepends=True)),
+        ("utf-8", lambda path: io.StringIO(path.read_text(encoding="utf-8"))),
+        ("utf-16-le", lambda path: io.BytesIO(path.read_bytes())),
+    ],
+    ids=["readlines", "Windows", "CR", "bytes", "open file", "UTF-16"],
+)
+def test_the_lines_of_a_file_find_the_same_as_a_list(encoding, read):
+    Path("iocs.txt").write_bytes(INDICATORS.encode(encoding))
+    with snapkit.Backups("week") as backups:
+        plain, found = backups.search(["stratum", "svc-backup"]), backups.search(read(Path("iocs.txt")))
+    assert set(found.TextIndex) == {0, 3}
+    assert found.drop(columns="TextIndex").equals(plain.drop(columns="TextIndex"))
+
+
+def test_other_forms_of_a_file_get_a_warning_or_an_error():
+    Path("iocs.txt").write_bytes(INDICATORS.encode("utf-16-le"))
+    with snapkit.Backups("week") as backups, Path("iocs.txt").open(encoding="utf-8") as file:
+        for texts, warning in (("stratum\nsvc-backup\n", "line break"), (["stratum \n"], "space")):
+            with pytest.warns(SeriesWarning, match=warning):
+                backups.search(texts)
+        for texts, error in ((Path("iocs.txt"), r"open\(FILE\)"), (file, '"rb"'), (["\n", ""], "is empty")):
+            with pytest.raises(snapkit.SnapshotError, match=error):
+                backups.search(texts)

@@ -525,6 +525,14 @@ def test_small_states_give_the_same_hits_without_the_fast_scan(
     assert snap.hits(wanted, regex=True, reveal=True) == scanned != []
 
 
+def test_a_small_state_is_scanned_if_the_case_is_ignored(open_: Open, monkeypatch: pytest.MonkeyPatch) -> None:
+    snap = open_(path_of("v2.0.5/wednesday"))
+    snap.search("web")  # A DataFrame loads pyarrow.
+    monkeypatch.setattr(module, "MIN_SCANNED_BYTES", 1 << 30)
+    monkeypatch.setattr(module, "walk", lambda *_, **__: pytest.fail("A record was decoded."))
+    assert snap.hits("no-such-indicator", ignore_case=True, tables=["jobs", "allocs"]) == []
+
+
 def test_a_value_of_a_var_flag_is_found_although_it_is_url_encoded() -> None:
     submission = {"Namespace": "shop", "JobID": "report", "Version": 0, "VariableFlags": {"pw": "Hx7+made%2Fup%2B99"}}
     with snapkit.open(samples.archive({"job_submissions": [submission]})) as snap:
