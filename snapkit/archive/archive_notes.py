@@ -65,4 +65,5 @@ def note_rest(source: Source, archive: Archive) -> None:
     if archive.kind == "raft directory" and isinstance(source, str | os.PathLike):
         from snapkit.archive.unread import note_beside_state  # Opening one file needs no search for backups.
 
-        note_beside_state(Path(expand_home(source)))
+        others = [Path(path) for warning in archive.warnings for path in warning.unread_paths]
+        note_beside_state(Path(expand_home(source)), others)

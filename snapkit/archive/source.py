@@ -31,14 +31,15 @@ def open_decrypted(
     progress: Progress | None = None,
     on_encrypted: Callable[[], object] = lambda: None,
     on_wrapped: Callable[[str], object] = lambda layer: None,
-    on_large_bundle: Callable[[], object] = lambda: None,
+    other_data: unwrapping.OtherData | None = None,
 ) -> Iterator[IO[bytes]]:
     """Open a source that is not a directory: decrypt it, and unwrap the snapshot.
 
     A plain snapshot is read as a stream, also while it is decrypted. A wrapped one is copied first, because all of its
     bytes must be searched. Large copies go to a temporary file, but decrypted content stays in memory.
 
-    A stream that was passed in stays open. `on_wrapped` receives the name of each wrapper that was removed.
+    A stream that was passed in stays open. `on_wrapped` receives the name of each wrapper that was removed, and
+    `other_data` what else the wrappers had.
     """
     with ExitStack() as stack:  # closes all streams and copies
         raw = stack.enter_context(open_source(source))
@@ -50,7 +51,7 @@ def open_decrypted(
         reject_other_nomad_file(stream.head, Path(source) if isinstance(source, str | os.PathLike) else None)
         if needs_unwrapping or not unwrapping.is_plain(stream.head):
             copy = Spool(limits.total)
-            stream = _unwrapped(stream, copy, identity, limits, stack, on_wrapped, on_large_bundle)
+            stream = _unwrapped(stream, copy, identity, limits, stack, on_wrapped, other_data)
         for _ in range(unwrapping.MAX_LAYERS):  # it can be encrypted more than once
             if not age_encryption.is_encrypted(stream.head):
                 break
@@ -59,7 +60,7 @@ def open_decrypted(
             stream = PeekedStream(stack.enter_context(decrypted))
             if not unwrapping.is_plain(stream.head):
                 copy_in_memory = Spool(limits.total, spills=False)
-                stream = _unwrapped(stream, copy_in_memory, identity, limits, stack, on_wrapped, on_large_bundle)
+                stream = _unwrapped(stream, copy_in_memory, identity, limits, stack, on_wrapped, other_data)
         yield stream  # type: ignore[misc] # only read() is used
 
 
@@ -70,11 +71,11 @@ def _unwrapped(
     limits: Limits,
     stack: ExitStack,
     on_wrapped: Callable[[str], object],
-    on_large_bundle: Callable[[], object],
+    other_data: unwrapping.OtherData | None,
 ) -> PeekedStream:
     """Copy a stream, and return the content of the copy without its wrappers."""
     stack.enter_context(copy.fill(stream.chunks()))
-    content, names = unwrapping.unwrap(copy, limits, stack, on_large_bundle, identity)
+    content, names = unwrapping.unwrap(copy, limits, stack, other_data, identity)
     for name in names:
         on_wrapped(name)
     return PeekedStream(content.open())

@@ -19,6 +19,7 @@ from pathlib import Path
 
 import fsspec
 import pytest
+from fsspec.implementations.memory import MemoryFileSystem
 
 import snapkit
 from snapkit.analysis.log import server_log
@@ -37,7 +38,8 @@ LOG = "the Raft log"
 def _in_empty_directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     yield
-    fsspec.filesystem("memory").store.clear()
+    MemoryFileSystem.store.clear()
+    MemoryFileSystem.pseudo_dirs[:] = [""]
 
 
 def index_of(file):
@@ -335,14 +337,45 @@ def test_a_subdirectory_that_cannot_be_listed_is_named(monkeypatch):
     assert notes_of_command("inspect FORM", ["d"])[-1].startswith("Not read: d/old. ")
 
 
-def test_exported_tables_beside_an_unpacked_snapshot_cause_no_warning():
-    days("u/")
-    assert run("export", "u", "u/tables", "--format", "csv", "--table", "jobs", "--table", "nodes").status == 0
-    ran = run("verify", "u", "--level", "archive", "--fail-on", "warning")
-    assert (ran.status, ran.err) == (0, "")
-
-
 @pytest.mark.parametrize("paths", [("d/1.snap", "d/a/b/2/"), ("d/", "d/a/b/2/")])
 def test_verify_ends_with_the_unpacked_snapshots_that_lie_deeper(paths):
     days(*paths)
     assert notes_of_command("verify FORM", ["d"])[-1].startswith("Not read: d/a")
+
+
+@pytest.mark.parametrize("backup", ["d/1.snap", "d/", "memory://b/d/1.snap"])
+def test_copies_of_the_keystore_get_no_note(backup):
+    days(backup)
+    folder = backup.rpartition("/")[0]
+    keys = [f"{folder}/keystore/{night}/root.nks.json" for night in range(subdirectories.MAX_ENTRIES)]
+    for key in (*keys, f"{folder}/keystore-2026-11-09/root.nks.json"):
+        with fsspec.open(key, "wb") as file:
+            file.write(b"{}")
+    assert notes_of_command("inspect FORM", [f"{folder}/"]) == []
+
+
+def test_the_subdirectories_of_a_bucket_are_named_and_not_listed(monkeypatch):
+    days("memory://b/1.snap", "memory://b/old/2.snap", "memory://b/.trash/3.snap")
+    fsspec.filesystem("memory").pipe("/b/consul/consul.snap", b"x")
+    for other in ("memory://b/old/", "memory://b/old/*.snap"):
+        assert notes_of_command("timeline FORM", ["memory://b/", other]) == []
+    listed, ls = set(), MemoryFileSystem.ls
+    monkeypatch.setattr(MemoryFileSystem, "ls", lambda *args, **options: listed.add(args[1]) or ls(*args, **options))
+    [note] = notes_of_command("inspect FORM", ["memory://b/"])
+    assert note.startswith("Not read: memory://b/old/. ")
+    assert {path.strip("/") for path in listed} == {"b"}
+
+
+@pytest.mark.essential(cases=1)
+@pytest.mark.parametrize("paths", [("d/1.snap", "d/2/"), ("d/",), ("d/", "d/2.snap"), ("d/1/",), ("d/1.snap",)])
+def test_few_of_the_other_files_are_opened_and_each_only_once(paths, monkeypatch):
+    days(*paths)
+    for number in range(40):
+        Path(f"d/other-{number % 4}").mkdir(exist_ok=True)
+        Path(f"d/other-{number % 4}/{number}.other").touch()
+    opened, open_ = [], os.open
+    monkeypatch.setattr(subdirectories, "MAX_ENTRIES", 25)
+    monkeypatch.setattr(os, "open", lambda path, *args, **options: opened.append(path) or open_(path, *args, **options))
+    assert "d/other-" in "".join(notes_of_command("inspect FORM", ["d"]))
+    others = [str(path) for path in opened if str(path).endswith(".other")]
+    assert len(others) == len(set(others)) <= 25

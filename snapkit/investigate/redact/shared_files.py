@@ -5,14 +5,15 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from snapkit._internal.source_notes import source_notes
+from snapkit._internal.source_notes import not_read, source_notes
 from snapkit.archive.age_encryption import Identity
 from snapkit.archive.backup_search import find_backups
 from snapkit.archive.locations import BackupAccess
-from snapkit.archive.model import STATE
+from snapkit.archive.model import STATE, Archive
 from snapkit.archive.series_files import is_pattern, paths_matching, time_or_zero
+from snapkit.archive.sniffing import is_doubtful
 from snapkit.archive.storage import describe, is_directory_url, is_listable
-from snapkit.archive.subdirectories import Contents, is_doubtful, search_below
+from snapkit.archive.subdirectories import Contents, search_below
 from snapkit.archive.unread import note_limits
 from snapkit.errors import SourceError
 
@@ -41,7 +42,7 @@ def shared_snapshots(name: str, identity: Identity | None) -> list[str]:
 
 
 def _in_directory(directory: str, identity: Identity | None) -> list[str]:
-    contents = search_below(directory, with_top=True, with_hidden=True)
+    contents = search_below(directory, is_shared=True)
     _note_others(contents)
     is_plain_tree = not contents.servers and not contents.unsearched
     # Only this search looks deep into bundles, and into encrypted files.
@@ -72,3 +73,10 @@ def _note_others(contents: Contents) -> None:
         for file in contents.doubtful:
             notes.add_part(file, "Such a file can have a cluster's state. Check it by its name, or move it away.")
     note_limits(contents)
+
+
+def note_other_members(archive: Archive) -> None:
+    """Note the members of a bundle that can have a state, although they were not read."""
+    advice = "Such a member can have a cluster's state. Remove it, or extract the bundle and check the directory."
+    for member in archive.doubtful_members:
+        not_read(f"{member!r:.100} in {archive.source}", advice)
