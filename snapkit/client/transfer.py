@@ -24,7 +24,7 @@ from snapkit.archive.records import Framer
 from snapkit.archive.storage import HashingReader, NamedStream, is_forbidden, upload
 from snapkit.client.cluster_errors import ClusterError, DigestError, InterruptedStreamError, NotAnArchiveError
 from snapkit.client.connection import CHUNK, body_of
-from snapkit.errors import ArchiveError, SnapshotError, SourceError, TargetExistsError
+from snapkit.errors import ArchiveError, LimitError, SnapshotError, SourceError, TargetExistsError
 
 if TYPE_CHECKING:
     import requests
@@ -34,6 +34,7 @@ HEAD_SIZE = 512  # bytes from the start of a response that identify its type
 MAX_CODINGS = 4  # Content-Encodings of one response
 
 PROXY_ADVICE = "Use the address of a Nomad server, not of a proxy."
+_LIMIT_ADVICE = "If you trust this server, run `nomad operator snapshot save FILE`, which has no such limit."
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,6 +132,8 @@ def _complete(
         actual, expected = (base64.b64encode(value or b"").decode() for value in (digest, announced))
         message = f"The archive was altered in transit. Its SHA-256 is {actual}, but the Digest header has {expected}."
         raise DigestError(message, place, f"Save it again. {PROXY_ADVICE}")
+    if isinstance(container, LimitError):  # No download takes `limits`.
+        container.advice = _LIMIT_ADVICE
     if isinstance(container, SnapshotError):
         raise container
     return container
@@ -282,7 +285,7 @@ def check_archive(source: NamedStream, sink: Sink | None = None) -> Archive:
 
     If there is a `sink`, it receives state.bin, and checks the framing itself.
     """
-    framer = Framer(counts_values=False)
+    framer = Framer(only_checks=True)
     container = archive.read(source.stream, sink or framer)
     try:
         if sink is None:
