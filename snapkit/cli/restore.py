@@ -28,6 +28,8 @@ if TYPE_CHECKING:
     from snapkit.findings import Finding
     from snapkit.restore.restore import Outcome, Plan
 
+TIMEOUT = 30.0  # seconds. The library's constant would slow down `--help`.
+
 
 @app.subcommand(
     "restore friday.snap --plan -o plan.json",
@@ -97,7 +99,7 @@ def restore(
             "ADDRESS",
         ),
     ] = None,
-    timeout: Annotated[float, option("How long to wait for the cluster to stabilize.", "SECONDS")] = 30.0,
+    timeout: Annotated[float, option("How long to wait for the cluster to stabilize.", "SECONDS")] = TIMEOUT,
     who: Annotated[
         str | None, option("Your name in the journal. Default: the current user and hostname.", "USER@HOST")
     ] = None,
@@ -107,8 +109,9 @@ def restore(
     """Restore a snapshot, replacing the entire state of the cluster at NOMAD_ADDR.
 
     It saves the current state first. Afterwards it checks the state, and wakes the clients with a job that runs
-    nothing. It exits with 1 if a check finds an error, such as a job that worked in the snapshot, but not now. If your
-    token is not in the snapshot, set SNAPKIT_TOKEN_AFTER to one that is.
+    nothing. It exits with 1 if a check finds an error, such as a job that worked in the snapshot, and is known to be
+    down now. Status 0 does not mean that the jobs run: the restore is finished only when it also lists no more steps,
+    which --json has in NextSteps. If your token is not in the snapshot, set SNAPKIT_TOKEN_AFTER to one that is.
     """
     modes = {"--apply": apply_, "--plan": plan_, "--resume": resume_, "--rollback": rollback}
     _require_one_mode([name for name, value in modes.items() if value], file, output)
@@ -120,6 +123,7 @@ def restore(
     from snapkit.restore.planning.node_effects import DATA_LOST
     from snapkit.restore.restore import Plan, apply_restore, plan_restore
     from snapkit.restore.state.interrupted import require_no_held_jobs, was_prompted
+    from snapkit.restore.state.raised_index import require_raisable
 
     client = Client.from_env()
     if not plan_:
@@ -170,7 +174,18 @@ def restore(
     if not plan_ and confirm is None and not can_prompt:
         advice = "Add --confirm with the eight characters that --plan shows"
         raise SnapshotError(f"The restore into {client.address} is not confirmed", "", advice)
-    request = Request([file, *keys], accepted, skip_safety_save, restart_lost=bool(restart_lost or restart_job))
+    others = _as_options(
+        restart_lost=restart_lost,
+        restart_job=restart_job,
+        skip_safety_save=skip_safety_save,
+        allow_changes=allow_changes,
+        journal=journal,
+        safety=safety,
+        server=server,
+        timeout=None if timeout == TIMEOUT else f"{timeout:g}",
+        who=who,
+    )
+    request = Request([file, *keys], accepted, skip_safety_save, bool(restart_lost or restart_job), raise_index, others)
     with _rereadable(file) as source_at_start, ExitStack() as stack:
         if apply_ is not None:
             planned = Plan.load(apply_)
@@ -185,6 +200,8 @@ def restore(
         if errors := planned.errors([*accepted, DATA_LOST] if is_decided_later else accepted):
             raise _stopped(refused_plan(planned, request), errors)
         if confirm is None:
+            if raise_index:
+                require_raisable(planned)  # before the plan promises it
             confirm = prompt_for_restore(client, planned, request, new_journal, is_saved=apply_ is not None)
             dialog.prompted()
         with _advise_after_interrupt(new_journal, for_resume), _exit_on_preflight_error(), phase("Restoring"):
@@ -230,6 +247,20 @@ def _key_options(identity: str | None, keystore: Path | None) -> list[str]:
         options.append(f"--identity={identity}")
     if keystore:
         options.append(f"--keystore={keystore}")
+    return options
+
+
+def _as_options(**values: object) -> list[str]:
+    """Return the options that give these values to the parameters of their names."""
+    options = []
+    for name, value in values.items():
+        flag = f"--{name.replace('_', '-')}"
+        if value is True:
+            options.append(flag)
+        elif isinstance(value, list):
+            options += [f"{flag}={each}" for each in value]
+        elif value:
+            options.append(f"{flag}={value}")
     return options
 
 

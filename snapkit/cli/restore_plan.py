@@ -19,8 +19,10 @@ from snapkit.errors import SnapshotError
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import ConfirmationError, Plan, closing_lines, prompt_of
 from snapkit.restore.screens.lines import Line, laid_out
+from snapkit.restore.screens.numbering import RAISES_INDEX
 from snapkit.restore.screens.plan_layout import PlanScreen
 from snapkit.restore.screens.plan_screen import VOLUMES_STAY, has_unknown_clients, plan_screen
+from snapkit.restore.state import raised_index
 from snapkit.restore.sticky.cancel import CANCEL_ADVICE, cancel_command
 from snapkit.restore.sticky.disk_commands import write_beside
 from snapkit.restore.sticky.markers import with_saves
@@ -28,15 +30,19 @@ from snapkit.restore.sticky.script import StickyScript
 
 
 class Request(NamedTuple):
-    """The arguments of the command on which the screen of a plan depends."""
+    """The arguments of the command on which the screen of a plan and its next command depend."""
 
     backup: Sequence[str]  # the file as it was typed, and the options that open it
     accept: Sequence[str] = ()
     skip_safety_save: bool = False
     restart_lost: bool = False
+    raise_index: bool = False
+    others: Sequence[str] = ()  # the options that the next command repeats, apart from `accept` and `raise_index`
 
     def screen(self, planned: Plan, *, every_job: bool = False) -> PlanScreen:
-        return plan_screen(planned, every_job=every_job, **self._asdict())
+        arguments = self._asdict()
+        del arguments["others"]
+        return plan_screen(planned, every_job=every_job, **arguments)
 
 
 def with_script(planned: Plan, output: Path) -> tuple[Plan, Path | None]:
@@ -51,6 +57,9 @@ def with_script(planned: Plan, output: Path) -> tuple[Plan, Path | None]:
 
 def print_plan(planned: Plan, request: Request, output: Path | None, file: Path | None, details: bool) -> None:
     """Print the plan and the next command. `output` is the saved plan, and `file` its script."""
+    if request.raise_index and (reason := raised_index.refusal(planned)):
+        echo(f"{reason} So this is the plan without --raise-index.", "")
+        request = request._replace(raise_index=False)
     gives_up_disks = DATA_LOST in request.accept
     # The screen describes the next command, which accepts no other error.
     screen = request._replace(accept=[DATA_LOST] if gives_up_disks else []).screen(planned, every_job=details)
@@ -62,6 +71,9 @@ def print_plan(planned: Plan, request: Request, output: Path | None, file: Path 
     label, options = _next_command(planned, output, will_prompt)
     if gives_up_disks:
         options += ["--accept", DATA_LOST]
+    if request.raise_index:
+        options.append("--raise-index")
+    options += [option for option in request.others if option not in options]
     command = shell_line(["snapkit", "restore", *request.backup, *options])
     if is_terminal:
         echo(f"{label}:", f"    {command}")
@@ -109,7 +121,8 @@ def prompt_for_restore(
     screen = request.screen(planned)
     if is_saved:
         replaces = f"This replaces the whole state of {client.address}, ACL tokens included. {VOLUMES_STAY}"
-        sentences = [replaces, screen.undo, screen.data_loss or screen.decision, screen.lock_out]
+        raises = RAISES_INDEX if request.raise_index and has_unknown_clients(planned) else ""
+        sentences = [replaces, raises, screen.undo, screen.data_loss or screen.decision, screen.lock_out]
         echo(*laid_out([Line(text) for text in sentences if text], _width_of(sys.stderr)), err=True)
     else:
         file = StickyScript.of_restore(planned, journal).write() if screen.commands else None

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Collection
 from dataclasses import replace
+from typing import Literal
 from urllib.parse import quote
 
 from snapkit._internal.manual import manual_page
@@ -47,9 +49,21 @@ def status_command(job: tuple[str, str]) -> str:
     return nomad_command("job status", name, namespace=namespace)
 
 
-def purge_node_command(node_id: str) -> str:
-    path = f"/v1/node/{quote(node_id, safe='')}/purge"
-    return f"nomad operator api -X PUT {shlex.quote(path)} </dev/null"
+def node_label(name: str, age: Literal["old", "new"], rebuilt: Collection[str]) -> str:
+    """Return `the old w1` or `the new w1` if `rebuilt` has the name, because two nodes then share it."""
+    return f"the {age} {name}" if name in rebuilt else name
+
+
+def node_subject(name: str, age: Literal["old", "new"], rebuilt: Collection[str]) -> str:
+    """Like `node_label()`, for the beginning of a sentence."""
+    return f"The {age} node {name}" if name in rebuilt else f"Node {name}"
+
+
+def purge_node_command(*node_ids: str) -> str:
+    ids = [quote(node_id, safe="") for node_id in node_ids]
+    if len(ids) == 1:
+        return f"nomad operator api -X PUT {shlex.quote(f'/v1/node/{ids[0]}/purge')} </dev/null"
+    return f'for id in {shlex.join(ids)}; do nomad operator api -X PUT "/v1/node/$id/purge" </dev/null; done'
 
 
 def save_disk_command(allocation: str) -> str:

@@ -134,7 +134,7 @@ def reinstall(site):
     wait_for_node(site, "ready")
     runbook = upload(site, "night.snap", "reinstalled")
     until(lambda: [node["Status"] for node in site.client.nodes()] == ["ready"] * 2)
-    with pytest.raises(StepFailedError, match="a new one has its name"):
+    with pytest.raises(StepFailedError, match=f"still waits for the old {NAME}"):
         runbook.wait_for_clients()
     (purge,) = (step.command for step in runbook.outcome.next_steps if "/purge" in step.command)
     assert not any(step.restart_nodes for step in runbook.outcome.next_steps)

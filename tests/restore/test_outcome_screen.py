@@ -175,6 +175,38 @@ def test_a_quoted_command_is_never_broken():
     assert "  `nomad job stop -detach db`" in lines
 
 
+@pytest.mark.essential
+def test_the_restart_that_frees_stopped_allocations_is_due_before_a_drain(recovery):
+    recovery.has_new_servers = False
+    recovery.lose("web")
+    recovery.upload()
+    lines, _ = shown(recovery, recovery.check(FOLLOWS))
+    (finding,) = recovery.findings("check.job-leftovers").values()
+    assert "before the node's next drain" in finding.advice
+    assert "before the node's next drain" in " ".join(lines)
+
+
+@pytest.mark.essential
+def test_only_a_job_that_was_down_in_the_backup_is_described_so(recovery):
+    recovery.has_new_servers = False
+    cluster = recovery.cluster
+    for name in ("was-down", "was-up"):
+        cluster.add_job(name, ["n0"])
+    recovery.upload()
+    cluster.add_job("newer", ["n0"])
+    cluster.allocs.clear()
+    goals = recovery.goals.jobs
+    goals["default", "was-down"] = replace(goals["default", "was-down"], ran=0)
+    lines, _ = shown(recovery, recovery.check())
+    findings = recovery.checked.report.finding_list
+    assert {each.job[1]: "already down" in each.message for each in findings} == {
+        "was-down": True,
+        "was-up": False,
+        "newer": False,
+    }
+    assert "Already down in the backup: was-down." in lines
+
+
 def test_each_check_reaches_the_last_screen(recovery):
     recovery.has_new_servers = False
     recovery.upload()

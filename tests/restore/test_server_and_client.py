@@ -86,19 +86,27 @@ def test_nobody_is_sent_to_a_directory_that_the_client_has_deleted(late):
     [
         ({"old": "n0"}, {}, [], ["n0"]),
         ({"old": "n0"}, {"new": "n0"}, ["old"], []),
-        ({"old": "w1"}, {"new": "w1"}, [], []),
+        ({"old": "w1"}, {"new": "w1"}, ["old"], []),
+        ({"old": "w1"}, {"new": "w2"}, ["old"], []),
+        ({"old": "n0"}, {"new": "w2"}, [], ["n0"]),
+        ({"old": "w1"}, {}, [], []),
+        ({"old": "w1", "back": "w2"}, {"new": "w1"}, ["old"], []),
+        ({"old": "w1", "back": "w2"}, {"new": "w3"}, [], []),
         ({"old": "n0", "twin": "n0"}, {}, [], ["n0"]),
         ({"old": "n0", "twin": "n0"}, {"new": "n0"}, [], []),
     ],
-    ids=["disabled", "reinstalled", "no server", "namesake of the backup", "two old nodes"],
+    ids=[
+        *("disabled", "reinstalled", "no server", "other name", "disabled beside a new one", "no new one"),
+        *("one of two reinstalled", "one of two late", "namesake of the backup", "two old nodes"),
+    ],
 )
-def test_only_a_reinstalled_server_gets_the_purge(in_backup, new, purged, restarted):
+def test_only_a_replaced_client_gets_the_purge(in_backup, new, purged, restarted):
     nodes = [{"ID": node, "Name": name, "Status": "ready"} for node, name in in_backup.items()]
     checked = CheckResult(Report("", ()), None, None, None, clients=in_backup | new, silent={"old"})
     with snapkit.open(samples.archive({"nodes": nodes})) as backup:
         run = SimpleNamespace(plan=SimpleNamespace(live=LIVE))
         session = SimpleNamespace(has_new_servers=True, sent=backup, run=run)
-        assert [client.node for client in client_status.replaced_clients(session, checked)] == purged
+        assert list(client_status.replaced_clients(session, checked)) == purged
         assert client_status.silent_on_servers(session, checked) == restarted
 
 

@@ -27,6 +27,7 @@ JOB_UNKNOWN = "check.job-unknown"
 ONE_NODE = "check.job-on-one-node"
 STILL_RESERVED = "check.job-leftovers"
 CONSUL_NOT_READ = "check.consul-not-read"
+DOWN_BEFORE = "It was already down in the snapshot."
 #: The checks that are repeated whenever the status of the jobs is read.
 JOB_CHECKS = (
     *(JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE, JOB_UNKNOWN),
@@ -49,6 +50,7 @@ def job_findings(
     held_for_data: Collection[JobKey] = (),
     newer: Mapping[JobKey, NewerTask] | None = None,
     lacks_clients: bool = False,
+    replaced_nodes: Mapping[str, str] | None = None,
 ) -> Iterator[Finding]:
     """Report the jobs that are not running.
 
@@ -61,6 +63,7 @@ def job_findings(
         held_for_data: Those of them that are seen to lack it. A restart by name would start them empty.
         newer: The lost jobs of which a newer task may still run.
         lacks_clients: Whether the jobs that are down wait for the step that makes the clients eligible.
+        replaced_nodes: The nodes whose purge is a step: their names for a sentence, by ID.
     """
     by_job = defaultdict(list)
     for allocation in workloads.allocations:
@@ -77,6 +80,7 @@ def job_findings(
         in_steps=in_steps,
         waiting_for_data=waiting_for_data,
         data_first=_data_first(waiting_for_data),
+        replaced_nodes=replaced_nodes or {},
     )
     for job, state in workloads.jobs.items():
         in_this_state = [allocation for allocation in by_job[job] if allocation.state == state]
@@ -89,9 +93,12 @@ def job_findings(
         elif state != "running" and reporter.starts_with_agents(job):
             yield reporter.idle(job, "The job starts when you restart the agents.")
         elif state == "degraded":
-            yield reporter.idle(job, f"Only {workloads.counts[job]} allocations are running. {_reasons(by_job[job])}")
+            count = workloads.counts[job]
+            as_before = ", as in the snapshot" if count.running == count.in_snapshot else ""
+            yield reporter.idle(job, f"Only {count} allocations are running{as_before}. {_reasons(by_job[job])}")
         elif state == "starting":
-            yield reporter.idle(job, _why_starting(in_this_state))
+            as_before = f" {DOWN_BEFORE}" if job in workloads.down_before else ""
+            yield reporter.idle(job, _why_starting(in_this_state) + as_before)
     yield from _stopped_allocation_findings(workloads)
 
 
@@ -116,9 +123,12 @@ class _JobReporter:
     in_steps: Collection[JobKey]  # the jobs that a numbered step takes care of
     waiting_for_data: Collection[JobKey]
     data_first: str  # precedes the advice to restart a job by name
+    replaced_nodes: Mapping[str, str]
 
     def ended(self, job: JobKey, allocations: Sequence[Allocation]) -> Finding:
         sentences = [_what_has_ended(allocations, may_have_newer=self.may_have_newer)]
+        if job in self.workloads.down_before:
+            sentences.append(DOWN_BEFORE)
         if job in self.newer:
             sentences.append(self.newer[job].text)
         if self._is_held(job) and self.may_have_newer:
@@ -157,6 +167,9 @@ class _JobReporter:
         if job in self.workloads.elsewhere:
             nodes = listed(self.workloads.elsewhere[job], MAX_LISTED)
             message = f"The job may still run on {nodes}, so it is not restarted."
+        elif allocations and all(allocation.node in self.replaced_nodes for allocation in allocations):
+            labelled = [replace(each, node_name=self.replaced_nodes[each.node]) for each in allocations]
+            return _finding(JOB_UNKNOWN, job, _why_unknown(labelled), FOLLOW_STEPS)
         else:
             message = _why_unknown(allocations)
         waits_for_data = job in self.waiting_for_data

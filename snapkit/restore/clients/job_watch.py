@@ -109,6 +109,7 @@ class JobWatch:
             halted=frozenset(key for key, goal in goals.items() if goal.failed_version is not None),
             overbooking=_overbooking(allocations, stopped_allocs, ready_nodes),
             elsewhere=self._elsewhere,
+            down_before=frozenset(key for key, goal in self._goals.jobs.items() if goal.places and not goal.ran),
         )
 
     def _unaccounted(self, listed_jobs: Sequence[Job]) -> list[JobKey]:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Literal, TypeAlias
 
 import msgspec
 
 from snapkit._internal.model.statuses import BATCH_TYPES
+from snapkit.restore.messages import node_label
 from snapkit.restore.planning.impact import ChangeKind
 
 #: `down` should run, and has no allocation. `idle` needs none: it is periodic, parameterized or scaled to 0.
@@ -101,6 +102,10 @@ class Relocation(_Value, frozen=True):
         if self.node_count > len(self.nodes):
             return f" on any of {self.node_count:,} nodes"
         return f" on {' or '.join(self.nodes)}" if self.nodes else ""
+
+    def with_labels(self, rebuilt: Collection[str]) -> Relocation:
+        """Return a copy for a sentence, which says `the new w1` if an old node has that name too."""
+        return msgspec.structs.replace(self, nodes=tuple(node_label(name, "new", rebuilt) for name in self.nodes))
 
 
 class JobEffect(_Value, frozen=True):

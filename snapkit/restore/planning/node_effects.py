@@ -23,7 +23,7 @@ from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.job_health import judge
 from snapkit.errors import SnapshotError
 from snapkit.findings import Finding
-from snapkit.restore.messages import CHECKS
+from snapkit.restore.messages import CHECKS, node_label
 from snapkit.restore.planning.deployments import unfinished_deployments
 from snapkit.restore.planning.impact import Effect
 from snapkit.restore.planning.job_effect import (
@@ -71,7 +71,16 @@ def absent_clients(live: Snapshot, backup: Snapshot) -> list[str]:
     return Relocator(ClusterState(backup), ClusterState(live).nodes.values()).absent_clients
 
 
-def sticky_host_volumes(backup: Snapshot) -> Iterator[Finding]:
+def rebuilt_clients(live: Snapshot, backup: Snapshot) -> list[str]:
+    """Return the names that have passed from a missing client of the backup to a client that the backup lacks."""
+    old = ClusterState(backup).nodes
+    present = [node for node in ClusterState(live).nodes.values() if not node.is_terminal]
+    new_names = {node.Name for node in present if node.ID not in old}
+    kept_names = {node.Name for node in present if node.ID in old}
+    return [name for name in client_names(backup) if name in new_names and name not in kept_names]
+
+
+def sticky_host_volumes(backup: Snapshot, rebuilt: Collection[str] = ()) -> Iterator[Finding]:
     """Yield a warning for each sticky host volume of a backup's jobs. Snapshots lack their claims."""
     restored = ClusterState(backup)
     for key, job in _stored_jobs(backup).items():
@@ -80,7 +89,8 @@ def sticky_host_volumes(backup: Snapshot) -> Iterator[Finding]:
             if not sticky:
                 continue
             live = [each for each in restored.allocs_of.get(key, ()) if each.is_live and each.TaskGroup == group.Name]
-            where = f" on {listed(_node_names(live, restored), MAX_LISTED)}" if live else ""
+            nodes = [node_label(name, "old", rebuilt) for name in _node_names(live, restored)]
+            where = f" on {listed(nodes, MAX_LISTED)}" if live else ""
             message = (
                 f"The group {group.Name} has the sticky host volume {', '.join(sticky)}{where}. "
                 "The backup lacks the claim, so its next allocation may get another, empty volume."

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit.findings import Finding
@@ -11,6 +11,7 @@ from snapkit.restore.messages import (
     CHECKS,
     SAVE_THE_DATA,
     STAYS_DOWN,
+    node_label,
 )
 from snapkit.restore.planning.job_effect import JobEffect, RestartReason, StickyDisk
 from snapkit.restore.planning.node_effects import DATA_LOST, MAX_LISTED, job_place
@@ -35,24 +36,30 @@ _RESTARTS: Mapping[RestartReason, tuple[str, str]] = {
 }
 
 
-def node_findings(jobs: Sequence[JobEffect], *, has_unknown_clients: bool = False) -> Iterator[Finding]:
-    """Yield the findings, by check. `has_unknown_clients`: the servers are new, and the backup has ready clients."""
+def node_findings(
+    jobs: Sequence[JobEffect], *, has_unknown_clients: bool = False, rebuilt: Collection[str] = ()
+) -> Iterator[Finding]:
+    """Yield the findings, by check.
+
+    `has_unknown_clients`: the servers are new, and the backup has ready clients. For `rebuilt`, see `node_label()`.
+    """
     yield from lost_disks(jobs)
     yield from _removed_allocations(jobs)
     if has_unknown_clients:
         yield CHECKS[NEW_SERVERS].finding("the clients", WHAT_STOPS)
-    yield from _possible_disks(jobs)
-    yield from _dead_allocations(jobs)
-    yield from _agent_restarts(jobs)
-    yield from _csi_claims(jobs)
+    yield from _possible_disks(jobs, rebuilt)
+    yield from _dead_allocations(jobs, rebuilt)
+    yield from _agent_restarts(jobs, rebuilt)
+    yield from _csi_claims(jobs, rebuilt)
     for job in jobs:
         if deployment := job.deployment:
             advice = f"If the job is down after the restore: {deployment.advice} `{deployment.command}`"
             yield CHECKS["preflight.deployment"].finding(job_place(job.key), deployment.prediction, advice)
 
 
-def _names(names: Iterable[str]) -> str:
-    return listed(sorted(set(names)), MAX_LISTED)
+def _names(names: Iterable[str], rebuilt: Collection[str] = ()) -> str:
+    """List names. Give `rebuilt` for those of the backup's nodes."""
+    return listed([node_label(name, "old", rebuilt) for name in sorted(set(names))], MAX_LISTED)
 
 
 def _by_group(disks: Iterable[StickyDisk]) -> list[tuple[str, list[StickyDisk]]]:
@@ -75,11 +82,11 @@ def lost_disks(jobs: Iterable[JobEffect], advice: str = "") -> Iterator[Finding]
             yield CHECKS[DATA_LOST].finding(job_place(job.key, group), message, advice)
 
 
-def _possible_disks(jobs: Iterable[JobEffect]) -> Iterator[Finding]:
+def _possible_disks(jobs: Iterable[JobEffect], rebuilt: Collection[str]) -> Iterator[Finding]:
     advice = f"Save this data before the restore: {SAVE_THE_DATA}"
     for job in jobs:
         for group, disks in _by_group(job.possible_disks):
-            nodes = _names(disk.node for disk in disks)
+            nodes = _names((disk.node for disk in disks), rebuilt)
             message = f"The backup has this group on {nodes}. If it was replaced since, its sticky data is deleted."
             yield CHECKS[DATA_LOST].finding(job_place(job.key, group), message, advice, "warning")
 
@@ -100,7 +107,7 @@ def _removed_allocations(jobs: Sequence[JobEffect]) -> Iterator[Finding]:
         yield CHECKS["preflight.allocs-deleted"].finding("the clients", message)
 
 
-def _dead_allocations(jobs: Sequence[JobEffect]) -> Iterator[Finding]:
+def _dead_allocations(jobs: Sequence[JobEffect], rebuilt: Collection[str]) -> Iterator[Finding]:
     check = CHECKS["preflight.allocs-ghost"]
     any_waits_for_data = any(job.waits_for_data for job in jobs)
     for job in jobs:
@@ -109,7 +116,7 @@ def _dead_allocations(jobs: Sequence[JobEffect]) -> Iterator[Finding]:
             yield check.finding(job_place(job.key), message, _restart_advice(job, any_waits_for_data))
     for job in jobs:
         if lost := job.on_lost_nodes:
-            nodes = _names(lost.nodes)
+            nodes = _names(lost.nodes, rebuilt)
             message = f"{counted(lost.count, 'allocation')} will not run, because the backup has them on {nodes}."
             yield check.finding(job_place(job.key), message, "If such a node is gone for good, purge it")
 
@@ -127,23 +134,24 @@ def _restart_advice(job: JobEffect, any_waits_for_data: bool) -> str:
     return ""
 
 
-def _agent_restarts(jobs: Iterable[JobEffect]) -> Iterator[Finding]:
+def _agent_restarts(jobs: Iterable[JobEffect], rebuilt: Collection[str]) -> Iterator[Finding]:
     for job in jobs:
         if job.agent_restart is None:
             continue
         verb, reason = _RESTARTS[job.agent_restart.reason]
-        nodes = _names(job.agent_restart.nodes)
+        nodes = _names(job.agent_restart.nodes, rebuilt)
         message = f"It {verb} be down until you restart the Nomad agent of {nodes} ({reason})."
         if job.may_be_replaced:  # New servers need one restart of all agents anyway.
             message = f"If it was replaced since the backup, it may need a second restart of {nodes} ({reason})."
         yield CHECKS["preflight.needs-agent-restart"].finding(job_place(job.key), message)
 
 
-def _csi_claims(jobs: Iterable[JobEffect]) -> Iterator[Finding]:
+def _csi_claims(jobs: Iterable[JobEffect], rebuilt: Collection[str]) -> Iterator[Finding]:
     advice = f"If such a job stays down, see {STAYS_DOWN}"
     for job in jobs:
         if claims := job.csi_claims:
             subject = "If it was replaced since the backup, its" if job.may_be_replaced else "Its"
             volumes = _names(claims.volumes)
-            message = f"{subject} dead allocation on {_names(claims.nodes)} will claim the CSI volume {volumes}."
+            nodes = _names(claims.nodes, rebuilt)
+            message = f"{subject} dead allocation on {nodes} will claim the CSI volume {volumes}."
             yield CHECKS["preflight.csi-claim"].finding(job_place(job.key), message, advice)

@@ -32,7 +32,7 @@ from snapkit.restore.messages import FULL_DIFF
 from snapkit.restore.options import Options, PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, PARTICIPLES, Effect
 from snapkit.restore.planning.job_effect import JobEffect
-from snapkit.restore.planning.node_effects import absent_clients, client_names
+from snapkit.restore.planning.node_effects import absent_clients, client_names, rebuilt_clients
 from snapkit.restore.planning.plan_content import PlannedArchive, PlannedCluster
 from snapkit.restore.planning.preflight import are_new_servers, predict, run_checks
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs
@@ -360,6 +360,7 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         "followers": inputs.followers,
         "absent_clients": absent_clients(live, backup),
         "clients": client_names(live),
+        "rebuilt_clients": rebuilt_clients(live, backup),
     }
     predicted = predict(
         live, backup, is_secondary=inputs.is_secondary, client=inputs.client, server_release=inputs.target

@@ -43,6 +43,7 @@ class PlannedCluster(TypedDict, total=False):
     followers: list[str]  #: The regions that may replicate from this one
     absent_clients: list[str]  #: The names of those that are ready in the backup, and not connected
     clients: list[str]  #: The names of those that are not down
+    rebuilt_clients: list[str]  #: The names that a missing client of the backup shares with a new client
 
 
 def is_server(name: str, live: PlannedCluster) -> bool:

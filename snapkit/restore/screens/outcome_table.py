@@ -40,6 +40,9 @@ def _state(job: JobKey, workloads: Workloads) -> str:
 def _advice(job: JobKey, checked: CheckResult, workloads: Workloads, steps: StepList) -> str:
     repair = steps.numbers["repair"]
     restart = steps.numbers.get("restart agents")
+    nodes_without_response = {each.node for each in workloads.allocations if each.job == job and each.sign == "silent"}
+    if nodes_without_response and nodes_without_response <= steps.purged_nodes:
+        return f"waiting for its old node, until step {steps.numbers['purge nodes']} purges it"
     if restart and (client_status.need_restart(checked) or workloads.jobs[job] == "unknown"):
         return _before_first_restart(job, checked, workloads, steps)
     if job in checked.unchecked_data:

@@ -23,7 +23,7 @@ _MISSING_NODE_NOTE = (
     "The restored state has these allocations on nodes that are no longer connected. "
     "They are down until Nomad replaces them on other nodes."
 )
-_SECOND_RESTART_NOTE = "If the agent on the job's node needs a second restart, snapkit says so after the last step."
+_LATER_RESTART_NOTE = "If the agent on the job's node needs this restart, snapkit says so after the last step."
 _RESTART_NOTE = "Nomad does not restart these tasks by itself."
 _RESTARTED_UNASKED = "As you have asked, snapkit restarts them after the upload, or lists what they wait for."
 _PORT_NOTE = "After the restore, the job's static port stays reserved until you restart the Nomad agent on its node."
@@ -94,29 +94,34 @@ def job_names(jobs: Sequence[JobEffect]) -> dict[tuple[str, str], str]:
 
 
 def job_table(
-    jobs: Sequence[JobEffect], *, every_job: bool = False, restart_lost: bool = False, has_new_servers: bool = False
+    jobs: Sequence[JobEffect],
+    *,
+    every_job: bool = False,
+    restart_lost: bool = False,
+    has_new_servers: bool = False,
+    raise_index: bool = False,
 ) -> JobTable:
     """Return the table. With `every_job`, no jobs share a row, and those that keep running have one too."""
     names = job_names(jobs)
     shown = sorted((job for job in jobs if job.is_affected or (every_job and job.running)), key=_urgency)
     footnotes = _Footnotes(restart_lost=restart_lost, has_new_servers=has_new_servers)
     if len(shown) > MAX_ROWS and not every_job:
-        rows = list(_shared_rows(shown, names, footnotes))
+        rows = list(_shared_rows(shown, names, footnotes, raise_index))
         return JobTable(("", "Jobs", "After", "Effect", "Data at risk"), rows, footnotes.lines(), is_folded=True)
     rows = []
     for job in shown:
-        effects = footnotes.cell(list(_effects(job)))
+        effects = footnotes.cell(list(_effects(job, raise_index)))
         data = footnotes.cell([*_disks([job]), *_other_data(job)])
         rows.append((_mark(job), names[job.key], _now(job), _after(job), effects, data))
     return JobTable(("", "Job", "Now", "After", "Effect", "Data at risk"), rows, footnotes.lines(), is_folded=False)
 
 
 def _shared_rows(
-    jobs: Sequence[JobEffect], names: Mapping[tuple[str, str], str], footnotes: _Footnotes
+    jobs: Sequence[JobEffect], names: Mapping[tuple[str, str], str], footnotes: _Footnotes, raise_index: bool
 ) -> Iterator[tuple[str, ...]]:
     groups = defaultdict(list)
     for job in jobs:
-        effects = tuple(phrase.shared() for phrase in _effects(job))
+        effects = tuple(phrase.shared() for phrase in _effects(job, raise_index))
         data = tuple(dict.fromkeys(phrase.shared() for phrase in _other_data(job)))
         disks = bool(job.disks), bool(job.possible_disks)
         groups[_mark(job), _shared_after(job), effects, data, disks].append(job)
@@ -200,7 +205,7 @@ def _allocations(allocations: Allocations, job: JobEffect) -> str:
     return f"{allocations.count:,} x {versions}"
 
 
-def _effects(job: JobEffect) -> Iterator[_Phrase]:
+def _effects(job: JobEffect, raise_index: bool) -> Iterator[_Phrase]:
     """Yield what happens to the tasks of a job. Each phrase can be read without the others."""
     if job.starts_again and job.after == "down":
         yield _Phrase("MAY START AGAIN", footnote=_UNPLACED_NOTE)
@@ -220,7 +225,7 @@ def _effects(job: JobEffect) -> Iterator[_Phrase]:
     elif without_node:
         yield _Phrase(without_node)
     elif job.may_be_replaced:
-        yield from _downtime_on_new_servers(job)
+        yield from _downtime_on_new_servers(job, raise_index)
     elif job.dead:
         yield from _downtime_in_place(job)
     elif not (job.on_lost_nodes or job.disconnected):
@@ -296,9 +301,12 @@ def _downtime_without_restart(job: JobEffect) -> Iterator[_Phrase]:
         yield _Phrase("down for an unknown time")
 
 
-def _downtime_on_new_servers(job: JobEffect) -> Iterator[_Phrase]:
+def _downtime_on_new_servers(job: JobEffect, raise_index: bool) -> Iterator[_Phrase]:
     if job.is_batch:
         yield _Phrase("not restarted", footnote=_BATCH_NOTE)
+    elif job.type == "system" and raise_index:
+        until = _Phrase("its data is back") if job.possible_disks else _Phrase("restarted", footnote=_RESTART_NOTE)
+        yield _Phrase(f"down on ALL NODES until {until.text}", footnote=until.footnote)
     elif job.type == "system" and not (job.possible_disks or job.csi_claims):
         yield _Phrase("down on each node while its agent restarts")  # which also frees its static ports
         return
@@ -310,7 +318,8 @@ def _downtime_on_new_servers(job: JobEffect) -> Iterator[_Phrase]:
         yield _Phrase("down until restarted", footnote=_RESTART_NOTE)
     if job.agent_restart and job.agent_restart.reason != "csi-claim":
         needs = "needs" if job.agent_restart.reason == "pinned-port" else "may need"
-        yield _Phrase(f"{needs} a second agent restart", footnote=_SECOND_RESTART_NOTE)
+        restart = "an agent restart" if raise_index else "a second agent restart"
+        yield _Phrase(f"{needs} {restart}", footnote=_LATER_RESTART_NOTE)
     if job.csi_claims:
         yield _Phrase("may stay down", footnote=_CSI_NOTE)
 

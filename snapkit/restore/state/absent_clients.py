@@ -8,9 +8,9 @@ from snapkit._internal.display.text import listed
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.client.upload_result import last_writes
 from snapkit.findings import Finding
-from snapkit.restore.messages import CHECKS
+from snapkit.restore.messages import CHECKS, node_label
 from snapkit.restore.planning.job_effect import Relocation
-from snapkit.restore.planning.node_effects import job_place
+from snapkit.restore.planning.node_effects import job_place, rebuilt_clients
 from snapkit.restore.planning.relocation import Relocator
 from snapkit.snapshot import Snapshot
 
@@ -29,13 +29,14 @@ def stranded_jobs(
     by_job = relocator.by_job()
     if not by_job:
         return
-    absent = listed(relocator.absent_clients, MAX_LISTED)
+    rebuilt = rebuilt_clients(before, restored)
+    absent = listed([node_label(name, "old", rebuilt) for name in relocator.absent_clients], MAX_LISTED)
     saved = last_writes(restored, "jobs", "JobModifyIndex")
     current = last_writes(live, "jobs", "JobModifyIndex")
     for job, relocations in by_job.items():
         if current.get(job) != saved.get(job):  # The operator may have adapted it.
             continue
-        results = dict.fromkeys(_result(each, is_pending=is_pending) for each in relocations)
+        results = dict.fromkeys(_result(each.with_labels(rebuilt), is_pending=is_pending) for each in relocations)
         for result in filter(None, results):
             yield CHECKS["check.job-stranded"].finding(job_place(job), f"Without {absent}, {result}.")
 

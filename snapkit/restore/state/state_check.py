@@ -44,7 +44,7 @@ def compare_state(session: RestoreSession, max_wait: float = inf) -> CheckResult
     run = session.run
     origins: list[StateOrigin] = []
     autopilot = _autopilot_to_reapply(session)
-    restart_advice = advice_to_restart(session)
+    may_have_newer = bool(advice_to_restart(session))
     with run.journal.step(session.steps.check) as details:
         states = session.states
         checked = check_cluster(
@@ -54,7 +54,7 @@ def compare_state(session: RestoreSession, max_wait: float = inf) -> CheckResult
             replaced=states.get("before"),
             work=work_before(session.saved),
             synced_nodes=session.synced_nodes,
-            may_have_newer=bool(restart_advice),
+            may_have_newer=may_have_newer,
             is_secondary=run.plan.live.get("secondary", False),
             autopilot=autopilot,
             timeout=min(run.timeout, max_wait),
@@ -70,7 +70,7 @@ def compare_state(session: RestoreSession, max_wait: float = inf) -> CheckResult
             findings = [*compare_named_servers(session), *_deleted_data(session), *_reverted_variables(session)]
             findings += compare_regions(run.find_client(), run.plan.live.get("followers", ()))
             if checked.workloads is not None:  # Otherwise, there are no steps to which it could refer.
-                findings += restart_advice
+                findings += advice_to_restart(session, checked.clients.keys() - set(checked.silent))
             checked = checked.with_findings(findings)
         checked = checked.with_findings(_unsaved_writes(session))
         details |= journal_details(checked)

@@ -14,7 +14,7 @@ from snapkit._internal.model.decoding import read
 from snapkit.client.typed_reads import list_allocations, list_nodes
 from snapkit.findings import JOB_DATA, Finding, Severity
 from snapkit.restore.clients.running_jobs import Workloads
-from snapkit.restore.messages import CHECKS, RUNS_WITHOUT_DATA
+from snapkit.restore.messages import CHECKS, RUNS_WITHOUT_DATA, node_label
 from snapkit.restore.planning.plan_content import is_server
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.markers import has_disk
@@ -34,20 +34,21 @@ def replaced_disks(session: RestoreSession, workloads: Workloads, *, is_repair: 
     earlier_errors = _earlier_errors(session)
     is_given_up = has_given_up_disks(session)
     for alloc in lost:
-        directory = f"$DATA_DIR/alloc/{alloc.ID} on {alloc.NodeName}"
+        node = node_label(alloc.NodeName, "old", session.run.plan.live.get("rebuilt_clients", ()))
+        directory = f"$DATA_DIR/alloc/{alloc.ID} on {node}"
         is_back = statuses.get(alloc.NodeID) == "ready"
         may_be_disabled = alloc.NodeID in statuses and is_server(alloc.NodeName, session.run.plan.live)
         has_data = has_disk(client, alloc.ID) if is_back else None
         if has_data:
             advice = f"Copy that directory NOW, before Nomad deletes it. Then follow {RUNS_WITHOUT_DATA}"
             is_error = is_repair and alloc.ID not in earlier_errors
-            yield _finding(alloc, f"Its data is in {directory}.", advice, "error" if is_error else "warning")
+            yield _finding(alloc, node, f"Its data is in {directory}.", advice, "error" if is_error else "warning")
         elif has_data is False:
             advice = "If it needs its data, load the application's own dump"
-            yield _finding(alloc, f"The client shows no data in {directory}.", advice)
+            yield _finding(alloc, node, f"The client shows no data in {directory}.", advice)
         elif is_back or may_be_disabled or not is_given_up:  # Otherwise, the node may serve another cluster.
             advice = "If that directory still exists, copy it before a running client deletes it"
-            yield _finding(alloc, f"Its data was in {directory}.", advice)
+            yield _finding(alloc, node, f"Its data was in {directory}.", advice)
 
 
 def _lost_allocations(session: RestoreSession, workloads: Workloads) -> list[AllocStub]:
@@ -70,7 +71,7 @@ def _earlier_errors(session: RestoreSession) -> str:
     return " ".join(line for line in findings if line.startswith(f"error: {JOB_DATA}"))
 
 
-def _finding(alloc: AllocStub, about_data: str, advice: str, severity: Severity = "warning") -> Finding:
-    message = f"Nomad has counted {alloc.NodeName} as down, so {alloc.Name} gets an EMPTY disk. {about_data}"
+def _finding(alloc: AllocStub, node: str, about_data: str, advice: str, severity: Severity = "warning") -> Finding:
+    message = f"Nomad has counted {node} as down, so {alloc.Name} gets an EMPTY disk. {about_data}"
     finding = CHECKS[JOB_DATA].finding(f"job {key_text(alloc.job_key)}", message, advice, severity)
     return replace(finding, job=alloc.job_key)
