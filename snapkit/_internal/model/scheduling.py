@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Annotated
 
 import msgspec
@@ -11,6 +12,8 @@ from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.model.statuses import (
     ACTIVE_DEPLOYMENT,
 )
+
+_ATTEMPTS = re.compile(r"maximum attempts reached \((\d+)\)")
 
 
 class Metric(msgspec.Struct, gc=False):
@@ -49,6 +52,12 @@ class Eval(msgspec.Struct, gc=False):
         """The task groups that the scheduler could not place completely."""
         metrics = decoded(self.FailedTGAllocs, dict[str, Metric | None]) or {}
         return {name: metric for name, metric in metrics.items() if metric is not None}
+
+    @property
+    def exhausted_attempts(self) -> str:
+        """The number of attempts after which the scheduler gave up, or "" if it did not."""
+        match = _ATTEMPTS.search(self.StatusDescription)
+        return match[1] if match else ""
 
     @property
     def queued(self) -> dict[str, int] | None:

@@ -14,7 +14,8 @@ There can be many variables, so the paths come from the rules, such as `db/*`, a
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from typing import NamedTuple
 
@@ -73,12 +74,13 @@ class Names:
         return self._existing_and_unmatched("namespace", (split_name(rule)[0] for rule in grants.by_name))
 
     def _existing_and_unmatched(self, scope: str, patterns: Iterable[str]) -> list[str]:
-        """Return the existing names in a scope, and then the patterns of rules that match none of them.
+        """Return the existing names that the patterns of rules match, and then the patterns that match none.
 
         In scopes without names, such as `node`, this is only the pattern "".
         """
-        existing = self.existing(scope)
-        return existing + sorted(p for p in set(patterns) if not any(matches(p, name) for name in existing))
+        matched = {pattern: _matching(pattern, self.existing(scope)) for pattern in set(patterns)}
+        existing = {name for names in matched.values() for name in names}
+        return sorted(existing) + sorted(pattern for pattern, names in matched.items() if not names)
 
     def _find_existing(self, scope: str) -> list[str]:
         """Return the existing names in a scope. `default` always exists, although old releases do not store it."""
@@ -100,6 +102,13 @@ class Names:
         for record in self._snapshot.objects(table, dict.fromkeys(key), reveal=True):  # A key is never masked.
             namespace, *_ = [field_of(record, name, str) for name in key]
             yield MISSING if record.get(key[0]) is None else namespace
+
+
+def _matching(pattern: str, names: Sequence[str]) -> list[str]:
+    """Return those of the sorted names that a pattern matches. Each of thousands of teams can have a policy."""
+    head = pattern.partition("*")[0]
+    end = bisect_right(names, head, key=lambda name: name[: len(head)])
+    return [name for name in names[bisect_left(names, head) : end] if matches(pattern, name)]
 
 
 def _find(grants: Grants, names: Iterable[str]) -> list[DecidingRule]:

@@ -169,9 +169,8 @@ def rights_changes(
         policies = tuple(map(policies_of, holders))
         if policies not in changes:
             changes[policies] = right_differences(sides, *holders)
-            if fold and changes[policies]:
-                frame = folded(typed_frame(columns, changes[policies]))
-                changes[policies] = list(frame.itertuples(index=False, name=None))
+            if fold:
+                changes[policies] = _folded_rows(columns, changes[policies])
         name = next((each.name for each in reversed(holders) if each is not None), "")
         rows += [(*subject, name, *change) for change in changes[policies]]
     return typed_frame(
@@ -259,17 +258,24 @@ def folded(frame: pd.DataFrame) -> pd.DataFrame:
         The same columns. Capability has all capabilities of the joined rows, with a level in place of those that it
         includes. Name has all their names. If there are many, only the first are listed.
     """
+    if frame.empty:
+        return frame
+    columns = tuple(frame.columns)
+    return typed_frame(columns, _folded_rows(columns, list(frame.itertuples(index=False, name=None))))
+
+
+def _folded_rows(columns: Sequence[str], rows: Sequence[tuple[Any, ...]]) -> Sequence[tuple[Any, ...]]:
+    scope = columns.index("Scope")
     for column in ("Capability", "Name"):
-        if not frame.empty:
-            others = [name for name in frame.columns if name != column]
-            rows = []
-            for key, group in frame.groupby(others, sort=False)[column]:
-                joined = listed(sorted(set(group)))
-                if column == "Capability":
-                    joined = short(str(key[others.index("Scope")]), set(group))
-                rows.append((*key, joined))
-            frame = typed_frame((*others, column), rows)[frame.columns]
-    return frame
+        position = columns.index(column)
+        groups = defaultdict(set)
+        for row in rows:
+            groups[*row[:position], None, *row[position + 1 :]].add(row[position])
+        rows = []
+        for key, values in groups.items():
+            joined = short(str(key[scope]), values) if column == "Capability" else listed(sorted(values))
+            rows.append((*key[:position], joined, *key[position + 1 :]))
+    return rows
 
 
 # -- who could have

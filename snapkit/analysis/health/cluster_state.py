@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, TypeVar
 
 from snapkit._compat.modules import with_moved_names
 from snapkit._internal.model.allocations import Alloc
-from snapkit._internal.model.decoding import decoded, nanoseconds, read
+from snapkit._internal.model.decoding import NIL, decoded, nanoseconds, read
 from snapkit._internal.model.jobs import JobKey, JobSummary
 from snapkit._internal.model.nodes import Node, NodePool
 from snapkit._internal.model.reservations import BEFORE_POSTSTART
@@ -24,7 +24,6 @@ from snapkit.analysis.health.reasons import clock_time
 from snapkit.analysis.health.resources import Resources
 from snapkit.snapshot import Snapshot
 
-MAX_PREDECESSORS = 1_000  # of an allocation that are counted
 AllocOrEval = TypeVar("AllocOrEval", Alloc, Eval)
 
 
@@ -34,6 +33,7 @@ class ClusterState:
     def __init__(self, snapshot: Snapshot) -> None:
         self.snapshot = snapshot
         self._masked_texts = {"": ""}
+        self._distinct_evals: dict[JobKey, list[Eval]] = {}
 
     @cached_property
     def allocs(self) -> list[Alloc]:
@@ -48,6 +48,11 @@ class ClusterState:
         return _by_job(self.allocs)
 
     @cached_property
+    def live_counts(self) -> Counter[tuple[JobKey, str]]:
+        """The number of live allocations, by job and task group."""
+        return Counter((alloc.job_key, alloc.TaskGroup) for alloc in self.allocs if alloc.is_live)
+
+    @cached_property
     def nodes(self) -> dict[str, Node]:
         return {node.ID: node for node in read(self.snapshot, "nodes", Node)}
 
@@ -59,6 +64,24 @@ class ClusterState:
     def evals_of(self) -> Mapping[JobKey, list[Eval]]:
         """The evaluations of each job, the newest first."""
         return _by_job(sorted(self.evals.values(), key=lambda each: -each.CreateIndex))
+
+    def distinct_evals(self, job: JobKey) -> list[Eval]:
+        """Return the newest of a job's evaluations with each trigger and result, the newest first.
+
+        A job can have millions. This list is short enough to be searched for each of its allocations and task groups.
+        """
+        if job not in self._distinct_evals:
+            newest: dict[object, Eval] = {}
+            for each in self.evals_of.get(job, ()):
+                result = each.Status, each.exhausted_attempts, frozenset(each.failed), each.QueuedAllocations == NIL
+                newest.setdefault((each.TriggeredBy, result), each)
+            self._distinct_evals[job] = list(newest.values())
+        return self._distinct_evals[job]
+
+    def is_blocked(self, job: JobKey, group: str) -> bool:
+        """Whether a blocked evaluation waits for a node for a task group."""
+        blocked = (each for each in self.distinct_evals(job) if each.Status == "blocked")
+        return any(group in self.placement.failures(each) for each in blocked)
 
     @cached_property
     def backlog(self) -> dict[str, int]:
@@ -85,7 +108,7 @@ class ClusterState:
     def failed_predecessors(self, alloc: Alloc) -> list[Alloc]:
         """Return the failed allocations that an allocation has replaced in a row, the newest first."""
         found: dict[str, Alloc] = {}
-        while alloc.PreviousAllocation and len(found) < MAX_PREDECESSORS:
+        while alloc.PreviousAllocation:
             previous = self.allocs_by_id.get(alloc.PreviousAllocation)
             if previous is None or previous.ClientStatus != "failed" or previous.ID in found:
                 break

@@ -169,8 +169,10 @@ def _fault_of_new_version(cluster: ClusterState, job: Job, allocs: Sequence[Allo
     if unhealthy := [alloc for alloc in live if alloc.was_unhealthy]:
         return f"{version} did not become healthy", _unhealthy(unhealthy[0])
     evals = cluster.evals_of.get(job.key, ())
+    if not evals or not evals[0].failed:
+        return None
     for group in job.TaskGroups or ():
-        if evals and evals[0].failed and (unplaced := cluster.placement.fault(job, group, evals[:1])):
+        if unplaced := cluster.placement.fault(job, group, evals[:1]):
             return f"{version} can't start: {unplaced.summary}", unplaced
     return None
 

@@ -154,7 +154,7 @@ def _since_last_start(cluster: ClusterState, job: Job, allocs: Sequence[Alloc]) 
     last = max(allocs, key=lambda alloc: alloc.CreateIndex, default=None)
     decision = cluster.evals.get(last.EvalID) if last is not None else None
     oldest = decision.CreateIndex if decision is not None else 0
-    return [each for each in cluster.evals_of.get(job.key, ()) if each.CreateIndex >= oldest]
+    return [each for each in cluster.distinct_evals(job.key) if each.CreateIndex >= oldest]
 
 
 def _unplaced_slot(
@@ -190,7 +190,7 @@ def _why_not_scheduled(cluster: ClusterState, job: Job) -> str:
         return "the deployment failed, so placements have stopped"
     if deployment is not None and deployment.Status == "paused":
         return reason("the deployment is paused", deployment.progress)
-    evals = cluster.evals_of.get(job.key, ())
+    evals = cluster.distinct_evals(job.key)
     processed = next((each for each in evals if each.Status in ("complete", "failed")), None)
     if processed is not None and processed.Status == "failed":
         key = cluster.key_without_material  # without it, the servers can't sign workload identities
@@ -373,7 +373,7 @@ def _failed_slot(cluster: ClusterState, job: Job, alloc: Alloc, unplaced: Fault 
     if node_name:
         remarks = *slot.remarks, f"The failed allocation is on node {node_name}."
         slot = slot._replace(why=f"{slot.why} on {node_name}", remarks=remarks)
-    is_blocked = any(each.Status == "blocked" for each in cluster.evals_of.get(job.key, ()))
+    is_blocked = any(each.Status == "blocked" for each in cluster.distinct_evals(job.key))
     if is_blocked and unplaced is not None and alloc.version < job.version:
         why = reason(unplaced.summary, f"an earlier version failed: {slot.why}")
         return slot._replace(why=why, faults=(unplaced, fault), remarks=("Before that, an earlier version failed.",))

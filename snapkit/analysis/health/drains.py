@@ -25,7 +25,7 @@ def stopped_by(cluster: ClusterState, alloc: Alloc) -> Literal["drain", "user"] 
     """Return what stopped an interrupted allocation. None if the snapshot does not show it."""
     if alloc.DesiredDescription not in _MIGRATED:
         return "user"
-    evals = cluster.evals_of.get(alloc.job_key, ())
+    evals = cluster.distinct_evals(alloc.job_key)
     triggers = {each.TriggeredBy for each in evals if each.CreateIndex > alloc.CreateIndex}
     by_user, by_drain = "alloc-stop" in triggers, "node-drain" in triggers
     if by_user and not by_drain:
@@ -71,11 +71,10 @@ def blocking_jobs(cluster: ClusterState, node: Node) -> list[JobKey]:
 
 def _is_stuck(cluster: ClusterState, alloc: Alloc) -> bool:
     key = alloc.job_key
-    if not any(each.Status == "blocked" and alloc.TaskGroup in each.failed for each in cluster.evals_of.get(key, ())):
+    if not cluster.is_blocked(key, alloc.TaskGroup):
         return False
     job = alloc.job
     group = job.group(alloc.TaskGroup)
     if job.Type != "service" or group is None:
         return False
-    live = sum(each.is_live and each.TaskGroup == group.Name for each in cluster.allocs_of[key])
-    return live <= group.Count - group.migrate.MaxParallel
+    return cluster.live_counts[key, group.Name] <= group.Count - group.migrate.MaxParallel

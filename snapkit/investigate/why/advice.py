@@ -13,6 +13,7 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.access.task_reads import Read
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.investigate.why.capacity import Capacity
 from snapkit.investigate.why.diagnoses import Diagnosis
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.inputs import InputComparison
@@ -111,10 +112,11 @@ def _closed_node(outage: Outage) -> Node | None:
     """Return an ineligible node that has everything which an unplaced task group needs."""
     job = outage.now.subject or outage.spec
     closed = [node for node in outage.cluster.nodes.values() if node.is_cordoned and not node.is_unresponsive]
+    capacity = Capacity(outage, job)
     for group in job.TaskGroups or ():
         if not closed or group.Name not in outage.now.unplaced or not outage.now.found_no_node:
             continue
-        obstacles = Obstacles(outage, job, group)
+        obstacles = Obstacles(outage, job, group, capacity)
         fitting = [node for node in closed if next(obstacles.of(job, node), None) is None]
         if fitting:
             return min(fitting, key=lambda node: (bool(node.drain_message), node.is_draining))

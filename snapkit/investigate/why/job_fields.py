@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from functools import cached_property, lru_cache
 from itertools import islice, pairwise
 
 from snapkit._internal.model.decoding import decoded
@@ -114,6 +115,7 @@ def reads_templates(job: bytes, fault: Kind | None) -> bool:
     return not facts.is_before_templates
 
 
+@lru_cache(maxsize=1)  # each change of a version asks for them
 def _settings(job: bytes, facts: FaultFacts) -> bytes:
     """Return the packed values that a step of the start uses. They can refer to variables of the environment."""
     fields = ("Config.auth",) if facts.is_registry_access else facts.step_fields
@@ -155,6 +157,7 @@ class RoutineFields:
                     values[change.path].add(change.after)
         self._repeated = {path for path in values if len(values[path]) >= REPEATED}
         self._common: dict[tuple[str, str], bool] = {}
+        self._changed_fields: dict[int, set[tuple[str, str]]] = {}  # by the position in `_steps`
 
     def has(self, change: FieldChange) -> bool:
         field, key = field_of(change)
@@ -170,13 +173,22 @@ class RoutineFields:
             self._common[field, key] = len(set(self._jobs_that_changed(field, key))) >= REPEATED
         return self._common[field, key]
 
+    @cached_property
+    def _steps(self) -> list[tuple[tuple[str, ...], memoryview, memoryview]]:
+        """Each job with two of its consecutive versions. Empty if too few jobs have changed for a routine."""
+        versions = self._snapshot.records("job_versions")
+        pairs = (pair for pair in pairwise(sorted(versions)) if pair[0][:2] == pair[1][:2])
+        steps = [(later[:2], versions[earlier], versions[later]) for earlier, later in pairs]
+        return steps if len({job for job, _, _ in steps}) >= REPEATED else []
+
     def _jobs_that_changed(self, field: str, key: str) -> Iterator[tuple[str, ...]]:
         """Yield the jobs that have passed a deployment with a change of a key."""
-        versions = self._snapshot.records("job_versions")
-        steps = (pair for pair in pairwise(sorted(versions)) if pair[0][:2] == pair[1][:2])
-        with_key = (pair for pair in steps if key.encode(errors="replace") in bytes(versions[pair[1]]))
-        for earlier, later in islice(with_key, MAX_COMPARISONS):
-            before, after = bytes(versions[earlier]), bytes(versions[later])
-            is_stable = (decoded(after, Job) or Job()).Stable
-            if is_stable and any(field_of(each) == (field, key) for each in changes_of("jobs", before, after)):
-                yield later[:2]
+        text = key.encode(errors="replace")
+        with_key = ((position, step) for position, step in enumerate(self._steps) if text in bytes(step[2]))
+        for position, (job, before, after) in islice(with_key, MAX_COMPARISONS):
+            if position not in self._changed_fields:
+                is_stable = (decoded(after, Job) or Job()).Stable
+                changes = changes_of("jobs", bytes(before), bytes(after)) if is_stable else ()
+                self._changed_fields[position] = set(map(field_of, changes))
+            if (field, key) in self._changed_fields[position]:
+                yield job

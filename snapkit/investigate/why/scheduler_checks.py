@@ -5,6 +5,7 @@ Source: scheduler/feasible/stack.go in Nomad.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from functools import cached_property
 from typing import NamedTuple
@@ -27,16 +28,19 @@ class Obstacle(NamedTuple):
 
 
 class Obstacles:
-    """The checks for one task group. `job` is the job or run that lacks a node."""
+    """The checks for one task group. `job` is the job or run that lacks a node. Its groups share `capacity`."""
 
-    def __init__(self, outage: Outage, job: Job, group: JobGroup) -> None:
+    def __init__(self, outage: Outage, job: Job, group: JobGroup, capacity: Capacity) -> None:
         self._cluster = outage.cluster
         self._job = job
         self._group = group
-        self.capacity = Capacity(outage, job)
+        self.capacity = capacity
+        self._values: dict[str, Counter[str | None]] = {}  # for each property: the allocations by their node's value
 
     def group_in(self, job: Job) -> JobGroup:
         """Return the task group in another version of the job, where it may have another name."""
+        if job is self._job:
+            return self._group
         groups = job.TaskGroups or ()
         return job.group(self._group.Name) or (groups[0] if len(groups) == 1 else JobGroup())
 
@@ -83,16 +87,22 @@ class Obstacles:
         if not limit:
             return False
         if constraint.operand == "distinct_hosts":
-            return node.ID in self._taken_hosts(constraint)
+            spans_groups = constraint in (decoded(self._job.Constraints, list[Constraint]) or ())
+            return node.ID in self._allocs_by_host or (spans_groups and node.ID in self._hosts_of_other_groups)
         value = resolve(constraint.left, node)
-        peers = [node if other.ID == node.ID else other for other in self.occupied]
-        return value is None or sum(resolve(constraint.left, other) == value for other in peers) >= limit
+        if constraint.left not in self._values:
+            self._values[constraint.left] = Counter(resolve(constraint.left, other) for other in self.occupied)
+        peers = self._values[constraint.left][value]
+        own = self._allocs_by_host[node.ID]
+        if own and resolve(constraint.left, self._cluster.nodes[node.ID]) != value:  # `node` is an earlier version
+            peers += own
+        return value is None or peers >= limit
 
-    def _taken_hosts(self, constraint: Constraint) -> set[str]:
-        """Return the IDs of the nodes that `distinct_hosts` excludes. On the job, it applies across task groups."""
-        hosts = {node.ID for node in self.occupied}
-        if constraint in (decoded(self._job.Constraints, list[Constraint]) or ()):
-            for alloc in self._cluster.allocs_of.get(self._job.key, ()):
-                if alloc.is_live and alloc.TaskGroup != self._group.Name:
-                    hosts.add(alloc.NodeID)
-        return hosts
+    @cached_property
+    def _allocs_by_host(self) -> Counter[str]:
+        return Counter(node.ID for node in self.occupied)
+
+    @cached_property
+    def _hosts_of_other_groups(self) -> set[str]:
+        allocs = self._cluster.allocs_of.get(self._job.key, ())
+        return {alloc.NodeID for alloc in allocs if alloc.is_live and alloc.TaskGroup != self._group.Name}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from functools import cached_property
 
@@ -101,8 +102,7 @@ class VersionComparison:
                 changes.append(change)
         for version, record in self._failing_versions.items():
             if changes and version > edit.version:
-                differences = [change.path for change in changes_of("jobs", before, record)]
-                changes = [change for change in changes if _overlaps(change.path, differences)]
+                changes = _overlapping(changes, changes_of("jobs", before, record))
         return changes
 
     @cached_property
@@ -212,13 +212,15 @@ def awaiting_promotion(outage: Outage) -> Iterator[SuspectChange]:
             return
 
 
-def _overlaps(path: str, others: Sequence[str]) -> bool:
-    """Whether a path is one of the others, or above or below one of them."""
-    for other in others:
-        shorter, longer = sorted((path, other), key=len)
-        if longer == shorter or longer.startswith((f"{shorter}.", f"{shorter}[")):
-            return True
-    return False
+def _overlapping(changes: Sequence[FieldChange], others: Sequence[FieldChange]) -> list[FieldChange]:
+    """Return the changes whose path is that of one of the others, or above or below it."""
+    paths = {other.path for other in others}
+    parents = {parent for path in paths for parent in _with_parents(path)}
+    return [each for each in changes if each.path in parents or not paths.isdisjoint(_with_parents(each.path))]
+
+
+def _with_parents(path: str) -> list[str]:
+    return [path, *(path[: step.start()] for step in re.finditer(r"[.\[]", path))]
 
 
 def _paths(changes: Sequence[FieldChange]) -> tuple[str, ...]:
