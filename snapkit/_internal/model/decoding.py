@@ -90,7 +90,5 @@ def prepare(kind: type[T]) -> msgspec.msgpack.Decoder[T]:
 
 def nanoseconds(value: msgspec.Raw) -> int:
     """Return a packed time in Unix nanoseconds, or 0 if it is not set. It is binary in a record, and text in JSON."""
-    if value == NIL:
-        return 0
     time = unpack(value)
     return moment_field(time) or moment_field(text_field(time)) or 0

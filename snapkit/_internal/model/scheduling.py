@@ -48,6 +48,11 @@ class Eval(msgspec.Struct, gc=False):
         return nanoseconds(self.WaitUntil)
 
     @property
+    def due_time(self) -> int:
+        """The time from which a scheduler may process it, in Unix nanoseconds."""
+        return self.CreateTime if self.WaitUntil == NIL else max(self.CreateTime, self.wait_until)
+
+    @property
     def failed(self) -> dict[str, Metric]:
         """The task groups that the scheduler could not place completely."""
         metrics = decoded(self.FailedTGAllocs, dict[str, Metric | None]) or {}

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from functools import cached_property
+from operator import attrgetter
 from typing import TYPE_CHECKING, TypeVar
 
 from snapkit._compat.modules import with_moved_names
 from snapkit._internal.model.allocations import Alloc
-from snapkit._internal.model.decoding import NIL, decoded, nanoseconds, read
+from snapkit._internal.model.decoding import NIL, decode_record, decoded, read
 from snapkit._internal.model.jobs import JobKey, JobSummary
 from snapkit._internal.model.nodes import Node, NodePool
 from snapkit._internal.model.reservations import BEFORE_POSTSTART
@@ -58,12 +59,21 @@ class ClusterState:
 
     @cached_property
     def evals(self) -> dict[str, Eval]:
-        return {each.ID: each for each in read(self.snapshot, "evals", Eval)}
+        evals = {}
+        shared = dict[str, str]().setdefault  # There can be millions, which have the same few texts.
+        for _, record in self.snapshot.raw("evals"):
+            each = decode_record(record, "evals", Eval)
+            each.Namespace = shared(each.Namespace, each.Namespace)
+            each.JobID = shared(each.JobID, each.JobID)
+            each.Status = shared(each.Status, each.Status)
+            each.TriggeredBy = shared(each.TriggeredBy, each.TriggeredBy)
+            evals[each.ID] = each
+        return evals
 
     @cached_property
     def evals_of(self) -> Mapping[JobKey, list[Eval]]:
         """The evaluations of each job, the newest first."""
-        return _by_job(sorted(self.evals.values(), key=lambda each: -each.CreateIndex))
+        return _by_job(sorted(self.evals.values(), key=attrgetter("CreateIndex"), reverse=True))
 
     def distinct_evals(self, job: JobKey) -> list[Eval]:
         """Return the newest of a job's evaluations with each trigger and result, the newest first.
@@ -73,8 +83,9 @@ class ClusterState:
         if job not in self._distinct_evals:
             newest: dict[object, Eval] = {}
             for each in self.evals_of.get(job, ()):
-                result = each.Status, each.exhausted_attempts, frozenset(each.failed), each.QueuedAllocations == NIL
-                newest.setdefault((each.TriggeredBy, result), each)
+                has_details = each.StatusDescription or each.FailedTGAllocs != NIL
+                details = (each.exhausted_attempts, frozenset(each.failed)) if has_details else None
+                newest.setdefault((each.TriggeredBy, each.Status, each.QueuedAllocations == NIL, details), each)
             self._distinct_evals[job] = list(newest.values())
         return self._distinct_evals[job]
 
@@ -84,11 +95,17 @@ class ClusterState:
         return any(group in self.placement.failures(each) for each in blocked)
 
     @cached_property
-    def backlog(self) -> dict[str, int]:
-        """The pending evaluations that are due, by ID: the nanoseconds for which each has waited for a scheduler."""
-        pending = (each for each in self.evals.values() if each.Status == "pending")
-        due = {each.ID: max(each.CreateTime, nanoseconds(each.WaitUntil)) for each in pending}
-        return {eval_id: self.now - time if time else 0 for eval_id, time in due.items() if time <= self.now}
+    def backlog(self) -> list[Eval]:
+        """The evaluations that wait for a scheduler."""
+        return list(filter(self.is_due, self.evals.values()))
+
+    def is_due(self, evaluation: Eval) -> bool:
+        """Whether an evaluation waits for a scheduler, and not for a time."""
+        return evaluation.Status == "pending" and evaluation.due_time <= self.now
+
+    def longest_wait(self, due: Iterable[Eval]) -> int:
+        """Return the nanoseconds for which the oldest of some due evaluations has waited. 0 if none has a time."""
+        return self.now - min(filter(None, map(attrgetter("due_time"), due)), default=self.now)
 
     @cached_property
     def _all_deployments(self) -> list[Deployment]:

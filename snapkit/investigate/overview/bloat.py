@@ -42,7 +42,7 @@ def _backlogs(workload: ClusterHealth) -> Iterator[Fact]:
     cluster = workload.cluster
     if workload.backlog:
         is_large = len(cluster.backlog) >= LARGE_BACKLOG
-        sentences = _sources([cluster.evals[id_] for id_ in cluster.backlog]) if is_large else []
+        sentences = _sources(cluster.backlog) if is_large else []
         if cluster.is_paused:
             sentences.append("The eval broker is paused")
         yield Fact("Pending evaluations", ". ".join([workload.backlog, *sentences]), is_large)
