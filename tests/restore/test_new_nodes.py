@@ -1,5 +1,6 @@
 """A restore onto new servers whose clients are new too, and the plan for a raised index."""
 
+import json
 import re
 import shlex
 from contextlib import contextmanager
@@ -121,6 +122,14 @@ def test_the_plan_and_the_outcome_have_the_purge_and_no_restart(new_servers, nam
     assert (outcome.ok, "restart" in outcome.message) == (True, False)
     assert "Look for its processes" not in outcome.report.to_text()
     assert any("until step 3 purges it" in line for line in lines)
+
+
+def test_remaining_steps_keep_the_status_0_and_are_in_the_json(new_servers):
+    with new_servers({"new-1": "other"}) as site:
+        site.restore()
+        outcome = json.loads(output_of("restore", "--resume", "j", "--json", "--timeout", 0))
+    assert outcome["NextSteps"][0]["Command"] == purge_node_command(*OLD)
+    assert "NextSteps" in output_of("restore", "--help")
 
 
 def test_an_old_client_that_connects_later_still_gets_its_restart(new_servers):

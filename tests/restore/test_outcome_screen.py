@@ -207,6 +207,20 @@ def test_only_a_job_that_was_down_in_the_backup_is_described_so(recovery):
     assert "Already down in the backup: was-down." in lines
 
 
+@pytest.mark.essential
+def test_a_job_that_is_pending_on_a_replaced_node_waits_for_the_purge(recovery):
+    cluster = recovery.cluster
+    (pending,) = cluster.add_job("report", ["n0"], kind="batch")
+    cluster.allocs[pending]["ClientStatus"] = "pending"
+    new_node = cluster.node_stubs.pop("n1")
+    recovery.upload()
+    cluster.node_stubs["n1"] = new_node
+    cluster.silent = {"n0"}
+    lines, _ = shown(recovery, recovery.check(("not probed", "accepts")))
+    assert "report down waiting for its old node, until step 3 purges it" in lines
+    assert not any("is starting" in line for line in lines)
+
+
 def test_each_check_reaches_the_last_screen(recovery):
     recovery.has_new_servers = False
     recovery.upload()

@@ -88,6 +88,8 @@ def job_findings(
             yield reporter.ended(job, in_this_state)
         elif job in down:
             yield reporter.down(job, by_job[job])
+        elif reporter.waits_for_purge(job, in_this_state):
+            yield reporter.on_replaced_nodes(job, in_this_state)
         elif state == "unknown":
             yield reporter.unknown(job, in_this_state)
         elif state != "running" and reporter.starts_with_agents(job):
@@ -167,9 +169,6 @@ class _JobReporter:
         if job in self.workloads.elsewhere:
             nodes = listed(self.workloads.elsewhere[job], MAX_LISTED)
             message = f"The job may still run on {nodes}, so it is not restarted."
-        elif allocations and all(allocation.node in self.replaced_nodes for allocation in allocations):
-            labelled = [replace(each, node_name=self.replaced_nodes[each.node]) for each in allocations]
-            return _finding(JOB_UNKNOWN, job, _why_unknown(labelled), FOLLOW_STEPS)
         else:
             message = _why_unknown(allocations)
         waits_for_data = job in self.waiting_for_data
@@ -177,6 +176,16 @@ class _JobReporter:
         if not waits_for_data:
             advice = self.data_first + advice
         return _finding(JOB_UNKNOWN, job, message, advice)
+
+    def waits_for_purge(self, job: JobKey, allocations: Sequence[Allocation]) -> bool:
+        nodes = {allocation.node for allocation in allocations}
+        return bool(nodes) and nodes <= self.replaced_nodes.keys() and job not in self.workloads.elsewhere
+
+    def on_replaced_nodes(self, job: JobKey, allocations: Sequence[Allocation]) -> Finding:
+        labelled = [replace(each, node_name=self.replaced_nodes[each.node]) for each in allocations]
+        if self.workloads.jobs[job] == "unknown":
+            return _finding(JOB_UNKNOWN, job, _why_unknown(labelled), FOLLOW_STEPS)
+        return _finding(JOB_IDLE, job, f"The job waits for {_node_names(labelled)} to start it.", FOLLOW_STEPS)
 
     def starts_with_agents(self, job: JobKey) -> bool:
         return self.may_have_newer and self.repair is not None and job in self.repair.restarted

@@ -40,8 +40,7 @@ def _state(job: JobKey, workloads: Workloads) -> str:
 def _advice(job: JobKey, checked: CheckResult, workloads: Workloads, steps: StepList) -> str:
     repair = steps.numbers["repair"]
     restart = steps.numbers.get("restart agents")
-    nodes_without_response = {each.node for each in workloads.allocations if each.job == job and each.sign == "silent"}
-    if nodes_without_response and nodes_without_response <= steps.purged_nodes:
+    if _needs_only_purge(job, workloads, steps):
         return f"waiting for its old node, until step {steps.numbers['purge nodes']} purges it"
     if restart and (client_status.need_restart(checked) or workloads.jobs[job] == "unknown"):
         return _before_first_restart(job, checked, workloads, steps)
@@ -66,6 +65,12 @@ def _advice(job: JobKey, checked: CheckResult, workloads: Workloads, steps: Step
         return "needs the steps below" if restart or "other" in steps.numbers else f"step {repair} prints what it needs"
     advice = f"waiting for an agent restart on {listed(nodes, MAX_LISTED)}"
     return advice if restart else f"{advice}, after step {repair}"
+
+
+def _needs_only_purge(job: JobKey, workloads: Workloads, steps: StepList) -> bool:
+    of_job = [allocation for allocation in workloads.allocations if allocation.job == job]
+    others = [allocation for allocation in of_job if allocation.node not in steps.purged_nodes]
+    return len(others) < len(of_job) and all(allocation.state in ("running", "starting") for allocation in others)
 
 
 def _before_first_restart(job: JobKey, checked: CheckResult, workloads: Workloads, steps: StepList) -> str:
