@@ -57,7 +57,10 @@ def test_evidence_that_was_saved_as_utf16_is_checked_and_not_appended_to(tmp_pat
 
 
 def test_a_choice_in_any_case():
-    assert run("verify", MONDAY, "--fail-on", " NOTE ", "--format= Json", "--target", " V2.0.5").status == 1
+    assert (
+        run("verify", path_of("v2.0.5/friday"), "--fail-on", " NOTE ", "--format= Json", "--target", " V2.0.5").status
+        == 1
+    )
 
 
 def test_an_export_to_a_folder_on_a_full_disk_names_the_place(tmp_path, monkeypatch):
