@@ -93,12 +93,8 @@ def _scaling(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep | 
 
 def _counts_before_zero(job: Job, earlier: Job) -> dict[str, int]:
     """Return the earlier counts of the groups that are now scaled to 0."""
-    counts = {}
-    for group in earlier.TaskGroups or ():
-        current = job.group(group.Name)
-        if current is not None and current.Count == 0 < group.Count:
-            counts[group.Name] = group.Count
-    return counts
+    at_zero = {group.Name for group in job.TaskGroups or () if group.Count == 0}
+    return {group.Name: group.Count for group in earlier.TaskGroups or () if group.Name in at_zero and group.Count > 0}
 
 
 def _would_run(changed: Outage, version: Job) -> bool:

@@ -31,6 +31,7 @@ class Obstacles:
     """The checks for one task group. `job` is the job or run that lacks a node. Its groups share `capacity`."""
 
     def __init__(self, outage: Outage, job: Job, group: JobGroup, capacity: Capacity) -> None:
+        self._outage = outage
         self._cluster = outage.cluster
         self._job = job
         self._group = group
@@ -39,10 +40,8 @@ class Obstacles:
 
     def group_in(self, job: Job) -> JobGroup:
         """Return the task group in another version of the job, where it may have another name."""
-        if job is self._job:
-            return self._group
         groups = job.TaskGroups or ()
-        return job.group(self._group.Name) or (groups[0] if len(groups) == 1 else JobGroup())
+        return self._outage.groups_of(job).get(self._group.Name) or (groups[0] if len(groups) == 1 else JobGroup())
 
     def of(self, job: Job, node: Node) -> Iterator[Obstacle]:
         """Yield the obstacles of a node for a version of the job. Those that are quick to check come first."""
