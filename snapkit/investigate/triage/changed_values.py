@@ -33,6 +33,8 @@ def is_log_level(name: str, was: str, now: str) -> bool:
         return False
     if _LOG_LEVEL_NAME.search(name) and all(map(_TUNING.fullmatch, (was, now))):
         return True
+    if _SAFEGUARD.search(name):  # such as the level from which an alert is sent
+        return False
     return _LOG_LEVEL.sub("#", was) == _LOG_LEVEL.sub("#", now)
 
 

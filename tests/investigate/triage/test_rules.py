@@ -242,6 +242,7 @@ def test_a_log_level_or_other_tuning_is_only_a_note(name, was, now):
     [
         ("API_KEY", "k8f7a6s5d4zzq", "p0o9i8u7y6xxw"),
         ("AUDIT_LOG_LEVEL", "info", "fatal"),
+        ("ALERT_FROM", "warning", "critical"),
         ("LOG_LEVEL", "info", "info; ./payload"),
         ("LOG_HOST", "info.internal", "debug.internal"),
     ],
