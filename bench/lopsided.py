@@ -81,12 +81,18 @@ def measure(operation: str, shape: str) -> Usage:
         return pool.apply(usage_of, (operation, shape))
 
 
-@contextmanager
-def inputs(shape: str, size: int, parent: Path) -> Iterator[None]:
-    """Enter the directory with the two days of a shape, and serve day 2. A child process creates them."""
+def create_days(shape: str, size: int, parent: Path) -> Path:
+    """Return the directory with the two days of a shape. A child process creates them, so this one stays small."""
     directory = parent / f"{shape}-{size}"
     if not directory.exists():
         subprocess.run([sys.executable, "-m", "bench.shapes", shape, str(size), directory], cwd=ROOT, check=True)
+    return directory
+
+
+@contextmanager
+def inputs(shape: str, size: int, parent: Path) -> Iterator[None]:
+    """Enter the directory with the two days of a shape, and serve day 2."""
+    directory = create_days(shape, size, parent)
     with served(Setup(ROOT, directory, directory), "2.snap") as (_, variables), chdir(directory):
         others = {name: value for name, value in os.environ.items() if not name.startswith("NOMAD_")}
         with mock.patch.dict(os.environ, others | variables, clear=True):
