@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 
 from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
@@ -162,28 +162,29 @@ class ObjectIndicators:
         if self.logins.is_repeated(accessor):
             return
         token = token_profile(action.after)
-        others = self._other_tokens(action.key, token.name, without_numbers)
-        same = self._other_tokens(action.key, token.name, str)
+        others = partial(self._other_tokens, action.key, token.name, without_numbers)  # There can be thousands.
+        has_others = next(others(), None) is not None
+        same = list(self._other_tokens(action.key, token.name, str))
         is_one_of_many_logins = accessor in self.logins and all(other.expires for other in same)
         if same and not is_one_of_many_logins:
             yield Indicator("duplicate-name")
-        has_more = others and all(other.grants < token.grants for other in others)
+        has_more = has_others and all(other.grants < token.grants for other in others())
         if has_more or any(token.grants - other.grants for other in same):
             yield Indicator("more-than-namesakes")
-        if others and not token.expires and all(other.expires for other in others):
+        if has_others and not token.expires and all(other.expires for other in others()):
             yield Indicator("outlives-namesakes")
 
     @cached_property
     def _tokens(self) -> Mapping[Key, TokenProfile]:
         return {key: token_profile(bytes(record)) for key, record in self._cluster.newest("acl_tokens").items()}
 
-    def _other_tokens(self, key: Key, name: str, normalize: Callable[[str], str]) -> list[TokenProfile]:
-        """Return the distinct profiles of the other tokens whose normalized name equals that of this token."""
+    def _other_tokens(self, key: Key, name: str, normalize: Callable[[str], str]) -> Iterator[TokenProfile]:
+        """Yield the distinct profiles of the other tokens whose normalized name equals that of this token."""
         own = self._tokens.get(key)
         if own is not None:
             own = own._replace(name=normalize(own.name))
         counts = self._tokens_by_name(normalize).get(normalize(name), {})
-        return [profile for profile, count in counts.items() if count > 1 or profile != own]
+        return (profile for profile, count in counts.items() if count > 1 or profile != own)
 
     def _group_tokens(self, normalize: Callable[[str], str]) -> Mapping[str, Mapping[TokenProfile, int]]:
         """Count the tokens with equal profiles by normalized name, such as `pipeline-run-#`."""
