@@ -8,6 +8,7 @@ from pathlib import Path
 
 from snapkit._internal.files import path_exists
 from snapkit._internal.remedies import remedy
+from snapkit.archive.model import LIVE_LIMITS
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
 from snapkit.errors import SnapshotError, as_sentence
@@ -59,7 +60,7 @@ def _planned(plan: Plan, safety: str) -> ClusterIdentity:
     """Return the cluster of a plan. If the plan lacks the server IDs, the safety snapshot has them."""
     servers = frozenset(plan.live.get("server_ids") or ())
     if not servers and safety:
-        with suppress(SnapshotError), open_snapshot(safety) as saved:
+        with suppress(SnapshotError), open_snapshot(safety, limits=LIVE_LIMITS) as saved:
             servers = server_ids(saved.meta.servers)
     return ClusterIdentity(plan.live["cluster_id"] or "", plan.live.get("region") or "", servers)
 

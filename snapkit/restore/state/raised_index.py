@@ -19,7 +19,7 @@ from snapkit._internal.progress import phase
 from snapkit._internal.raftlog.continuity import MIN_RAISE
 from snapkit._internal.remedies import remedy
 from snapkit._internal.time_units import MILLISECOND
-from snapkit.archive.model import STATE
+from snapkit.archive.model import LIVE_LIMITS, STATE
 from snapkit.archive.writing import write_to
 from snapkit.client.client import Client
 from snapkit.client.upload_result import grew_from, raft_index, wait_for_snapshot
@@ -146,7 +146,7 @@ def _save_unchanged_state(session: RestoreSession) -> str:
         return ""
     path = unused_path(Path(run.safety).with_name(f"{run.journal.path.stem}-before-raise.snap"))
     run.find_client().save(path)
-    with open_snapshot(path) as live:
+    with open_snapshot(path, limits=LIVE_LIMITS) as live:
         _require_no_writes(session, live)
     return str(path)
 

@@ -17,6 +17,7 @@ from snapkit._internal.file_privacy import warn_if_shared
 from snapkit._internal.files import publish, temporary_name
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy
+from snapkit.archive.model import LIVE_LIMITS
 from snapkit.checks import verify
 from snapkit.client.client import Client
 from snapkit.client.transfer import Saved
@@ -60,7 +61,7 @@ class SafetySave:
                 publish(Path(downloaded.path), Path(path), overwrite=True)
                 warn_if_shared(path)
                 details |= _journal_details(downloaded)
-            report = verify(path)
+            report = verify(path, limits=LIVE_LIMITS)
             details["verified"] = report.summary
             if not report.ok:
                 first = next(str(finding) for finding in report.finding_list if finding.severity == "error")
@@ -78,7 +79,7 @@ class SafetySave:
             details = _save(client, str(newer), stopped)
             if details["index"] == self.details["index"]:
                 return
-            with open_snapshot(path) as before, open_snapshot(newer) as live:
+            with open_snapshot(path, limits=LIVE_LIMITS) as before, open_snapshot(newer, limits=LIVE_LIMITS) as live:
                 if not grew_from(live, before, before.meta.index or 0):
                     message = f"Another restore has just replaced the state of the cluster. So {stopped}."
                     advice = remedy("new_plan")

@@ -20,6 +20,7 @@ from snapkit._internal.files import path_exists
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy, resuming_with
 from snapkit.archive import RereadableSource
+from snapkit.archive.model import LIVE_LIMITS
 from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
 from snapkit.client.upload_result import PAUSE, StateOrigin, detect_state, is_rejection, wait_for_snapshot
 from snapkit.errors import SnapshotError, as_sentence
@@ -222,7 +223,7 @@ class RestoreSession:
         """The snapshot to be sent."""
         if self._opened is not None:
             return self._opened
-        return self._stack.enter_context(open_snapshot(self.target.source, identity=self._identity))
+        return self._stack.enter_context(open_snapshot(self.target.source, identity=self._identity, limits=LIVE_LIMITS))
 
     @property
     def states(self) -> Mapping[StateOrigin, Snapshot]:
@@ -231,7 +232,7 @@ class RestoreSession:
             return {"sent": self.sent}
         version = self.saved.details.get("sha256", "")
         if version not in self._saves:
-            self._saves[version] = self._stack.enter_context(open_snapshot(self.saved.path))
+            self._saves[version] = self._stack.enter_context(open_snapshot(self.saved.path, limits=LIVE_LIMITS))
         return {"sent": self.sent, "before": self._saves[version]}
 
     def done_since_upload(self, *steps: JournalStep) -> list[JournalEntry]:
