@@ -278,30 +278,65 @@ def releases(state: MadeState, size: int) -> None:
             state.replace(alloc, state.alloc(job, at, "failed", node), UPDATED)
 
 
-def _unplaceable(state: MadeState, size: int, group: Record, **metric_fields: object) -> None:
+def _constraint(target: str, value: str) -> Record:
+    return {"Constraints": [{"LTarget": target, "Operand": "=", "RTarget": value}]}
+
+
+def _volume(name: str) -> Record:
+    return {"Volumes": {"data": {"Name": "data", "Type": "host", "Source": name}}}
+
+
+def stateful(state: MadeState, size: int) -> None:
+    """Each service needs its own node, by a constraint or by a host volume. On day 2, these nodes are down."""
+    for number in range(size):
+        at = state.moment(1, number)
+        name = f"db-{number}"
+        down_since = state.moment(2, number) if state.day == 2 else None
+        node = state.node(at, down_since, Name=name, HostVolumes={name: {"Name": name, "Path": "/srv/data"}})
+        group = state.group() | (_constraint("${node.unique.name}", name) if number % 2 else _volume(name))
+        job = state.job(name, at, TaskGroups=[group])
+        alloc = state.alloc(job, at, "running", node)
+        if down_since:
+            state.lose(alloc, down_since)
+            state.block(job, down_since, ["main"], ConstraintFiltered={"computed class ineligible": 1})
+
+
+def _unplaceable(state: MadeState, size: int, needs: Callable[[int], tuple[Record, Record]]) -> None:
+    """Add services that find no node. `needs` returns the fields of a group and of its metric. Half need the same."""
     _cluster(state, size // JOBS_PER_NODE)
     for number in range(size if state.day == 2 else 1):
         at = state.moment(2 if number else 1, number)
-        job = state.job(f"app-{number}", at, TaskGroups=[group], Status="pending")
-        state.block(job, at, [group["Name"]], **metric_fields)
+        group, metric = needs(number if number % 2 else 0)
+        job = state.job(f"app-{number}", at, TaskGroups=[state.group() | group], Status="pending")
+        state.block(job, at, ["main"], **metric)
 
 
 def constraints(state: MadeState, size: int) -> None:
     """On day 2, many new services ask for a kind of node that the cluster lacks."""
-    group = state.group() | {"Constraints": [{"LTarget": "${meta.gpu}", "Operand": "=", "RTarget": "h200"}]}
-    _unplaceable(state, size, group, ConstraintFiltered={"${meta.gpu} = h200": 1})
+
+    def needs(number: int) -> tuple[Record, Record]:
+        reason = f"${{meta.gpu}} = model-{number}"
+        return _constraint("${meta.gpu}", f"model-{number}"), {"ConstraintFiltered": {reason: 1}}
+
+    _unplaceable(state, size, needs)
 
 
 def volumes(state: MadeState, size: int) -> None:
     """On day 2, many new services ask for a host volume that no node has."""
-    group = state.group() | {"Volumes": {"data": {"Name": "data", "Type": "host", "Source": "data"}}}
-    _unplaceable(state, size, group, ConstraintFiltered={"missing compatible host volumes": 1})
+    metric = {"ConstraintFiltered": {"missing compatible host volumes": 1}}
+    _unplaceable(state, size, lambda number: (_volume(f"data-{number}"), metric))
 
 
 def ports(state: MadeState, size: int) -> None:
     """On day 2, many new services ask for a static port that is taken."""
-    group = state.group() | {"Networks": [{"ReservedPorts": [{"Label": "http", "Value": 80}]}]}
-    _unplaceable(state, size, group, DimensionExhausted={"network: reserved port collision http=80": 1})
+
+    def needs(number: int) -> tuple[Record, Record]:
+        port = 1024 + number
+        reason = f"network: reserved port collision http={port}"
+        network = {"ReservedPorts": [{"Label": "http", "Value": port}]}
+        return {"Networks": [network]}, {"DimensionExhausted": {reason: 1}}
+
+    _unplaceable(state, size, needs)
 
 
 class Shape(NamedTuple):
@@ -330,6 +365,7 @@ SHAPES = {
         Shape(tenants, 1_000, "payments"),
         Shape(nodes, 1_000, "node-exporter"),
         Shape(outage, 2_000, "app-0"),
+        Shape(stateful, 1_000, "db-1"),
         Shape(drain, 2_000, "big"),
         Shape(distinct, 1_000, "big"),
         Shape(releases, 1_000, "app-1"),

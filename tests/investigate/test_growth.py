@@ -9,8 +9,10 @@ import pytest
 import snapkit
 from bench.shapes import SHAPES, write_days
 from snapkit.analysis.access.who import rights_changes
+from snapkit.investigate.overview.overview import overview
 
 PACKAGE = str(Path(snapkit.__file__).parent)
+WAITING_JOBS = ("queue", "outage", "stateful", "constraints", "volumes", "ports")
 STEP = 20  # between the three sizes
 
 
@@ -42,12 +44,10 @@ def quadratic_lines(shape, call, directory):
     return {line: rise for line, rise in rises.items() if rise[0] >= STEP and rise[1] > 1.2 * rise[0] + STEP}
 
 
-@pytest.mark.parametrize(
-    "shape", ["queue", "groups", "hungry_groups", "wide", "env", "drain", "distinct", "outage", "volumes", "ports"]
-)
-def test_health_and_why_do_no_quadratic_work(shape, tmp_path):
+@pytest.mark.parametrize("shape", [*WAITING_JOBS, "groups", "hungry_groups", "wide", "env", "drain", "distinct"])
+def test_the_overview_and_why_do_no_quadratic_work(shape, tmp_path):
     def investigate(first, second):
-        snapkit.health(second)
+        overview(second)
         snapkit.why(SHAPES[shape].job, first, second)
 
     assert not quadratic_lines(shape, investigate, tmp_path)

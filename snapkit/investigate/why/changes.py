@@ -96,7 +96,8 @@ def _headline(action: Action, tokens: Mapping[str, str]) -> str:
 def _changed_fields(outage: Outage, suspect: SuspectChange) -> str:
     """Return a clause with the suspected fields of a job's version, or "" if there are none."""
     action = suspect.action
-    changes = [change for change in action.changes if change.path in suspect.fields]
+    paths = set(suspect.fields)
+    changes = [change for change in action.changes if change.path in paths]
     if action.table != "jobs" or action.action != Verb.REGISTERED or not changes:
         return ""
     version = version_name(action)
