@@ -8,7 +8,10 @@ import pytest
 
 import snapkit
 from bench.shapes import SHAPES, write_days
+from snapkit._internal.model.decoding import read
+from snapkit._internal.model.jobs import Job
 from snapkit.analysis.access.who import rights_changes
+from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.investigate.overview.overview import overview
 
 PACKAGE = str(Path(snapkit.__file__).parent)
@@ -51,6 +54,15 @@ def test_the_overview_and_why_do_no_quadratic_work(shape, tmp_path):
         snapkit.why(SHAPES[shape].job, first, second)
 
     assert not quadratic_lines(shape, investigate, tmp_path)
+
+
+@pytest.mark.parametrize("shape", WAITING_JOBS)
+def test_a_waiting_job_gets_no_cached_reason_of_another_job(shape, tmp_path):
+    write_days(shape, 10, tmp_path)
+    with snapkit.open(tmp_path / "2.snap") as snapshot:
+        jobs = [job for job in read(snapshot, "jobs", Job) if not job.is_parent]
+        alone = {job.key: ClusterHealth(snapshot).health_of([job])[job.key] for job in jobs}
+        assert ClusterHealth(snapshot).health_of(jobs) == alone
 
 
 def test_the_policies_of_many_teams_are_not_checked_against_each_namespace(tmp_path):
