@@ -38,7 +38,8 @@ def follow(command: str, shown: str = "") -> str:
         printed = output_of(*words)
     else:
         printed = subprocess.run([binary(), *words], input="y\n", capture_output=True, text=True, check=True).stdout
-    assert not shown or is_shown(shown, printed), printed
+    any_counts = re.sub(r"\d[\d,]*", "…", shown)  # Nomad adds evaluations of its own, such as for a deployment.
+    assert not shown or is_shown(any_counts, printed), printed
     return printed
 
 
@@ -87,5 +88,6 @@ def test_the_steps_remove_a_backlog(release: str, tmp_path: Path, monkeypatch: p
                 follow(*step)
             until(lambda: is_running(client, "web"))
     with snapkit.open("before.snap") as before, snapkit.open("after.snap") as after:
+        assert snapkit.cluster_overview(before).is_bloated
         assert not snapkit.cluster_overview(after).is_bloated
         assert after.meta.size < before.meta.size / 5
