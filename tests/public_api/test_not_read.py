@@ -337,6 +337,13 @@ def test_a_subdirectory_that_cannot_be_listed_is_named(monkeypatch):
     assert notes_of_command("inspect FORM", ["d"])[-1].startswith("Not read: d/old. ")
 
 
+def test_exported_tables_beside_an_unpacked_snapshot_cause_no_warning():
+    days("u/")
+    assert run("export", "u", "u/tables", "--format", "csv", "--table", "jobs", "--table", "nodes").status == 0
+    ran = run("verify", "u", "--level", "archive", "--fail-on", "warning")
+    assert (ran.status, ran.err) == (0, "")
+
+
 @pytest.mark.parametrize("paths", [("d/1.snap", "d/a/b/2/"), ("d/", "d/a/b/2/")])
 def test_verify_ends_with_the_unpacked_snapshots_that_lie_deeper(paths):
     days(*paths)
@@ -368,7 +375,7 @@ def test_the_subdirectories_of_a_bucket_are_named_and_not_listed(monkeypatch):
 
 @pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("paths", [("d/1.snap", "d/2/"), ("d/",), ("d/", "d/2.snap"), ("d/1/",), ("d/1.snap",)])
-def test_few_of_the_other_files_are_opened_and_each_only_once(paths, monkeypatch):
+def test_few_of_the_other_files_are_opened_and_each_once_for_the_note(paths, monkeypatch):
     days(*paths)
     for number in range(40):
         Path(f"d/other-{number % 4}").mkdir(exist_ok=True)
@@ -378,4 +385,6 @@ def test_few_of_the_other_files_are_opened_and_each_only_once(paths, monkeypatch
     monkeypatch.setattr(os, "open", lambda path, *args, **options: opened.append(path) or open_(path, *args, **options))
     assert "d/other-" in "".join(notes_of_command("inspect FORM", ["d"]))
     others = [str(path) for path in opened if str(path).endswith(".other")]
-    assert len(others) == len(set(others)) <= 25
+    walks = 2 if paths == ("d/1/",) else 1  # There, deeper backups would make the directory a series.
+    assert len(set(others)) <= 25
+    assert len(others) == walks * len(set(others))
