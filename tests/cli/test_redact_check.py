@@ -45,7 +45,7 @@ OTHERS = {
     "an unpacked snapshot": (lambda: snapkit.unpack(MONDAY, "share/a/monday"), 1),
     "a bare state": (lambda: shutil.copy(snapkit.unpack(MONDAY, "u") / "state.bin", "share"), 1),
     "a renamed state": (lambda: shutil.copy(snapkit.unpack(MONDAY, "u") / "state.bin", "share/monday.bin"), 2),
-    "a snapshot unpacked in place": (lambda: shutil.unpack_archive(MONDAY, "share", "gztar", filter="data"), 1),
+    "a snapshot unpacked in place": (lambda: shutil.unpack_archive(MONDAY, "share", "gztar"), 1),
     "a bundle": (bundle, 2),
     "a damaged file": (lambda: Path("share/cut.snap").write_bytes(MONDAY.read_bytes()[:-900]), 2),
     "a data directory": (lambda: shutil.copytree(DATA / "who-did-it/server", "share/a/server"), 2),

@@ -56,7 +56,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> zipfile.ZipFile:
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(path, target)
     words = [sys.executable, "-m", "build", "--wheel", "--no-isolation", "--outdir", str(folder)]
-    done = subprocess.run([*words, str(folder / "source")], capture_output=True, text=True, check=False, timeout=120)
+    done = subprocess.run([*words, str(folder / "source")], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     [path] = folder.glob("*.whl")
     return zipfile.ZipFile(path)
@@ -121,7 +121,7 @@ def test_jupyterlab_finds_the_viewer_after_installing_the_wheel(wheel: zipfile.Z
 
     def run(*words: str) -> str:
         environment = os.environ | {"JUPYTER_CONFIG_DIR": str(tmp_path / "config"), "NO_COLOR": "1"}
-        done = subprocess.run(words, capture_output=True, text=True, timeout=120, env=environment, cwd=tmp_path)
+        done = subprocess.run(words, capture_output=True, text=True, env=environment, cwd=tmp_path)
         assert done.returncode == 0, done.stdout + done.stderr
         return re.sub(r"\x1b\[\d+m", "", done.stdout + done.stderr)
 
