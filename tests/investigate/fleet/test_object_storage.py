@@ -120,9 +120,8 @@ def test_a_file_in_azure_is_opened_with_the_account_that_listed_it(monkeypatch):
         def glob(self, path, **options):
             return {"backups/x/a.snap": {"name": "backups/x/a.snap", "size": 1}}
 
-    monkeypatch.setattr(
-        "snapkit.archive.locations.file_system", lambda url, _: (Listing(), Listing._strip_protocol(url))
-    )
+    # No module may get the real file system, which would ask the machine's metadata service for credentials.
+    monkeypatch.setattr(fsspec, "url_to_fs", lambda url, **_: (Listing(), Listing._strip_protocol(url)))
     folder = "abfss://backups@acct.dfs.core.windows.net/x"
     (file,) = list_files([f"{folder}/*.snap"], BackupAccess(b"key"))
     assert (file.address, file.file, file.path) == (f"{folder}/a.snap", f"{folder}/a.snap", "abfs://backups/x/a.snap")
