@@ -85,8 +85,8 @@ def test_a_report_without_findings_has_no_filter() -> None:
 
 
 def test_reports_of_a_valid_and_a_damaged_archive() -> None:
-    sound = ReportBrowser(snapkit.verify(path_of("v2.0.5/thursday")))
-    assert "No error was found" in sound.to_html()
+    sound = ReportBrowser(snapkit.verify(path_of("v2.0.5/thursday").read_bytes()))  # Bytes have no mode.
+    assert "No error was found." in sound.to_html()
     assert "default/metrics-agent" in sound.to_html()
     damaged = bytearray(path_of("v2.0.5/thursday").read_bytes())
     damaged[20_000] ^= 1

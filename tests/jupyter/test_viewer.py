@@ -63,7 +63,7 @@ def test_the_next_steps_are_buttons(folder: Path) -> None:
     assert isinstance(browser, SnapshotBrowser)
     found = buttons(browser.widget)
     found["Verify"].click()
-    assert "No error was found" in browser.object.children[0].children[0].value
+    assert "No error was found." in browser.object.children[0].children[0].value
     buttons(browser.widget)["Back to the list"].click()
     assert buttons(browser.widget) == found
     browser.compare_list.value = dict(browser.compare_list.options)["tuesday.snap"]

@@ -337,6 +337,14 @@ def test_a_subdirectory_that_cannot_be_listed_is_named(monkeypatch):
     assert notes_of_command("inspect FORM", ["d"])[-1].startswith("Not read: d/old. ")
 
 
+def test_a_failed_walk_clears_no_subdirectory():
+    days("u/", "u/old/2.snap")
+    Path("u/loop").symlink_to("loop")
+    ran = run("verify", "u", "--level", "archive", "--json")
+    assert "u/old" in ran.out + ran.err
+    assert "u/old" in "".join(notes_of_command("inspect FORM", ["u"]))
+
+
 def test_exported_tables_beside_an_unpacked_snapshot_cause_no_warning():
     days("u/")
     assert run("export", "u", "u/tables", "--format", "csv", "--table", "jobs", "--table", "nodes").status == 0
