@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from itertools import pairwise
+from typing import Literal
 
 from snapkit._internal.schema.credentials import MASKED, Mask, mask_credentials, names_credential
 from snapkit._internal.schema.types import ANY, Type
@@ -42,6 +43,20 @@ def entry_type(type_: Type, name: str) -> Type:
     if type_.content == "metadata":
         return ANY
     return type_.element or ANY
+
+
+def hides_items(type_: Type, shape: Literal["map", "list"]) -> bool:
+    """Whether to mask strings in the items of a map or list for which the schema has no type.
+
+    These are the unknown fields of a struct, and all items where the schema expects something other than a map or list.
+    A newer Nomad may store secrets there.
+    """
+    return type_.kind not in (shape, "any")
+
+
+def is_container(type_: Type) -> bool:
+    """Whether the schema has a struct, list or map. Text in its place may be a secret that was inside it."""
+    return type_.kind in ("struct", "list", "map")
 
 
 def is_shown(type_: Type, mask: Mask) -> bool:
