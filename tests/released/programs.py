@@ -3,7 +3,7 @@
 To record a release, run this file with that release's package, which is all that it imports from this project:
 
     git archive COMMIT snapkit | tar -x -C /tmp/release
-    PYTHONPATH=/tmp/release python tests/released/programs.py > tests/released/outputs-COMMIT.json
+    PYTHONPATH=/tmp/release python tests/released/programs.py > tests/released/VERSION/outputs.json
 
 Programs that the release can't run are left out. `test_outputs.py` runs the recorded ones, so never change or remove a
 helper that they use.

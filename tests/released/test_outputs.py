@@ -15,9 +15,9 @@ from ..cli import run
 from .programs import ANY, helpers, plain, workspace
 
 HERE = Path(__file__).parent
-RELEASED = {file.stem.removeprefix("outputs-"): json.loads(file.read_bytes()) for file in HERE.glob("outputs-*.json")}
-#: The order of columns is fixed since ab110b6b, which differs from these releases in some places.
-BEFORE_FIXED_ORDER = {"53659a2", "95bb9fe", "826a51f9", "4b05164d", "943e0e47", "4979528b"}
+RELEASED = {file.parent.name: json.loads(file.read_bytes()) for file in HERE.glob("*/outputs.json")}
+#: The order of columns is fixed since 0.7.0, which differs from these releases in some places.
+BEFORE_FIXED_ORDER = {"0.1.0-1", "0.1.0-2", "0.1.0-3", "0.4.0", "0.5.0", "0.6.0"}
 CORRECTED = tomllib.loads((HERE / "corrected.toml").read_text(encoding="utf-8"))["change"]
 
 
