@@ -1,4 +1,4 @@
-"""Copies of released notebooks and runbooks still run. `notebooks-COMMIT.json` has their code cells."""
+"""Copies of released notebooks and runbooks still run. `VERSION/notebooks.json` has their code cells."""
 
 import ast
 import json
@@ -13,14 +13,14 @@ from tests.conftest import DATA
 
 #: Add a new release at the end. An unchanged notebook then keeps its name in `RESULTS` and in the IDs of the tests.
 RELEASES = [
-    "4979528b", "943e0e47", "ab110b6b", "bfa7edd3", "c201ed13", "d3273888", "18f047f9", "80883029", "ef9b41e1",
-    "e38eedcf",
+    "0.6.0", "0.5.0", "0.7.0", "0.9.0", "0.8.0", "0.10.0", "0.11.0", "0.12.0", "0.13.0",
+    "0.14.0",
 ]  # fmt: skip
-FILES = {file.stem.removeprefix("notebooks-"): file for file in Path(__file__).parent.glob("notebooks-*.json")}
+FILES = {file.parent.name: file for file in Path(__file__).parent.glob("*/notebooks.json")}
 
 
 def released_notebooks():
-    """Return the cells of each notebook by `COMMIT/NAME`. One that several releases have unchanged occurs once."""
+    """Return the cells of each notebook by `VERSION/NAME`. One that several releases have unchanged occurs once."""
     notebooks = {}
     for release in RELEASES:
         for name, cells in json.loads(FILES[release].read_bytes()).items():
@@ -34,61 +34,61 @@ RUNBOOKS = [name for name in NOTEBOOKS if "/runbooks/" in name]
 EXERCISES = [name for name in NOTEBOOKS if re.search("/training/0[1-6]", name)]
 #: A notebook -> expressions, and their values after its last cell.
 RESULTS = {
-    "943e0e47/01-open-and-verify": {"len(snap.jobs) > 0": True},
-    "943e0e47/02-explore-state": {"len(snap.jobs) > 0": True},
-    "943e0e47/03-compare-snapshots": {"len(changes.objects)": 48},
-    "943e0e47/04-restore-runbook": {"outcome.status": "restored", "back.status": "rolled back"},
-    "943e0e47/05-forensics": {"len(snaps)": 5, "len(rotate) > 0": True, "os.path.exists(report)": True},
-    "943e0e47/06-fleet": {"len(catalog.backups)": 3, "len(periods)": 1},
-    "943e0e47/07-who-did-it": {"len(by_suspect) > 0": True},
-    "943e0e47/08-why-is-it-down": {"len(changes) > 0": True},
-    "4979528b/01-open-and-verify": {"len(snap.jobs) > 0": True},
-    "4979528b/02-explore-state": {"len(snap.jobs) > 0": True},
-    "4979528b/03-compare-snapshots": {"len(changes.objects) > 0": True, "len(memory) > 0": True},
-    "4979528b/04-restore-runbook": {"outcome.status": "restored"},
-    "4979528b/05-forensics": {"len(snaps)": 5, "len(focus.places) > 0": True, "os.path.exists(report)": True},
-    "4979528b/06-fleet": {"len(catalog.backups)": 3, "check.errors": []},
-    "4979528b/07-who-did-it": {"len(suspect.places) > 0": True, "len(rotate) > 0": True},
-    "4979528b/08-why-is-it-down": {"len(health) > 0": True, "len(answer.changes) > 0": True},
-    "ab110b6b/02-explore-state": {"len(snap.jobs) > 0": True, "len(unhealthy) > 0": True},
-    "ab110b6b/03-compare-snapshots": {"len(changes.objects) > 0": True, "len(candidates) > 0": True},
-    "ab110b6b/04-restore-runbook": {"outcome.status": "restored"},
-    "ab110b6b/05-forensics": {"len(snaps)": 5, "len(focus.places) > 0": True, "os.path.exists(report)": True},
-    "ab110b6b/08-why-is-it-down": {"len(health) > 0": True, "len(answer.changes) > 0": True},
-    "c201ed13/02-explore-state": {"len(answer)": 2},
-    "c201ed13/04-restore": {"outcome.status": "restored"},
-    "c201ed13/05-forensics": {"len(focus.places) > 0": True, "len(rotate) > 0": True},
-    "c201ed13/07-who-did-it": {"len(suspect.places) > 0": True, "len(rotate) > 0": True},
-    "c201ed13/08-why-is-it-down": {"len(answer.changes) > 0": True},
-    "bfa7edd3/01-open-and-verify": {"len(jobs) > 0": True},
-    "bfa7edd3/02-explore-state": {"len(at_risk) > 0": True},
-    "bfa7edd3/03-compare-snapshots": {"len(states) > 0": True, "len(fields) > 0": True},
-    "bfa7edd3/04-restore": {"outcome.status": "restored"},
-    "bfa7edd3/05-forensics": {"len(focus.places) > 0": True, "len(objects) > 0": True},
-    "bfa7edd3/06-fleet": {"len(catalog.backups)": 3},
-    "bfa7edd3/07-who-did-it": {"len(by_token) > 0": True},
-    "bfa7edd3/08-why-is-it-down": {"len(down) > 0": True, "len(answer.changes) > 0": True},
-    "d3273888/00-start-here": {"len(snap.jobs) > 0": True},
-    "d3273888/01-open-and-verify": {"len(snap.jobs) > 0": True},
-    "d3273888/02-explore-state": {"len(running) > 0": True, "len(images) > 0": True},
-    "d3273888/03-compare-snapshots": {"len(changes.objects) > 0": True},
-    "d3273888/05-forensics": {"len(focus.places) > 0": True},
-    "d3273888/06-fleet": {"len(catalog.backups)": 3},
-    "d3273888/07-who-did-it": {"len(log.writes) > 0": True},
-    "18f047f9/08-why-is-it-down": {"len(down) > 0 < len(was_down)": True, "answer.earlier_outages is not None": True},
-    "80883029/02-explore-state": {"'Datacenters' in answer": True, "len(elsewhere) > 0": True},
-    "80883029/04-restore": {"outcome.status": "restored"},
-    "ef9b41e1/01-open-and-verify": {"original.ok": True, "folder.exists()": False},
-    "ef9b41e1/03-compare-snapshots": {"len(jobs) > 0": True},
-    "ef9b41e1/04-restore": {"outcome.status": "restored", "stage": "undone"},
-    "ef9b41e1/08-why-is-it-down": {"len(down) > 0": True, "bool(answer.place)": True},
-    "e38eedcf/01-open-and-verify": {"len(snap.jobs) > 0": True, "folder.exists()": False},
-    "e38eedcf/02-explore-state": {"len(answer) > 0": True},
-    "e38eedcf/04-restore": {"outcome.status": "restored", "journal.exists()": False},
-    "e38eedcf/05-forensics": {"len(hits) > 0": True, "len(rotate) > 0": True},
-    "e38eedcf/07-who-did-it": {"len(followed) > 0": True},
+    "0.5.0/01-open-and-verify": {"len(snap.jobs) > 0": True},
+    "0.5.0/02-explore-state": {"len(snap.jobs) > 0": True},
+    "0.5.0/03-compare-snapshots": {"len(changes.objects)": 48},
+    "0.5.0/04-restore-runbook": {"outcome.status": "restored", "back.status": "rolled back"},
+    "0.5.0/05-forensics": {"len(snaps)": 5, "len(rotate) > 0": True, "os.path.exists(report)": True},
+    "0.5.0/06-fleet": {"len(catalog.backups)": 3, "len(periods)": 1},
+    "0.5.0/07-who-did-it": {"len(by_suspect) > 0": True},
+    "0.5.0/08-why-is-it-down": {"len(changes) > 0": True},
+    "0.6.0/01-open-and-verify": {"len(snap.jobs) > 0": True},
+    "0.6.0/02-explore-state": {"len(snap.jobs) > 0": True},
+    "0.6.0/03-compare-snapshots": {"len(changes.objects) > 0": True, "len(memory) > 0": True},
+    "0.6.0/04-restore-runbook": {"outcome.status": "restored"},
+    "0.6.0/05-forensics": {"len(snaps)": 5, "len(focus.places) > 0": True, "os.path.exists(report)": True},
+    "0.6.0/06-fleet": {"len(catalog.backups)": 3, "check.errors": []},
+    "0.6.0/07-who-did-it": {"len(suspect.places) > 0": True, "len(rotate) > 0": True},
+    "0.6.0/08-why-is-it-down": {"len(health) > 0": True, "len(answer.changes) > 0": True},
+    "0.7.0/02-explore-state": {"len(snap.jobs) > 0": True, "len(unhealthy) > 0": True},
+    "0.7.0/03-compare-snapshots": {"len(changes.objects) > 0": True, "len(candidates) > 0": True},
+    "0.7.0/04-restore-runbook": {"outcome.status": "restored"},
+    "0.7.0/05-forensics": {"len(snaps)": 5, "len(focus.places) > 0": True, "os.path.exists(report)": True},
+    "0.7.0/08-why-is-it-down": {"len(health) > 0": True, "len(answer.changes) > 0": True},
+    "0.8.0/02-explore-state": {"len(answer)": 2},
+    "0.8.0/04-restore": {"outcome.status": "restored"},
+    "0.8.0/05-forensics": {"len(focus.places) > 0": True, "len(rotate) > 0": True},
+    "0.8.0/07-who-did-it": {"len(suspect.places) > 0": True, "len(rotate) > 0": True},
+    "0.8.0/08-why-is-it-down": {"len(answer.changes) > 0": True},
+    "0.9.0/01-open-and-verify": {"len(jobs) > 0": True},
+    "0.9.0/02-explore-state": {"len(at_risk) > 0": True},
+    "0.9.0/03-compare-snapshots": {"len(states) > 0": True, "len(fields) > 0": True},
+    "0.9.0/04-restore": {"outcome.status": "restored"},
+    "0.9.0/05-forensics": {"len(focus.places) > 0": True, "len(objects) > 0": True},
+    "0.9.0/06-fleet": {"len(catalog.backups)": 3},
+    "0.9.0/07-who-did-it": {"len(by_token) > 0": True},
+    "0.9.0/08-why-is-it-down": {"len(down) > 0": True, "len(answer.changes) > 0": True},
+    "0.10.0/00-start-here": {"len(snap.jobs) > 0": True},
+    "0.10.0/01-open-and-verify": {"len(snap.jobs) > 0": True},
+    "0.10.0/02-explore-state": {"len(running) > 0": True, "len(images) > 0": True},
+    "0.10.0/03-compare-snapshots": {"len(changes.objects) > 0": True},
+    "0.10.0/05-forensics": {"len(focus.places) > 0": True},
+    "0.10.0/06-fleet": {"len(catalog.backups)": 3},
+    "0.10.0/07-who-did-it": {"len(log.writes) > 0": True},
+    "0.11.0/08-why-is-it-down": {"len(down) > 0 < len(was_down)": True, "answer.earlier_outages is not None": True},
+    "0.12.0/02-explore-state": {"'Datacenters' in answer": True, "len(elsewhere) > 0": True},
+    "0.12.0/04-restore": {"outcome.status": "restored"},
+    "0.13.0/01-open-and-verify": {"original.ok": True, "folder.exists()": False},
+    "0.13.0/03-compare-snapshots": {"len(jobs) > 0": True},
+    "0.13.0/04-restore": {"outcome.status": "restored", "stage": "undone"},
+    "0.13.0/08-why-is-it-down": {"len(down) > 0": True, "bool(answer.place)": True},
+    "0.14.0/01-open-and-verify": {"len(snap.jobs) > 0": True, "folder.exists()": False},
+    "0.14.0/02-explore-state": {"len(answer) > 0": True},
+    "0.14.0/04-restore": {"outcome.status": "restored", "journal.exists()": False},
+    "0.14.0/05-forensics": {"len(hits) > 0": True, "len(rotate) > 0": True},
+    "0.14.0/07-who-did-it": {"len(followed) > 0": True},
 }
-WITH_TRUTH_TEST = {"943e0e47/07-who-did-it"}  # It has `if found`, which still works, with a warning.
+WITH_TRUTH_TEST = {"0.5.0/07-who-did-it"}  # It has `if found`, which still works, with a warning.
 PARAMETERS = {"06-fleet": {"backups": "../data/v2.0.5/[tw]*.snap"}}  # its sample takes long to write
 
 

@@ -278,7 +278,7 @@ def test_a_pandas_condition_can_only_compare(backups: Path) -> None:
 )
 def test_notebooks_run(notebook: str, results: dict[str, Any], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(ROOT / "notebooks")
-    code = Path(__file__).with_name("notebooks-53659a2").joinpath(f"{notebook}.txt").read_text(encoding="utf-8")
+    code = (HERE / f"0.1.0-1/notebooks/{notebook}.txt").read_text(encoding="utf-8")
     values: dict[str, Any] = {"display": repr}
     exec(compile(code, notebook, "exec"), values)
     assert {line: eval(line, values) for line in results} == results

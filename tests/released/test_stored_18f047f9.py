@@ -134,5 +134,5 @@ def test_the_way_back_creates_each_token_once(monkeypatch, name, created):
 
 
 def test_the_copy_of_notebook_08_is_the_one_that_test_notebooks_runs():
-    recorded = json.loads((HERE / "notebooks-18f047f9.json").read_bytes())
+    recorded = json.loads((HERE / "0.11.0/notebooks.json").read_bytes())
     assert cells_of("08-why-is-it-down") == recorded["08-why-is-it-down"]

@@ -63,5 +63,5 @@ def test_a_journal_resumes_and_waits_only_for_a_saved_disk(serve, name, calls):
     "name", ["02-explore-state", "04-restore", "training/05-one-job-back", "training/06-the-drill"]
 )
 def test_the_copied_notebooks_are_those_that_test_notebooks_runs(name):
-    recorded = json.loads((HERE / "notebooks-80883029.json").read_bytes())
+    recorded = json.loads((HERE / "0.12.0/notebooks.json").read_bytes())
     assert cells_of(name) == recorded[name]

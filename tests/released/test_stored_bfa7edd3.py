@@ -76,7 +76,7 @@ def test_the_released_runbook_continues_its_lock_out(monkeypatch, name, answer):
     confirm = before["cluster_id"][:8]
     monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
     monkeypatch.setattr("builtins.input", lambda prompt: answer.format(id=confirm))
-    parameters, *steps = json.loads((HERE / "notebooks-bfa7edd3.json").read_bytes())["runbooks/lost-token"]
+    parameters, *steps = json.loads((HERE / "0.9.0/notebooks.json").read_bytes())["runbooks/lost-token"]
 
     with snapkit.serve(f"{work}.snap", version="1.11.3") as cluster:
         values = {"display": repr}

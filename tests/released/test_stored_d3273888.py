@@ -74,7 +74,7 @@ def test_the_way_back_creates_each_token_once(monkeypatch, name, created):
     record = json.loads((work / "lock-out.json").read_bytes())
     monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
     monkeypatch.setattr("builtins.input", lambda prompt: "same leak")
-    parameters, *steps = json.loads((HERE / "notebooks-d3273888.json").read_bytes())["runbooks/lost-token"]
+    parameters, *steps = json.loads((HERE / "0.10.0/notebooks.json").read_bytes())["runbooks/lost-token"]
 
     with snapkit.serve(f"{work}.snap", version="1.11.3") as cluster:
         client = snapkit.Client(cluster.address, token=(work / "management-token").read_text().strip())

@@ -85,5 +85,5 @@ def test_the_same_key_gives_the_same_copy_for_training():
 
 @pytest.mark.parametrize("name", NOTEBOOKS)
 def test_the_copied_notebooks_are_those_that_test_notebooks_runs(name):
-    recorded = json.loads((HERE / "notebooks-e38eedcf.json").read_bytes())
+    recorded = json.loads((HERE / "0.14.0/notebooks.json").read_bytes())
     assert cells_of(name) == recorded[name]

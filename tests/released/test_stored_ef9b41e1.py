@@ -76,5 +76,5 @@ def test_a_journal_rolls_back(serve):
 
 @pytest.mark.parametrize("name", ["01-open-and-verify", "03-compare-snapshots", "04-restore", "08-why-is-it-down"])
 def test_the_copied_notebooks_are_those_that_test_notebooks_runs(name):
-    recorded = json.loads((HERE / "notebooks-ef9b41e1.json").read_bytes())
+    recorded = json.loads((HERE / "0.13.0/notebooks.json").read_bytes())
     assert cells_of(name) == recorded[name]
