@@ -1,6 +1,6 @@
 """Each released module imports by the path that it had then.
 
-`modules-bfa7edd3.txt` has all public modules of that release. The earlier lists have those that moved before it.
+`0.9.0/modules.txt` has all public modules of that release. The earlier lists have those that moved before it.
 """
 
 import pickle
@@ -16,7 +16,7 @@ import pytest
 import snapkit
 from snapkit._compat.moved_modules import current_path
 
-LISTS = sorted(Path(__file__).parent.glob("modules-*.txt"))
+LISTS = sorted(Path(__file__).parent.glob("*/modules.txt"))
 OLD_PATHS = [path for file in LISTS for path in file.read_text(encoding="utf-8").split()]
 
 
