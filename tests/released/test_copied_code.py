@@ -1,6 +1,6 @@
 """The code that "Copy as code" has written into users' notebooks still returns its rows.
 
-`copied-code-ab110b6b.json` has the code that this release wrote, and the columns and keys that it got from it.
+`0.7.0/copied-code.json` has the code that this release wrote, and the columns and keys that it got from it.
 """
 
 import json
@@ -10,7 +10,7 @@ import pytest
 
 from tests.conftest import ROOT
 
-COPIES = json.loads(Path(__file__).with_name("copied-code-ab110b6b.json").read_text(encoding="utf-8"))
+COPIES = json.loads((Path(__file__).parent / "0.7.0/copied-code.json").read_text(encoding="utf-8"))
 
 
 @pytest.mark.parametrize("view", COPIES)
