@@ -129,7 +129,7 @@ def test_the_answers_in_a_released_course_stay_correct(monkeypatch, number):
     monkeypatch.setattr(live, "LEADERLESS", 1.0)
     Path("progress.json").unlink()
     training.prepare_training(".")
-    values = runpy.run_path(str(HERE / "course-bfa7edd3" / f"exercise_{number}.py"))
+    values = runpy.run_path(str(HERE / "0.9.0/course" / f"exercise_{number}.py"))
     exercise = values.get("exercise") or values["drill"]
     if "drill" in values:  # That release let a learner win while the jobs were down.
         assert not exercise.solved

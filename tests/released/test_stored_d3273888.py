@@ -118,7 +118,7 @@ def test_the_answers_in_a_released_course_stay_correct(monkeypatch, number):
     monkeypatch.setattr(live, "LEADERLESS", 1.0)
     Path("progress.json").unlink()
     training.prepare_training(".")
-    values = runpy.run_path(str(HERE / "course-d3273888" / f"exercise_{number}.py"))
+    values = runpy.run_path(str(HERE / "0.10.0/course" / f"exercise_{number}.py"))
     exercise = values.get("exercise") or values["drill"]
     assert exercise.solved
     if hasattr(exercise, "stop"):
