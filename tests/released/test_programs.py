@@ -207,10 +207,10 @@ def test_old_options_lead_to_the_new_ones(backups: Path) -> None:
 
 
 def test_redact_with_a_key_gives_the_replacements_of_the_first_release(backups: Path) -> None:
-    key = (HERE / "stored/secret.key").read_text().strip()
-    assert run("redact", HERE / "stored/backups/monday.snap", "again.snap", "--key", key).status == 0
+    key = (HERE / "0.1.0-2/stored/secret.key").read_text().strip()
+    assert run("redact", HERE / "0.1.0-2/stored/backups/monday.snap", "again.snap", "--key", key).status == 0
     assert "SNAPKIT_REDACT_KEY" not in os.environ
-    with snapkit.open("again.snap") as again, snapkit.open(HERE / "stored-53659a2/redacted.snap") as first:
+    with snapkit.open("again.snap") as again, snapkit.open(HERE / "0.1.0-1/stored/redacted.snap") as first:
         secrets = [each.table("acl_tokens", ["SecretID"], reveal=True)["SecretID"].tolist() for each in (again, first)]
     assert secrets[0] == secrets[1] != []
 

@@ -21,8 +21,8 @@ pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 def signed(tmp_path, monkeypatch):
     """Work with `evidence`, whose first entry 53659a2 signed with the key `ours`, and whose second one is new."""
     monkeypatch.chdir(tmp_path)
-    shutil.copytree(HERE / "stored/backups", "backups")
-    shutil.copytree(HERE / "stored-53659a2/signed-with-test-key", "evidence")
+    shutil.copytree(HERE / "0.1.0-2/stored/backups", "backups")
+    shutil.copytree(HERE / "0.1.0-1/stored/signed-with-test-key", "evidence")
     for name, seed in {"ours": bytes(32), "other": bytes([1]) * 32}.items():
         key = Ed25519PrivateKey.from_private_bytes(seed)
         Path(f"{name}.pem").write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))

@@ -22,7 +22,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(autouse=True)
 def stored(tmp_path, monkeypatch):
     """Work in a copy, because some commands write."""
-    monkeypatch.chdir(shutil.copytree(HERE / "stored-18f047f9", tmp_path / "stored"))
+    monkeypatch.chdir(shutil.copytree(HERE / "0.11.0/stored", tmp_path / "stored"))
 
 
 def test_a_restore_takes_over_the_list_of_saved_disks(serve):

@@ -20,8 +20,8 @@ HERE = Path(__file__).parent
 @pytest.fixture(autouse=True)
 def stored(tmp_path, monkeypatch):
     """Work in a copy, because some commands write."""
-    monkeypatch.chdir(shutil.copytree(HERE / "stored-4979528b", tmp_path / "stored"))
-    shutil.copytree(HERE / "stored-4b05164d/backups", "backups")
+    monkeypatch.chdir(shutil.copytree(HERE / "0.6.0/stored", tmp_path / "stored"))
+    shutil.copytree(HERE / "0.4.0/stored/backups", "backups")
     shutil.copy("shared.snap", "backups")
     unpack("killed.tar.xz")
 

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(autouse=True)
 def stored(tmp_path, monkeypatch):
     """Work in a copy, because some commands write."""
-    monkeypatch.chdir(shutil.copytree(HERE / "stored-80883029", tmp_path / "stored"))
+    monkeypatch.chdir(shutil.copytree(HERE / "0.12.0/stored", tmp_path / "stored"))
     unpack("restores.tar.xz")
 
 

@@ -21,8 +21,8 @@ HERE = Path(__file__).parent
 @pytest.fixture(autouse=True)
 def stored(tmp_path, monkeypatch):
     """Work in a copy, because some commands write."""
-    monkeypatch.chdir(shutil.copytree(HERE / "stored-943e0e47", tmp_path / "stored"))
-    shutil.copytree(HERE / "stored-4b05164d/backups", "backups")
+    monkeypatch.chdir(shutil.copytree(HERE / "0.5.0/stored", tmp_path / "stored"))
+    shutil.copytree(HERE / "0.4.0/stored/backups", "backups")
     unpack("killed.tar.xz")
     for name in list(os.environ):
         if name.startswith(("NOMAD_", "SNAPKIT_")):
@@ -119,7 +119,7 @@ def test_a_store_has_its_flat_tables(store):
 
 
 def test_the_evidence_is_intact_and_covers_the_raft_log():
-    unpack(HERE / "stored-4b05164d/server.tar.xz")
+    unpack(HERE / "0.4.0/stored/server.tar.xz")
     check = ("verify", "--check-evidence", "evidence/evidence.jsonl")
     assert "intact; newest entry 1" in output_of(*check)
     with Path("server/raft/raft.db").open("ab") as log:

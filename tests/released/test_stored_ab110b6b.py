@@ -17,7 +17,7 @@ HERE = Path(__file__).parent
 @pytest.fixture(autouse=True)
 def stored(tmp_path, monkeypatch):
     """Work in a copy, because some commands write."""
-    monkeypatch.chdir(shutil.copytree(HERE / "stored-ab110b6b", tmp_path / "stored"))
+    monkeypatch.chdir(shutil.copytree(HERE / "0.7.0/stored", tmp_path / "stored"))
     unpack("restores.tar.xz")
 
 

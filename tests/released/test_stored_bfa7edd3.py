@@ -25,7 +25,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(autouse=True)
 def stored(tmp_path, monkeypatch):
     """Work in a copy, because some commands write."""
-    monkeypatch.chdir(shutil.copytree(HERE / "stored-bfa7edd3", tmp_path / "stored"))
+    monkeypatch.chdir(shutil.copytree(HERE / "0.9.0/stored", tmp_path / "stored"))
 
 
 def test_a_plan_can_be_applied(serve):

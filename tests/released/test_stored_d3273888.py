@@ -24,7 +24,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(autouse=True)
 def stored(tmp_path, monkeypatch):
     """Work in a copy, because some commands write."""
-    monkeypatch.chdir(shutil.copytree(HERE / "stored-d3273888", tmp_path / "stored"))
+    monkeypatch.chdir(shutil.copytree(HERE / "0.10.0/stored", tmp_path / "stored"))
 
 
 def test_a_restore_takes_over_the_list_of_saved_disks(serve):

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(autouse=True)
 def stored(tmp_path, monkeypatch):
     """Work in a copy, because some commands write."""
-    monkeypatch.chdir(shutil.copytree(HERE / "stored-e38eedcf", tmp_path / "stored"))
+    monkeypatch.chdir(shutil.copytree(HERE / "0.14.0/stored", tmp_path / "stored"))
     unpack("copies.tar.xz")
     unpack("restores.tar.xz")
 
@@ -54,7 +54,7 @@ def test_a_resumed_journal_gets_a_format_that_releases_without_the_renewal_refus
 
 
 def test_a_journal_of_format_4_resumes_and_rolls_back(serve):
-    journal = shutil.copy(HERE / "stored-journal-4/restore.jsonl", "restores/asked")
+    journal = shutil.copy(HERE / "0.15.0/stored/restore.jsonl", "restores/asked")
     served = serve("restores/asked.snap", plan_in("restores/asked"))
     ran = restore("--resume", journal, "--timeout", "0")
     assert (json.loads(ran.out)["Status"], served.uploads) == ("restored", 0), ran

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(autouse=True)
 def stored(tmp_path, monkeypatch):
     """Work in a copy, because some commands write."""
-    monkeypatch.chdir(shutil.copytree(HERE / "stored-ef9b41e1", tmp_path / "stored"))
+    monkeypatch.chdir(shutil.copytree(HERE / "0.13.0/stored", tmp_path / "stored"))
     unpack("unpacked.tar.xz")
     unpack("restores.tar.xz")
 

@@ -55,5 +55,5 @@ def test_a_replaced_rule_keeps_its_id():
 
 
 def test_a_custom_rule_gets_the_first_and_the_last_snapshot():
-    [finding, *_] = snapkit.triage(*WEEK, rules=load_rules(ROOT / "tests/released/stored/rules")).finding_list
+    [finding, *_] = snapkit.triage(*WEEK, rules=load_rules(ROOT / "tests/released/0.1.0-2/stored/rules")).finding_list
     assert finding.advice.endswith(f" {quoted(WEEK[0])} {quoted(WEEK[-1])}")
