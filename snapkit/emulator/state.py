@@ -24,7 +24,7 @@ from snapkit._internal.time_units import MILLISECOND
 from snapkit.analysis.access.authority import Authority
 from snapkit.archive import Source, age_encryption
 from snapkit.archive.archive_notes import note_other_saves
-from snapkit.archive.unwrapping import SeveralSaves
+from snapkit.archive.layers import SeveralSaves
 from snapkit.checks import verify
 from snapkit.emulator.api import ApiError
 from snapkit.emulator.api.table import Cache

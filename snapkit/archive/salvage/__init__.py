@@ -31,6 +31,7 @@ from snapkit.archive.model import (
     Sink,
     parse_meta,
 )
+from snapkit.archive.plain_snapshots import is_plain
 from snapkit.archive.raft_directory import find_raft_snapshot
 from snapkit.archive.raft_snapshots import read_sums
 from snapkit.archive.salvage.damaged_container import DamagedState, from_archive, from_state
@@ -119,12 +120,12 @@ def _find_state(source: RereadableSource, limits: Limits, stack: ExitStack) -> D
 
 def _unwrapped(data: memoryview, limits: Limits, stack: ExitStack) -> memoryview:
     """Return the bytes of a snapshot without its wrappers, or the same bytes if that is damaged, too."""
-    if not unwrapping.is_plain(bytes(data[:BLOCK])):
+    if not is_plain(bytes(data[:BLOCK])):
         with suppress(ArchiveError):
             # It stays in memory, because it may have been encrypted.
             copy = stack.enter_context(Spool(limits.total, spills=False).fill([data]))
             content, _ = unwrapping.unwrap(copy, limits, stack)
-            if unwrapping.is_plain(content.bytes[:BLOCK]):
+            if is_plain(content.bytes[:BLOCK]):
                 return memoryview(content.bytes)
     return data
 
