@@ -6,12 +6,13 @@ import hashlib
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field
 
 from isal import isal_zlib
 
 from snapkit.archive import age_encryption
 from snapkit.archive.bundle_members import failed_save_error, is_another_run
-from snapkit.archive.layers import Budget, SeveralSaves, Unwrapped
+from snapkit.archive.layers import Budget, OtherData, SeveralSaves, Unwrapped
 from snapkit.archive.model import (
     ARCHIVE_BEGIN,
     BLOCK,
@@ -33,10 +34,55 @@ from snapkit.errors import ArchiveError, SnapshotError
 _IN_DATA_DIRECTORY = re.compile(r"(^|/)(raft\.db|wal/wal-meta\.db|raft/(wal|snapshots))(/|$)")
 
 
+@dataclass(slots=True)
+class _Members:
+    """The members of an archive, sorted by what their names and first bytes show."""
+
+    files: dict[str, Spool] = field(default_factory=dict)  # those of an unpacked snapshot
+    backups: list[Spool] = field(default_factory=list)
+    nested: list[Spool] = field(default_factory=list)  # archives and base64, which the next round unwraps
+    paths: dict[Spool, str] = field(default_factory=dict)  # of the members that may be a backup, or a failed save
+    doubtful: list[Spool] = field(default_factory=list)  # the members that can have a state
+    failed_save: ArchiveError | None = None
+    has_others: bool = False
+    has_gzip: bool = False
+
+    def add(self, path: str, file: Spool, identity: age_encryption.Identity | None) -> None:
+        base = path.rpartition("/")[2]
+        head = file.open().read(BLOCK)  # A large member that is not a snapshot is never mapped into memory.
+        if base.startswith("._") or base == ".DS_Store":
+            return
+        self.paths[file] = path
+        if self.failed_save is None and not _is_wrapper(head):  # base64 is text too
+            self.failed_save = failed_save_error(base, head)
+        if not head:  # directories are empty
+            return
+        if base in (META, STATE, SUMS) and base not in self.files:
+            self.files[base] = file
+            return
+        if _is_of_other_product(file):
+            del self.paths[file]
+            self.has_others = True
+            file.close()
+            return
+        if _is_doubtful(path, file, identity):
+            self.doubtful.append(file)
+        if age_encryption.is_encrypted(head) or (head[:2] == GZIP_MAGIC and is_plain(head)):
+            self.backups.append(file)
+        elif head[:2] == GZIP_MAGIC:  # a dump, or a snapshot that was compressed again
+            self.nested.append(file)
+            self.has_gzip = True
+        elif _is_wrapper(head):
+            self.nested.append(file)
+        else:
+            self.has_others = True
+            file.close()
+
+
 def choose_backup(
     archive: Spool,
     name: str,
-    members: Iterable[tuple[str, Iterable[bytes | memoryview]]],
+    contents: Iterable[tuple[str, Iterable[bytes | memoryview]]],
     budget: Budget,
     *,
     repacks: bool = True,
@@ -46,89 +92,66 @@ def choose_backup(
     An archive that mixes a snapshot's files with others is not unpacked, because a server rejects it and the purpose of
     the others is unknown. Only macOS metadata files are ignored. Without `repacks`, no snapshot is built from files.
     """
-    files: dict[str, Spool] = {}  # those of an unpacked snapshot
-    backups: list[Spool] = []
-    nested: list[Spool] = []  # archives and base64, which the next round unwraps
-    paths: dict[Spool, str] = {}  # of the members that may be a backup, or a failed save
-    doubtful: list[Spool] = []  # the members that can have a state
-    failed_save: ArchiveError | None = None
-    has_others = has_gzip = False
+    members = _Members()
     with ExitStack() as stack:
-        for count, (path, content) in enumerate(members, 1):
+        for count, (path, content) in enumerate(contents, 1):
             budget.other_data.never_prune |= count > budget.limits.members
-            base = path.rpartition("/")[2]
-            file = stack.enter_context(archive.derive(content))
-            head = file.open().read(BLOCK)  # A large member that is not a snapshot is never mapped into memory.
-            if base.startswith("._") or base == ".DS_Store":
-                continue
-            paths[file] = path
-            if failed_save is None and not _is_wrapper(head):  # base64 is text too
-                failed_save = failed_save_error(base, head)
-            if not head:  # directories are empty
-                continue
-            if base in (META, STATE, SUMS) and base not in files:
-                files[base] = file
-                continue
-            if _is_of_other_product(file):
-                del paths[file]
-                has_others = True
-                file.close()
-                continue
-            if _is_doubtful(path, file, budget.identity):
-                doubtful.append(file)
-            if age_encryption.is_encrypted(head) or (head[:2] == GZIP_MAGIC and is_plain(head)):
-                backups.append(file)
-            elif head[:2] == GZIP_MAGIC:  # a dump, or a snapshot that was compressed again
-                nested.append(file)
-                has_gzip = True
-            elif _is_wrapper(head):
-                nested.append(file)
-            else:
-                has_others = True
-                file.close()
-        if STATE in files:
-            if has_others or backups or nested or not repacks:
-                _reject_data_directory(paths.values())
+            members.add(path, stack.enter_context(archive.derive(content)), budget.identity)
+        if STATE in members.files:
+            if members.has_others or members.backups or members.nested or not repacks:
+                _reject_data_directory(members.paths.values())
                 return None
-            if failed_save:
-                name = f"{name}. {failed_save.message.rstrip('.')}"
-            return name, archive.derive(_as_archive(files))
-        headers = {file: _header_of(file, budget.identity) for file in (*backups, *nested)}
-        kinds = {file: header.kind for file, header in headers.items()}
-        if not backups and "nomad" not in kinds.values():
-            _reject_data_directory(paths.values())
-        has_only_dumps = not backups and all(_is_gzipped_dump(file, kinds[file]) for file in nested)
-        if failed_save and has_only_dumps:
-            raise failed_save
-        if "nomad" in kinds.values():
-            snapshots = [file for file in backups if _may_be_a_snapshot(file, kinds[file])]
-            packed = [file for file in nested if kinds[file] == "nomad"]
-            has_dump = len(snapshots) < len(backups) or len(packed) < len(nested)
-            budget.other_data.never_prune |= has_dump or (has_gzip and bool(backups))
-            backups, nested = snapshots, packed
-        if not backups and len(nested) > 1:
-            message = f"This is {name} with {len(nested)} other archives in it."
-            advice = "Unpack it with tar or unzip, and specify one of them."
-            raise ArchiveError(message, "byte 0", advice, check="archive.not-a-snapshot")
-        backups = backups or nested
+            if members.failed_save:
+                name = f"{name}. {members.failed_save.message.rstrip('.')}"
+            return name, archive.derive(_as_archive(members.files))
+        headers = {file: _header_of(file, budget.identity) for file in (*members.backups, *members.nested)}
+        backups = _candidates(name, members, headers, budget.other_data)
         if not backups:
             return None
-        left_out = _left_out(backups, paths, headers)
-        budget.other_data.doubtful_members += [paths[file] for file in doubtful if file not in backups]
-        if len(backups) > 1:  # `latest.snap` is often a copy, and no further backup
-            distinct = {hashlib.sha256(backup.bytes).digest(): backup for backup in backups}
-            budget.other_data.never_prune |= len(distinct) < len(backups)
-            backups = list(distinct.values())
-        times = [time_taken(backup.bytes[:CHUNK]) for backup in backups]
-        if len(backups) > 1:
-            which = "the newest" if all(times) else "only one, because the time of some can't be read"
-            name = f"{name} with {len(backups)} backups, of which this is {which}"
-        if left_out:
-            name = f"{name}, whose member {max(left_out)!r:.100} was not read, and may be a newer or a failed save"
-            budget.other_data.never_prune = True
-        if len(backups) > 1 or left_out:
-            name = SeveralSaves(name)
-        return name, archive.derive(backups[times.index(max(times))].chunks())
+        budget.other_data.doubtful_members += [members.paths[file] for file in members.doubtful if file not in backups]
+        left_out = _left_out(backups, members.paths, headers)
+        name, newest = _newest(name, backups, left_out, budget.other_data)
+        return name, archive.derive(newest.chunks())
+
+
+def _candidates(name: str, members: _Members, headers: dict[Spool, Header], other_data: OtherData) -> list[Spool]:
+    """Return the members that may be the backup. Raise an error if the archive shows why it has none."""
+    backups, nested = members.backups, members.nested
+    kinds = {file: header.kind for file, header in headers.items()}
+    if not backups and "nomad" not in kinds.values():
+        _reject_data_directory(members.paths.values())
+    has_only_dumps = not backups and all(_is_gzipped_dump(file, kinds[file]) for file in nested)
+    if members.failed_save and has_only_dumps:
+        raise members.failed_save
+    if "nomad" in kinds.values():
+        snapshots = [file for file in backups if _may_be_a_snapshot(file, kinds[file])]
+        packed = [file for file in nested if kinds[file] == "nomad"]
+        has_dump = len(snapshots) < len(backups) or len(packed) < len(nested)
+        other_data.never_prune |= has_dump or (members.has_gzip and bool(backups))
+        backups, nested = snapshots, packed
+    if not backups and len(nested) > 1:
+        message = f"This is {name} with {len(nested)} other archives in it."
+        advice = "Unpack it with tar or unzip, and specify one of them."
+        raise ArchiveError(message, "byte 0", advice, check="archive.not-a-snapshot")
+    return backups or nested
+
+
+def _newest(name: str, backups: list[Spool], left_out: list[str], other_data: OtherData) -> tuple[str, Spool]:
+    """Return the name of the wrapper, which mentions the saves that are not read, and the newest backup."""
+    if len(backups) > 1:  # `latest.snap` is often a copy, and no further backup
+        distinct = {hashlib.sha256(backup.bytes).digest(): backup for backup in backups}
+        other_data.never_prune |= len(distinct) < len(backups)
+        backups = list(distinct.values())
+    times = [time_taken(backup.bytes[:CHUNK]) for backup in backups]
+    if len(backups) > 1:
+        which = "the newest" if all(times) else "only one, because the time of some can't be read"
+        name = f"{name} with {len(backups)} backups, of which this is {which}"
+    if left_out:
+        name = f"{name}, whose member {max(left_out)!r:.100} was not read, and may be a newer or a failed save"
+        other_data.never_prune = True
+    if len(backups) > 1 or left_out:
+        name = SeveralSaves(name)
+    return name, backups[times.index(max(times))]
 
 
 def _reject_data_directory(paths: Iterable[str]) -> None:
