@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from snapkit.archive import DEFAULT_LIMITS, Limits
 from snapkit.archive.records import Framer
 from snapkit.errors import LimitError, RecordError, SnapshotError
-from tests._internal.schema.test_codec import TREES
 from tests.support import forge
+from tests.support.msgpack_trees import TREES
 
 
 def frame(data: bytes, step: int = 1 << 20, limits: Limits = DEFAULT_LIMITS) -> Framer:
