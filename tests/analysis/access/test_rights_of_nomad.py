@@ -17,8 +17,7 @@ import pytest
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.rules import parse_rules
 from snapkit.analysis.access.who import rights
-
-from .test_who import Open, cluster, policy, token
+from tests.analysis.access.acl_records import Open, cluster, policy, token
 
 with gzip.open(Path(__file__).parent / "policies.jsonl.gz") as file:
     SETS: list[dict[str, Any]] = [json.loads(line) for line in file]
