@@ -12,8 +12,8 @@ import pytest
 
 import snapkit
 from tests.analysis.actions.test_merge import BY_ADMIN, merged
-from tests.analysis.timeline.test_timeline import archive
 from tests.cli import run
+from tests.support.indexed_archives import archive
 
 BEFORE, AFTER = sorted(Path(__file__).with_name("schedules").glob("*.snap"))
 PURGED = "dump/dispatch-1798674856-66b37f8d"

@@ -14,10 +14,10 @@ from snapkit._internal.display.text import told_apart
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.errors import SnapshotError
 from tests._internal.raftlog.servers import SERVERS, data_directory, snapshot_path
-from tests.analysis.timeline.test_timeline import archive as archive_at
-from tests.analysis.timeline.test_timeline import tokens_at
 from tests.conftest import DATA, path_of
 from tests.support import forge, samples
+from tests.support.indexed_archives import archive as archive_at
+from tests.support.indexed_archives import tokens_at
 
 WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
 

@@ -5,9 +5,9 @@ from itertools import combinations
 import pytest
 
 import snapkit
-from tests.analysis.timeline.test_timeline import archive
 from tests.cli import output_of
 from tests.histories.series import series_named
+from tests.support.indexed_archives import archive
 
 pytestmark = pytest.mark.essential
 

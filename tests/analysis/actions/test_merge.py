@@ -14,9 +14,9 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions.merge import _combined, _has_effect_of
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.log import Log, audit
-from tests.analysis.timeline.test_timeline import archive
 from tests.cli import output_of
 from tests.histories.series import series_named
+from tests.support.indexed_archives import archive
 
 BYTES = {request.name: request.byte for request in REQUESTS}
 NO_OPERATION = 1  # a type of Raft's own entries

@@ -22,6 +22,7 @@ from snapkit.analysis.timeline import dated_events, select, timeline, write
 from snapkit.errors import RecordError, SnapshotError, TargetExistsError
 from tests.conftest import ARCHIVES, DATA, ORACLES, RAFT_DIRECTORIES, oracle, path_of
 from tests.support import forge, samples
+from tests.support.indexed_archives import archive, tokens_at
 
 Open = Callable[[str], snapkit.Snapshot]
 DAYS = ("monday", "tuesday", "wednesday", "thursday", "friday")
@@ -93,12 +94,6 @@ def created(name: str) -> pd.Timestamp:
 def moment(value: Any) -> pd.Timestamp | None:
     """Parse a time of the API: RFC 3339, nanoseconds, or None."""
     return pd.Timestamp(value).tz_localize("UTC") if isinstance(value, int) else pd.Timestamp(value)
-
-
-def archive(tables: dict[str, list[Any]], index: int, identity: str) -> bytes:
-    """Build an archive with this Raft index and ID."""
-    state = forge.state(*(samples.records(table, *values) for table, values in tables.items()))
-    return forge.archive(state, forge.meta_json(len(state), Index=index, ID=identity))
 
 
 def listed(name: str, endpoint: str) -> list[dict[str, Any]]:
@@ -455,16 +450,6 @@ def test_the_health_of_a_canary_does_not_get_the_index_of_its_promotion(written:
 
 
 # -- several snapshots
-
-
-def tokens_at(index: int, last: int, **made: int) -> bytes:
-    """Build an archive of tokens with their creation indexes, and the index of the last write to their table."""
-    records = [
-        {"AccessorID": name, "Name": name, "Type": "client", "CreateIndex": at, "ModifyIndex": at}
-        for name, at in made.items()
-    ]
-    tables = {"indexes": [{"Key": "acl_token", "Value": last}], "acl_tokens": records}
-    return archive(tables, index, f"2-{index}-{1_795_471_701_682 + index * 1_000}")
 
 
 def test_the_last_index_is_assigned_only_if_one_object_was_deleted() -> None:

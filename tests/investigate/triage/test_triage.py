@@ -27,8 +27,8 @@ from snapkit.investigate.triage.rule_conditions import ACTIONS
 from snapkit.investigate.triage.rule_files import FACTS
 from snapkit.investigate.triage.scoring import MAX_JOBS, Match, ObjectScore, find_suspects
 from tests._internal.raftlog.servers import data_directory, snapshot_path
-from tests.analysis.timeline.test_timeline import archive
 from tests.conftest import ROOT, path_of
+from tests.support.indexed_archives import archive
 from tests.support.shells import quoted
 
 WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
