@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from tests.analysis.actions.test_merge import BY_ADMIN, merged
 from tests.cli import run
 from tests.support.indexed_archives import archive
+from tests.support.merged_actions import BY_ADMIN, merged
 
 BEFORE, AFTER = sorted(Path(__file__).with_name("schedules").glob("*.snap"))
 PURGED = "dump/dispatch-1798674856-66b37f8d"
