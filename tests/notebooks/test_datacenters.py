@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from ..analysis.health.test_health import NODE, alloc, job
+from tests.support.health_records import NODE, alloc, job
+
 from ..support import samples
 from .conftest import run
 

@@ -7,7 +7,9 @@ from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.health.constraints import TESTS
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.resources import MEMORY
-from tests.analysis.health.test_health import (
+from tests.conftest import path_of
+from tests.support import samples
+from tests.support.health_records import (
     DEPLOYMENT,
     EXIT,
     MINUTE,
@@ -21,8 +23,6 @@ from tests.analysis.health.test_health import (
     refused,
     restart_cycle,
 )
-from tests.conftest import path_of
-from tests.support import samples
 
 STARTED = {"Type": "Started", "Time": NOW - 2 * MINUTE}
 KILLED = EXIT | {"ExitCode": 137}

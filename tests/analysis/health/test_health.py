@@ -16,16 +16,26 @@ from snapkit._internal.schema.credentials import MASKED
 from snapkit.analysis.health.health_tables import failures
 from snapkit.analysis.health.periodic_jobs import next_run
 from tests.support import samples
+from tests.support.health_records import (
+    DEPLOYMENT,
+    EXIT,
+    MINUTE,
+    NODE,
+    NOW,
+    RETRY,
+    UNFIT,
+    alloc,
+    failed,
+    job,
+    refused,
+    restart_cycle,
+)
 
 HERE = Path(__file__).parent
 #: The right states of the jobs of a real cluster at two moments (model-labelled), the best one first.
 STATES: Mapping[str, Mapping[str, Sequence[str]]] = json.loads((HERE / "states.json").read_text("utf-8"))
 #: The states and reasons of jobs that each have one fault, in real clusters (model-labelled, checked against Nomad).
 REASONS: Mapping[str, Mapping[str, str]] = json.loads((HERE / "reasons.json").read_text("utf-8"))
-NOW = samples.NANOSECONDS
-MINUTE = 60 * 10**9
-NODE = {"ID": "n1", "Name": "client1", "Status": "ready", "Datacenter": "dc1", "NodePool": "default"}
-EXIT = {"Type": "Terminated", "ExitCode": 3, "Time": NOW - MINUTE}
 
 
 @pytest.mark.parametrize("moment", STATES)
@@ -58,38 +68,12 @@ def test_the_reasons_have_the_decisive_fact() -> None:
     assert why["kiosk-feed"] == "node node-b has been unreachable since 20:05 UTC; the allocation may still run"
 
 
-def job(**fields: Any) -> dict[str, Any]:
-    defaults = {"Namespace": "default", "ID": "web", "Type": "service", "CreateIndex": 10, "NodePool": "default"}
-    return defaults | {"TaskGroups": [{"Name": "app", "Count": 1}]} | fields
-
-
-def alloc(number: int = 0, **fields: Any) -> dict[str, Any]:
-    version = fields.pop("version", 0)
-    events = fields.pop("events", [])
-    task = {"State": "running", "Events": events} | fields.pop("task", {})
-    return {
-        "ID": f"a{number}", "Namespace": "default", "JobID": "web", "TaskGroup": "app", "Name": f"web.app[{number}]",
-        "NodeID": "n1", "ClientStatus": "running", "DesiredStatus": "run", "CreateIndex": 20 + number,
-        "ModifyTime": NOW, "Job": {"CreateIndex": 10, "Version": version}, "TaskStates": {"app": task},
-    } | fields  # fmt: skip
-
-
-def failed(number: int = 0, **fields: Any) -> dict[str, Any]:
-    return alloc(
-        number, **{"ClientStatus": "failed", "task": {"State": "dead", "Failed": True}, "events": [EXIT]} | fields
-    )
-
-
 def judged(**tables: Any) -> tuple[str, str]:
     """Return the state and the reason of the job `web`."""
     content = {"nodes": [NODE], "jobs": [job()]} | tables
     with snapkit.open(samples.archive(content)) as snapshot:
         row = snapkit.health(snapshot).loc[("default", "web")]
     return row.State, row.Why
-
-
-DEPLOYMENT = {"ID": "d1", "Namespace": "default", "JobID": "web", "JobCreateIndex": 10, "CreateIndex": 15}
-RETRY = {"ID": "e1", "Namespace": "default", "JobID": "web", "Status": "pending", "WaitUntil": samples.GO_TIME}
 
 
 def test_a_retry_after_a_failed_deployment_starts_nothing() -> None:
@@ -115,14 +99,6 @@ def test_an_outdated_lack_of_memory_is_not_the_reason() -> None:
     placed = known | {"ID": "e2", "CreateIndex": 12}
     crashed = failed(EvalID="e2")
     assert judged(jobs=[TWO], allocs=[crashed], evals=[full, placed])[1] == "exit code 3; not rescheduled"
-
-
-UNFIT = {"ID": "e1", "Namespace": "default", "JobID": "web", "CreateIndex": 11, "Status": "blocked"}
-
-
-def refused(text: str) -> dict[str, Any]:
-    """Return an evaluation whose scheduler found no node for this reason."""
-    return UNFIT | {"FailedTGAllocs": {"app": {"ConstraintFiltered": {text: 1}}}}
 
 
 def test_a_node_without_new_work_is_named_once() -> None:
@@ -374,16 +350,6 @@ def test_a_paused_deployment_says_how_far_it_got():
     paused = DEPLOYMENT | {"Status": "paused", "TaskGroups": {"app": {"DesiredTotal": 3, "HealthyAllocs": 1}}}
     why = "version 0 paused at 1 of 3 healthy; resume it to continue"
     assert judged(allocs=[alloc()], deployments=[paused]) == ("deploying", why)
-
-
-def restart_cycle(reason: str, time: int) -> list[dict[str, Any]]:
-    """Return the events of a restart that Nomad signaled."""
-    return [
-        {"Type": "Restart Signaled", "RestartReason": reason, "Time": time},
-        {"Type": "Terminated", "ExitCode": 130, "Time": time},
-        {"Type": "Restarting", "Time": time},
-        {"Type": "Started", "Time": time},
-    ]
 
 
 @pytest.mark.parametrize("kept", [slice(-10, None), slice(1, 11), slice(0, 4)])
