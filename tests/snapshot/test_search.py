@@ -19,9 +19,9 @@ from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
 from snapkit.snapshot import patterns
 from snapkit.snapshot import search as module
 from snapkit.snapshot.record_keys import part_of_key
-from tests.analysis.sizes.test_sizes import RECORDS
 from tests.conftest import ARCHIVES, path_of
 from tests.support import forge, samples
+from tests.support.random_records import RECORDS
 
 
 @pytest.fixture(autouse=True)

@@ -19,8 +19,7 @@ from snapkit.errors import SnapshotError
 from tests.cli import failed, output_of, run
 from tests.conftest import path_of
 from tests.support import agents, forge, samples
-
-from .test_sizes import RECORDS
+from tests.support.random_records import RECORDS
 
 Open = Callable[..., snapkit.Snapshot]
 HOUR = 3_600 * 10**9
