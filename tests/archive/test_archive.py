@@ -21,30 +21,14 @@ import pytest
 
 import snapkit
 from snapkit import archive as container
-from snapkit.archive import Archive, Limits
+from snapkit.archive import Limits
 from snapkit.archive.storage import GoneError, StorageError
 from snapkit.errors import ArchiveError, LimitError, SnapshotError, SourceError, as_sentence
+from tests.archive.small_state import STATE, read
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
 from tests.support import forge
 
-STATE = forge.state(forge.record(2, {"Key": "jobs", "Value": 7}), forge.record(0, {"ID": "n1", "Name": "client1"}))
-META = forge.meta_json(len(STATE))
 MEMBERS = forge.members(STATE)
-
-
-class StateSink:
-    """A sink that collects state.bin."""
-
-    def __init__(self) -> None:
-        self.data = b""
-
-    def write(self, chunk: bytes | memoryview) -> None:
-        self.data += chunk
-
-
-def read(source: Any, **kwargs: Any) -> tuple[Archive, bytes]:
-    sink = StateSink()
-    return container.read(source, sink, **kwargs), sink.data
 
 
 def refused(source: Any, kind: type[SnapshotError] = ArchiveError, **kwargs: Any) -> SnapshotError:

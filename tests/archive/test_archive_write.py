@@ -14,7 +14,7 @@ import pytest
 
 from snapkit import archive as container
 from snapkit.errors import ArchiveError, SourceError, TargetExistsError
-from tests.archive.test_archive import META, STATE, StateSink, read
+from tests.archive.small_state import META, STATE, StateSink, read
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
 from tests.support import forge
 

@@ -24,7 +24,7 @@ from snapkit.archive.salvage import LostRange, Salvage, salvage
 from snapkit.archive.salvage.scanner import Scanner
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError
 from snapkit.snapshot import open_snapshot
-from tests.archive.test_archive import StateSink
+from tests.archive.small_state import StateSink
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
 from tests.support import capped, forge
 
