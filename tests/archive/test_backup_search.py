@@ -1,18 +1,11 @@
 """All front ends find the same backups in the layouts that backup scripts write."""
 
-import base64
-import bz2
 import gzip
-import io
 import json
-import lzma
 import random
-import tarfile
-import zipfile
 from datetime import timedelta
 from types import SimpleNamespace
 
-import pyarrow as pa
 import pytest
 
 import snapkit
@@ -24,45 +17,9 @@ from snapkit.investigate.fleet.check import check
 from snapkit.restore.backup_choice import newest_first
 from tests.cli import run
 from tests.conftest import path_of
-from tests.investigate.fleet.series import HERE, START, made, written
-from tests.support import forge
+from tests.investigate.fleet.series import HERE, START, written
+from tests.support.packed_backups import CONSUL, GNUPG, PACKINGS, day, tar_gz
 
-CONSUL = forge.archive(b"\x81\xa9LastIndex\x05")
-GNUPG = b"\x8c\x0d\x04\x09\x03\x02" + random.Random(0).randbytes(300)
-
-
-def day(number):
-    return made(HERE, START + timedelta(days=number), 100 + number)
-
-
-def tar_gz(**members):
-    out = io.BytesIO()
-    with tarfile.open(fileobj=out, mode="w:gz") as tar:
-        for name, data in members.items():
-            info = tarfile.TarInfo(name)
-            info.size = len(data)
-            tar.addfile(info, io.BytesIO(data))
-    return out.getvalue()
-
-
-def zipped(data):
-    out = io.BytesIO()
-    with zipfile.ZipFile(out, "w", zipfile.ZIP_DEFLATED) as file:
-        file.writestr("README", "Restore with care.")
-        file.writestr("state", data)
-    return out.getvalue()
-
-
-PACKINGS = {
-    "plain": bytes,
-    "gzip": gzip.compress,
-    "xz": lzma.compress,
-    "bzip2": bz2.compress,
-    "zstd": lambda data: pa.compress(data, "zstd", asbytes=True),
-    "base64": base64.encodebytes,
-    "zip": zipped,
-    "tar with Consul's": lambda data: tar_gz(consul=CONSUL, nomad=data),
-}
 #: The name of each day's backup, its packing, and the other files of that day.
 LAYOUTS = [
     ("nomad/nomad-2026-11-{}-Monday.snapshot", "plain", {"consul/consul-{}.snapshot": CONSUL, "log/{}.log": b"saved"}),

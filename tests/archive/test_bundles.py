@@ -2,11 +2,8 @@
 
 import base64
 import gzip
-import hashlib
 import io
-import random
 import tarfile
-import zipfile
 from datetime import timedelta
 from pathlib import Path
 
@@ -19,35 +16,11 @@ from snapkit.archive.checksums import checksum_errors
 from snapkit.archive.locations import BackupAccess
 from snapkit.archive.path_shapes import series_of
 from snapkit.errors import ArchiveError, LimitError, SourceError
-from tests.archive.test_backup_search import CONSUL, PACKINGS, day
 from tests.cli import run
 from tests.investigate.fleet.series import START, written
-from tests.support import forge
+from tests.support.packed_backups import CONSUL, NOISE, OTHERS, PACKINGS, bundle, day
 
 SCRIPTS = Path(__file__).with_name("scripts")
-NOISE = random.Random(0).randbytes(300_000)
-OTHERS = {
-    "Consul": {"consul.snap": forge.archive(b"\x81\xa9LastIndex\x05" + NOISE)},
-    "dumps": {"db.sql.gz": gzip.compress(NOISE), "failed.sql.gz": gzip.compress(b"")},
-    "jobs": {f"jobs/{number}.json": b"{}" for number in range(200)},
-    "checksums": {"SHA256SUMS": f"{hashlib.sha256().hexdigest()}  state\n".encode()},
-    "metadata": {"meta.json": b'{"host": "oak-1", "version": "1.11.3"}'},
-}
-
-
-def bundle(members, form="gzip"):
-    out = io.BytesIO()
-    if form == "zip":
-        with zipfile.ZipFile(out, "w", zipfile.ZIP_DEFLATED) as file:
-            for name, data in members.items():
-                file.writestr(name, data)
-        return out.getvalue()
-    with tarfile.open(fileobj=out, mode="w") as tar:
-        for name, data in members.items():
-            info = tarfile.TarInfo(name)
-            info.size, info.mtime = len(data), 1.5  # the fraction needs a PAX header
-            tar.addfile(info, io.BytesIO(data))
-    return PACKINGS[form](out.getvalue())
 
 
 def names_in(folder):

@@ -9,9 +9,9 @@ import pytest
 import snapkit
 from snapkit.analysis.records.one_cluster import backups_of_one_cluster
 from snapkit.archive.globbing import matching_paths
-from tests.archive.test_backup_search import GNUPG, day
 from tests.cli import run
 from tests.investigate.fleet.series import HERE, START, THERE, made, written
+from tests.support.packed_backups import GNUPG, day
 
 AGE = b"age-encryption.org/v1\n-> X25519 " + b"A" * 43 + b"\n"
 

@@ -6,8 +6,7 @@ import pytest
 
 import snapkit
 from snapkit import Catalog
-from tests.archive.test_backup_search import day
-from tests.archive.test_bundles import OTHERS, bundle
+from tests.support.packed_backups import OTHERS, bundle, day
 
 from .series import START, written
 
