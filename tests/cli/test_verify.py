@@ -19,11 +19,11 @@ from snapkit.cli import verify as verify_command
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import Finding, Report, UnreadableSource
 from snapkit.restore.rehearse import Rehearsal
+from tests.cli.damaged_files import DAMAGED
 from tests.support import forge
 
 from ..conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
 from . import Ran, failed, output_of, run, spawn
-from .test_errors import DAMAGED
 
 MONDAY = path_of("v2.0.5/monday")
 
