@@ -15,10 +15,10 @@ import pyarrow.parquet
 import pytest
 
 import snapkit
+from tests.support.tokens import secrets
 
 from ..conftest import path_of
 from . import failed, output_of, run
-from .test_show import secrets
 
 MONDAY = path_of("v2.0.5/monday")
 Open = Callable[[str], snapkit.Snapshot]

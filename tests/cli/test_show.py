@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -14,8 +13,9 @@ import snapkit
 from snapkit.cli.tables import show_frame
 from snapkit.snapshot.conditions import parse_condition
 from tests.support import damage, forge, samples
+from tests.support.tokens import secrets
 
-from ..conftest import ORACLES, path_of
+from ..conftest import path_of
 from . import failed, output_of, run
 
 MONDAY = path_of("v2.0.5/monday")
@@ -30,14 +30,6 @@ def lines(*arguments: object, **kwargs: Any) -> list[list[str]]:
     """Return the words of each printed line, without rules and empty lines."""
     text = output_of("show", MONDAY, *arguments, **kwargs)
     return [words for line in text.splitlines() if (words := line.split()) and "─" not in line]
-
-
-@cache
-def secrets(cluster: str = "v2.0.5") -> dict[str, str]:
-    """Return the secret ID of each recorded token by its accessor ID."""
-    tokens = list(json.loads((ORACLES / cluster / "tokens.json").read_text()).values())
-    tokens.append(json.loads((ORACLES / cluster / "bootstrap.json").read_text()))
-    return {token["AccessorID"]: token["SecretID"] for token in tokens}
 
 
 # -- tables

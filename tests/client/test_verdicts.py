@@ -13,17 +13,16 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import asdict, dataclass
-from functools import cache
 from pathlib import Path
 from queue import SimpleQueue
 
 import pytest
 import requests
 
-import snapkit
 from tests.conftest import ORACLES
 from tests.support.agents import RealServer, bootstrap, recorded_release, servers
 from tests.support.damage import DAMAGES, FRIDAY, Damage, again, damaged, valid_archive
+from tests.support.tokens import token_of
 
 ORACLE = ORACLES / "verdicts.json"
 JUDGES = 4  # servers that run in parallel, because they mostly wait
@@ -53,14 +52,6 @@ class Verdict:
     verdict: str
     status: int
     words: str
-
-
-@cache
-def token_of(base: str) -> str:
-    """Return the secret of a management token in a valid archive."""
-    with snapkit.open(valid_archive(base)) as snap:
-        tokens = snap.table("acl_tokens", reveal=True)
-        return str(tokens[tokens["Type"] == "management"]["SecretID"].iloc[0])
 
 
 class Judge:

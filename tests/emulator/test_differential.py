@@ -25,10 +25,10 @@ import snapkit
 from snapkit._internal.schema.codec import pack, unpack
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.emulator.server import serve
-from tests.client.test_verdicts import token_of
 from tests.conftest import ORACLES, path_of
 from tests.support.agents import bootstrap, recorded_release, servers
 from tests.support.damage import FRIDAY, Record, stream, valid_archive
+from tests.support.tokens import token_of
 
 ORACLE = ORACLES / "differential.json"
 LATER = datetime(2026, 11, 26, tzinfo=UTC)  # The token of `deploy` has expired.

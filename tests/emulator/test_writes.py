@@ -27,11 +27,11 @@ from snapkit._internal.schema.types import BY_TABLE
 from snapkit.emulator.api import ApiError
 from snapkit.emulator.server import serve
 from snapkit.restore.objects.api_objects import api_objects
-from tests.client.test_verdicts import token_of
 from tests.conftest import DATA, ORACLES, path_of
 from tests.emulator.test_differential import meaning
 from tests.support.agents import bootstrap, early_in_a_minute, recorded_release, servers
 from tests.support.damage import FRIDAY, Record, stream, valid_archive
+from tests.support.tokens import token_of
 
 ORACLE = ORACLES / "writes.json"
 TIMEOUT = 30.0  # until a restored server must know its tokens

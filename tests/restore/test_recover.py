@@ -40,13 +40,13 @@ from snapkit.restore.objects.object_files import LeftOutError, write_files
 from snapkit.restore.objects.selection import TABLES
 from snapkit.restore.recover import RecoverError, recover
 from snapkit.snapshot.edit import Edits, edited
-from tests.client.test_verdicts import token_of
 from tests.conftest import DATA, ORACLES, path_of
 from tests.runbooks.responses import alter
 from tests.support import damage
 from tests.support.agents import binary, bootstrap, release, servers
 from tests.support.damage import FRIDAY as FRIDAY_ARCHIVE
 from tests.support.shells import paste, quoted
+from tests.support.tokens import token_of
 
 ORACLE = ORACLES / "recovered.json"
 THURSDAY = path_of("v2.0.5/thursday")
