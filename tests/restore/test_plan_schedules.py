@@ -5,7 +5,7 @@ from __future__ import annotations
 import snapkit
 from snapkit.restore.planning.impact import effects
 from tests.cli import run
-from tests.diff.test_schedules import AFTER, BEFORE, ORDERS, PARENT, PURGED, RUN, saved
+from tests.diff.scheduled_jobs import AFTER, BEFORE, ORDERS, PARENT, PURGED, RUN, saved
 
 
 def test_a_schedule_is_an_effect_and_its_run_is_not(tmp_path):
