@@ -26,6 +26,7 @@ from snapkit._internal.schema.codec import pack, unpack
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.emulator.server import serve
 from tests.conftest import ORACLES, path_of
+from tests.emulator.response_comparison import NO_CLIENTS, meaning
 from tests.support.agents import bootstrap, recorded_release, servers
 from tests.support.damage import FRIDAY, Record, stream, valid_archive
 from tests.support.tokens import token_of
@@ -33,7 +34,6 @@ from tests.support.tokens import token_of
 ORACLE = ORACLES / "differential.json"
 LATER = datetime(2026, 11, 26, tzinfo=UTC)  # The token of `deploy` has expired.
 TIMEOUT = 30.0  # until a restored server must know its tokens
-NO_CLIENTS = ": this is a backup, and its tasks run elsewhere"  # The embedded server adds this.
 SHORT = 240  # Longer JSON is recorded as a hash.
 
 ALLOC, NODE, ROLE = (
@@ -390,16 +390,6 @@ def name_of(item: Any) -> str:
     """Return the beginning of the key of a list item."""
     keys = ("ID", "Name", "Path", "AccessorID", "KeyID")
     return str(next((item[key] for key in keys if key in item), ""))[:8] if isinstance(item, dict) else str(item)[:8]
-
-
-def meaning(value: Any) -> Any:
-    """Remove empty values, because some builds of a release omit them."""
-    if isinstance(value, dict):
-        kept = {name: meaning(item) for name, item in value.items()}
-        return {name: item for name, item in kept.items() if item not in (None, [], {}, "")}
-    if isinstance(value, float) and value.is_integer():
-        return int(value)  # In a job's free text, Nomad's JSON distinguishes 70.0 from 70, and ours does not.
-    return [meaning(item) for item in value] if isinstance(value, list) else value
 
 
 @pytest.mark.nomad

@@ -11,7 +11,7 @@ import os
 import re
 import shlex
 import subprocess
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +21,7 @@ import requests
 import snapkit
 from snapkit.emulator.server import ServedCluster
 from tests.conftest import ORACLES, path_of
-from tests.emulator.test_differential import NO_CLIENTS
+from tests.emulator.response_comparison import NO_CLIENTS, differences
 from tests.support.agents import binary, recorded_release
 
 RECORDED = [json.loads(line) for line in (ORACLES / "recorded" / "requests.jsonl").read_text().splitlines()]
@@ -32,16 +32,6 @@ INDEX = 200
 
 #: Answers about the server itself, and not about the archive.
 OF_THE_SERVER = ("/v1/agent/", "/v1/status/", "/v1/operator/raft/", "/v1/operator/autopilot/")
-EXCEPTIONS = {
-    # The restore computed them again. In the archive, the built-in pools have none.
-    r"/v1/node/pools.*:\[\d\]\.Hash": "a restored server hashes its built-in node pools",
-    # Go walks its maps in a random order.
-    r"/v1/services.*:\[\d\]\.Services.*": "services of a namespace come in no order",
-    # The periodic job was started again after the restore.
-    r"/v1/jobs.*:\[\d+\]\.JobSummary\.(Children\.Running|ModifyIndex)": "the real server launched a child",
-    r"/v1/search:\.Index": "the real server's index had gone on",
-    r"/v1/node/[^:]*:\.HTTPAddr": "no real node may be asked: the address is the served cluster's own",
-}
 
 
 @pytest.fixture(scope="module")
@@ -59,28 +49,6 @@ def of_the_archive(value: Any) -> Any:
             if not (isinstance(item, dict) and item.get("CreateIndex", 0) > INDEX)
         ]
     return value
-
-
-def sorted_services(value: Any) -> Any:
-    return sorted(value, key=lambda service: str(service["ServiceName"]))
-
-
-def differences(ours: Any, theirs: Any, place: str, exceptions: Collection[str] = tuple(EXCEPTIONS)) -> Iterator[str]:
-    if any(re.fullmatch(pattern, place) for pattern in exceptions):
-        if place.endswith(".Services") and sorted_services(ours) != sorted_services(theirs):
-            yield f"{place}: {ours} is {theirs}"
-        return
-    if isinstance(ours, dict) and isinstance(theirs, dict):
-        for field in sorted(ours.keys() | theirs.keys()):
-            if field not in ours or field not in theirs:
-                yield f"{place}.{field}: {'missing' if field in theirs else 'too much'}"
-            else:
-                yield from differences(ours[field], theirs[field], f"{place}.{field}", exceptions)
-    elif isinstance(ours, list) and isinstance(theirs, list) and len(ours) == len(theirs):
-        for i, (a, b) in enumerate(zip(ours, theirs, strict=True)):
-            yield from differences(a, b, f"{place}[{i}]", exceptions)
-    elif ours != theirs:
-        yield f"{place}: {ours!r:.100} is {theirs!r:.100}"
 
 
 @pytest.mark.parametrize("recorded", RECORDED, ids=lambda r: f"{r['method']} {r['path']}")

@@ -20,7 +20,7 @@ import requests
 import snapkit
 from snapkit.emulator.server import ServedCluster
 from tests.conftest import ORACLES
-from tests.emulator.test_recorded import differences
+from tests.emulator.response_comparison import differences
 
 RECORDED = ORACLES / "recorded" / "ui"
 REQUESTS = [json.loads(line) for line in (RECORDED / "requests.jsonl").read_text().splitlines()]

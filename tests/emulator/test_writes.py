@@ -28,7 +28,7 @@ from snapkit.emulator.api import ApiError
 from snapkit.emulator.server import serve
 from snapkit.restore.objects.api_objects import api_objects
 from tests.conftest import DATA, ORACLES, path_of
-from tests.emulator.test_differential import meaning
+from tests.emulator.response_comparison import meaning
 from tests.support.agents import bootstrap, early_in_a_minute, recorded_release, servers
 from tests.support.damage import FRIDAY, Record, stream, valid_archive
 from tests.support.tokens import token_of
