@@ -19,7 +19,7 @@ import snapkit
 from snapkit.emulator.server import ServedCluster
 from tests.browser.driving import Lab, picture, run_all, wait_until_idle
 from tests.conftest import DATA
-from tests.emulator.test_web_ui import RECORDED, TOKEN
+from tests.emulator.ui_recording import RECORDED, TOKEN
 
 PAGES = json.loads((RECORDED / "pages.json").read_text())
 TIMEOUT = 40.0  # until a page must show its text

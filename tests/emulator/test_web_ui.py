@@ -19,12 +19,10 @@ import requests
 
 import snapkit
 from snapkit.emulator.server import ServedCluster
-from tests.conftest import ORACLES
 from tests.emulator.response_comparison import differences
+from tests.emulator.ui_recording import RECORDED, TOKEN
 
-RECORDED = ORACLES / "recorded" / "ui"
 REQUESTS = [json.loads(line) for line in (RECORDED / "requests.jsonl").read_text().splitlines()]
-TOKEN = json.loads((RECORDED / "bootstrap.json").read_text())["SecretID"]
 #: Answers about the server or its clients, and not about the state.
 NOT_IN_A_SNAPSHOT = re.compile("/v1/(agent/|status/|client/)")
 #: This job was started again between the recording and the snapshot.
