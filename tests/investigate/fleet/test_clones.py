@@ -13,9 +13,9 @@ from snapkit.investigate.fleet.clusters import clusters_of
 from snapkit.investigate.fleet.retention_decisions import decide
 from snapkit.restore.backup_choice import filter_by_cluster, newest_first
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids
+from tests.investigate.fleet.prune_inputs import LAYOUTS, NOW, PARTS
 
 from .series import HERE, START, THERE, made, written
-from .test_prune import LAYOUTS, NOW, PARTS
 
 
 def save(folder, name, hours, servers, cluster=HERE):

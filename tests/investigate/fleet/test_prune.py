@@ -20,14 +20,11 @@ from snapkit.investigate.fleet.retention_decisions import decide
 from snapkit.investigate.fleet.schedule import Schedule
 from tests.cli import run
 from tests.conftest import DATA
+from tests.investigate.fleet.prune_inputs import LAYOUTS, NOW, PARTS
 
 from .series import HERE, START, THERE, damaged, hourly, made, written
 
 pytestmark = pytest.mark.essential
-
-NOW = START + timedelta(days=40)
-LAYOUTS = ["{name}/{day}.snap", "all/{name}-{day}.snap", "{day}/{name}.snap", "{name}/{week}/{day}.snap"]
-PARTS = ["last", "hourly", "daily", "weekly", "monthly", "yearly"]
 
 
 def random_fleet(chance):
