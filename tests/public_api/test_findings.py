@@ -7,7 +7,6 @@ import re
 from collections.abc import Callable
 from dataclasses import asdict, replace
 from datetime import UTC, datetime, timedelta, timezone
-from html.parser import HTMLParser
 from typing import Any
 from xml.etree import ElementTree as ET
 
@@ -34,6 +33,7 @@ from snapkit.findings import (
     junit,
     page,
 )
+from tests.support.html_tags import Page
 
 NOW = datetime(2026, 11, 24, 8, 0, tzinfo=UTC)
 HASH = Finding("archive.hash", "error", "state.bin", "hash check failed", "Fetch the file again")
@@ -277,32 +277,6 @@ def test_junit_times_are_utc() -> None:
 
 
 # -- HTML
-
-
-class Page(HTMLParser):
-    """Parses a page's tags and text, and checks that each tag is closed."""
-
-    VOID: tuple[str, ...] = ("meta",)
-
-    def __init__(self, text: str) -> None:
-        super().__init__()
-        self.tags: list[tuple[str, dict[str, str | None]]] = []
-        self.text = ""
-        self.open: list[str] = []
-        self.feed(text)
-        self.close()
-        assert self.open == []
-
-    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.tags.append((tag, dict(attrs)))
-        if tag not in self.VOID:
-            self.open.append(tag)
-
-    def handle_endtag(self, tag: str) -> None:
-        assert self.open.pop() == tag
-
-    def handle_data(self, data: str) -> None:
-        self.text += data
 
 
 def test_the_html_page_is_complete_and_loads_nothing() -> None:
