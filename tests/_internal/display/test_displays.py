@@ -6,7 +6,7 @@ import pytest
 
 import snapkit
 from tests.conftest import DATA
-from tests.investigate.report.test_handout import Page
+from tests.support.html_tables import Page
 
 
 @pytest.fixture(scope="module")
