@@ -24,7 +24,7 @@ import snapkit
 from snapkit.investigate.triage import ranking
 from tests._internal.raftlog.disks import unpacked
 from tests.cli import run
-from tests.investigate.test_after_a_restore import discarded_names, first_screen
+from tests.investigate.restored_series import discarded_names, first_screen
 
 pytestmark = pytest.mark.filterwarnings("ignore::snapkit.snapshot.series_arguments.SeriesWarning")
 DRILL_LAST = "p3 p4 drill-next-night"
