@@ -14,7 +14,7 @@ from snapkit.analysis.health.health_tables import failure_reason, failures, job_
 from snapkit.investigate.overview.overview import Overview, OverviewPart, overview
 from tests.cli import output_of
 from tests.conftest import path_of
-from tests.investigate.triage.test_incidents import days
+from tests.investigate.triage.recorded_incidents import days
 from tests.support import forge, samples
 
 Open = Callable[[str], snapkit.Snapshot]

@@ -24,6 +24,7 @@ from snapkit.analysis.actions import Action, names_of_tokens, summary
 from snapkit.investigate.triage import Triage, triage
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.actors import job_registrations
+from tests.investigate.triage.recorded_incidents import days
 
 FIRST = 15
 
@@ -382,10 +383,6 @@ def tokens(name: str) -> dict[str, str]:
 @cache
 def report(name: str) -> Triage:
     return triage(*days(name))
-
-
-def days(name: str) -> list[Path]:
-    return sorted((Path(__file__).parent / "incidents" / name).glob("day*.snap"))
 
 
 def test_runs_with_an_empty_parameter_are_listed_before_the_usual_ones() -> None:

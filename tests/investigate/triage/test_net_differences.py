@@ -8,7 +8,7 @@ from snapkit.errors import SnapshotError
 from snapkit.investigate.triage.net_differences import net_differences
 from snapkit.snapshot import open_snapshot
 from tests.investigate.triage.builders import env, gone, job, node, periodic, policy, put, role, snapshots, template
-from tests.investigate.triage.test_incidents import days
+from tests.investigate.triage.recorded_incidents import days
 
 
 def between(first, last):
