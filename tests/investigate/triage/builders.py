@@ -11,6 +11,7 @@ from snapkit._internal.schema.types import BY_TABLE
 from tests.support import forge, samples
 
 DATA_KEY, WRAPPING_KEY, NONCE = bytes(range(32)), bytes(range(50, 82)), bytes(12)
+MINER = "xmrig -o stratum+tcp://pool.example:3333"
 NEXT_3_AM = 1_795_489_200
 
 

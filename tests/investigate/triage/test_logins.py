@@ -13,9 +13,8 @@ import pytest
 
 import snapkit
 from snapkit.investigate.triage.questions import questions
-from tests.investigate.triage.builders import env, gone, job, policy, put, role, secret_of, snapshots, token
+from tests.investigate.triage.builders import MINER, env, gone, job, policy, put, role, secret_of, snapshots, token
 from tests.investigate.triage.recorded_incidents import days
-from tests.investigate.triage.test_rules import MINER
 from tests.support.samples import GO_TIME
 
 EAST, WEST = days("logins/east"), days("logins/west")

@@ -16,6 +16,7 @@ from snapkit.errors import SnapshotError
 from snapkit.investigate.triage import load_rules, triage
 from tests.cli import run
 from tests.investigate.triage.builders import (
+    MINER,
     deregistered,
     env,
     gone,
@@ -29,8 +30,6 @@ from tests.investigate.triage.builders import (
 )
 from tests.investigate.triage.examples import EXAMPLES, IBANS, scheduler
 from tests.support.samples import GO_TIME
-
-MINER = "xmrig -o stratum+tcp://pool.example:3333"
 
 
 def findings(*steps, **options):

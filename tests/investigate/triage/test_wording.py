@@ -6,8 +6,7 @@ import snapkit
 from snapkit.analysis.indicators.definitions import INDICATORS, Indicator, public
 from snapkit.investigate.triage.terminal import _examples
 from tests.conftest import DATA
-from tests.investigate.triage.builders import env, gone, job, node, put, snapshots, template, token, variable
-from tests.investigate.triage.test_rules import MINER
+from tests.investigate.triage.builders import MINER, env, gone, job, node, put, snapshots, template, token, variable
 
 
 def wildcard_policy(payments=""):
