@@ -10,11 +10,11 @@ from snapkit.investigate.why.moments import Moment, history_rows
 from snapkit.investigate.why.series import SnapshotSeries
 from tests.cli import run
 from tests.conftest import DATA
-from tests.investigate.why.test_why import CAUSES, days  # noqa: F401
+from tests.investigate.why.recorded_outages import CAUSES
 
 
 @pytest.fixture(scope="module")
-def explanations(days):  # noqa: F811
+def explanations(days):
     series = SnapshotSeries(days, None, reveal=False, whole_ledger=True)
     keys = [key for key in series.latest.jobs if key[1] in CAUSES or "/".join(key) in CAUSES]
     assert len(keys) > 20
