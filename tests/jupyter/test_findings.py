@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from typing import Any
 
 import pytest
 
 import snapkit
 from snapkit.findings import Finding, Report
 from snapkit.jupyter.findings import ReportBrowser
+from tests.jupyter.widget_texts import texts
 
 from ..conftest import path_of
 
@@ -49,13 +48,6 @@ def test_findings_of_one_kind_are_one_row() -> None:
     assert len(browser.grid.positions) == 2, "the table lists the findings of the chosen kind"
     browser.view.value = "kind"
     assert len(browser.grid.positions) == 3
-
-
-def texts(widget: Any) -> Iterator[str]:
-    """Yield the texts of a widget and its children."""
-    yield str(getattr(widget, "value", ""))
-    for child in getattr(widget, "children", ()):
-        yield from texts(child)
 
 
 def test_a_finding_links_to_its_object() -> None:
