@@ -16,7 +16,7 @@ from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.session import RestoreSession
 from tests.conftest import path_of
 from tests.restore.mock_cluster import MockCluster
-from tests.restore.test_node_effects import alloc, job
+from tests.restore.node_states import alloc, job
 from tests.support import samples
 
 IGNORES = ("accepts", "ignores")

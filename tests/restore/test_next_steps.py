@@ -7,8 +7,8 @@ from snapkit.restore import procedure
 from snapkit.restore.clients.unreachable import find_orphans, orphan_findings
 from snapkit.restore.planning.node_effects import RemovedDisk
 from snapkit.restore.state.session import RestoreSession
+from tests.restore.node_states import WRITTEN, alloc, job
 from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
-from tests.restore.test_node_effects import WRITTEN, alloc, job
 from tests.support import samples
 
 RESTART = ("If an agent", "Restart the Nomad")

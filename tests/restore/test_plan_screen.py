@@ -31,7 +31,7 @@ from snapkit.runbooks.plan_details import screen_details
 from snapkit.runbooks.verdict import Verdict
 from tests.conftest import path_of
 from tests.containers import manual
-from tests.restore.test_node_effects import BACKUP, DB, WRITTEN, alloc, job, of_check, state
+from tests.restore.node_states import BACKUP, DB, WRITTEN, alloc, job, of_check, state
 from tests.support import samples
 
 pytestmark = pytest.mark.essential

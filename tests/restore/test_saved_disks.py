@@ -15,8 +15,8 @@ from snapkit.restore.sticky.markers import SAVED, with_saves
 from snapkit.restore.sticky.save_check import check_restore, require_no_move
 from snapkit.restore.sticky.tracking import DATA_FIRST, check_disks, retire_lists
 from snapkit.restore.sticky.undo_disks import undo_effects
+from tests.restore.node_states import DB, alloc, state
 from tests.restore.recovery import FOLLOWS
-from tests.restore.test_node_effects import DB, alloc, state
 
 pytestmark = pytest.mark.essential
 

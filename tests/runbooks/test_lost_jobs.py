@@ -13,7 +13,7 @@ from snapkit.runbooks.backup_comparison import BackupComparison
 from snapkit.runbooks.verdict import StepFailedError
 from tests._internal.raftlog.disks import damaged_disk
 from tests.restore.mock_cluster import MockCluster, simulate_clock
-from tests.restore.test_node_effects import alloc, job, state
+from tests.restore.node_states import alloc, job, state
 from tests.runbooks.test_lost_quorum import without_leader
 from tests.support import samples
 
