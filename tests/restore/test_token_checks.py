@@ -8,7 +8,7 @@ import snapkit
 from snapkit._internal.model.acl import Token
 from snapkit._internal.model.json_values import from_api
 from snapkit.restore.planning.token_checks import token_findings
-from tests.restore.test_checks import NOW, inputs_of
+from tests.restore.preflight_inputs import NOW, inputs_of
 from tests.support import samples
 
 pytestmark = pytest.mark.essential
