@@ -15,8 +15,8 @@ from snapkit.restore.screens.plan_relocations import relocation_lines
 from snapkit.restore.screens.plan_screen import plan_screen
 from snapkit.restore.state.absent_clients import stranded_jobs
 from tests.conftest import ROOT
+from tests.restore.plans import displays, plan_of, rows
 from tests.restore.restoring import client_of, found
-from tests.restore.test_plan_screen import displays, plan_of, rows
 from tests.support import samples
 from tests.support.agents import agent, until
 from tests.support.machines import assert_survives_restart, configure

@@ -6,7 +6,6 @@ import shlex
 from contextlib import chdir
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from html import unescape
 from pathlib import Path
 
 import msgspec
@@ -17,49 +16,25 @@ from snapkit._internal.remedies import advice_for
 from snapkit.checks.registry import CHECKS as FILE_CHECKS
 from snapkit.cli import restore_plan
 from snapkit.cli.restore_plan import Request
-from snapkit.findings import Finding, Report
+from snapkit.findings import Finding
 from snapkit.restore import messages
-from snapkit.restore.planning import preflight
-from snapkit.restore.planning.impact import MANAGED, VOLUME_MESSAGES, Effect, effects
-from snapkit.restore.planning.node_effects import DATA_LOST, job_effects
+from snapkit.restore.planning.impact import MANAGED, VOLUME_MESSAGES, Effect
+from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.node_findings import JOB_CHECKS, node_findings
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.screens.plan_screen import plan_screen, rollback_screen
 from snapkit.restore.sticky.disk_commands import HEADER, write_beside
 from snapkit.restore.sticky.script import StickyScript
-from snapkit.runbooks.plan_details import screen_details
-from snapkit.runbooks.verdict import Verdict
 from tests.conftest import path_of
 from tests.containers import manual
 from tests.restore.node_states import BACKUP, DB, WRITTEN, alloc, job, of_check, state
+from tests.restore.plans import ARCHIVE, displays, plan_of, plan_with, rows
 from tests.support import samples
 
 pytestmark = pytest.mark.essential
 
-ARCHIVE = {"source": "/b/night.snap", "sha256": "0", "id": "", "index": 1, "created": None, "cluster_id": "c" * 8}
-LIVE = {"address": "http://nomad", "region": "", "cluster_id": "c" * 8, "index": 2, "taken": "", "servers": []}
 NEW_VARIABLE = Effect("variables", ("default", "new"), "goes away", "", 2, "")
 RECORDED = Path(__file__).with_name("snapshots")
-
-
-def plan_with(jobs=(), changes=(), findings=(), *, are_new_servers=False):
-    found = (*node_findings(jobs, has_unknown_clients=are_new_servers), *preflight._effects(changes), *findings)
-    archive = ARCHIVE | {"clients": ["one", "two"]}
-    return Plan(
-        archive,
-        LIVE | {"new_servers": are_new_servers, "clients": ["two"]},
-        tuple(changes),
-        (),
-        Report("", found),
-        tuple(jobs),
-    )
-
-
-def plan_of(live, backup, *, are_new_servers=False):
-    with snapkit.open(live) as now, snapkit.open(backup) as then:
-        changes = effects(now, then)
-        jobs = job_effects(now, then, changes, are_new_servers=are_new_servers)
-    return plan_with(jobs, changes, are_new_servers=are_new_servers)
 
 
 def recorded(name):
@@ -80,16 +55,6 @@ def with_saved_disks(plan):
         disks = tuple(msgspec.structs.replace(disk, save="saved") for disk in each.disks)
         jobs.append(msgspec.structs.replace(each, disks=disks))
     return plan_with(jobs, plan.effects)
-
-
-def rows(plan):
-    return {row[1]: row for row in plan_screen(plan).table.rows}
-
-
-def displays(plan):
-    """Return the text, the page without its collapsed parts, and the runbook's step."""
-    screen = plan_screen(plan)
-    return plan.to_text(), unescape(screen.fragment()), repr(Verdict("ok", "", tuple(screen_details(screen, None))))
 
 
 @pytest.fixture(scope="module")

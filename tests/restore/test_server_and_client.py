@@ -16,8 +16,8 @@ from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.state_check import journal_details
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk
 from tests.restore.node_states import WRITTEN
+from tests.restore.plans import plan_of
 from tests.restore.recovery import FOLLOWS, IGNORES
-from tests.restore.test_plan_screen import plan_of
 from tests.support import samples
 from tests.support.shells import paste
 
