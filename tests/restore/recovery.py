@@ -1,5 +1,6 @@
 """Takes the steps after an upload on a mock."""
 
+import time
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -8,9 +9,15 @@ from snapkit.findings import Report
 from snapkit.restore import procedure
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.job_watch import JobWatch
+from snapkit.restore.clients.repair import Repairer
+from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.clients.unreachable import running_elsewhere
+from snapkit.restore.dialog import Dialog
 from snapkit.restore.options import Options
 from snapkit.restore.outcome.next_steps import next_steps
+from snapkit.restore.outcome.result import Outcome
+from snapkit.restore.screens.outcome_screen import outcome_screen
+from snapkit.restore.screens.step_list import StepList
 from snapkit.restore.state import client_status
 from snapkit.restore.state.check_result import CheckResult
 from snapkit.restore.state.session import RestoreSession
@@ -114,3 +121,44 @@ class Recovery:
 
     def findings(self, check):
         return {found.place: found for found in self.checked.report.finding_list if found.check == check}
+
+
+class Operator(Dialog):
+    offers_restart = True
+
+    def __init__(self, answer, counts_down):
+        self.answer = answer
+        self.counts_down = counts_down
+        self.offers = []
+
+    def accepts(self, offer):
+        self.offers.append(offer)
+        self.asked_at = time.monotonic()
+        return offer.default if self.answer == "Enter" else self.answer
+
+
+def offered(recovery, probes=FOLLOWS, *, answer=True, counts_down=False, keeps_state=True, **options):
+    operator = Operator(answer, counts_down)
+    recovery.upload()
+    recovery.session.dialog = operator
+    recovery.session.is_already_applied = lambda: keeps_state or not operator.offers
+    recovery.steps = recovery.check(probes, **options)
+    return operator
+
+
+def shown(recovery, steps, findings=()):
+    """Return the lines of the screen, with single spaces, and the text of its file."""
+    checked = recovery.checked.with_findings(findings)
+    report = checked.report
+    routine = tuple(procedure._routine_findings(recovery.session, checked))
+    results = {"ok": report.ok, "state_ok": report.state_ok, "next_steps": tuple(steps), "_routine": routine}
+    outcome = Outcome("restored", "", report, None, "j", "HEAD", "", checked.workloads, **results)
+    step_list = StepList(recovery.session, checked, steps)
+    recovery.journal.end("restored", "", first_step=step_list.first)
+    screen = outcome_screen(recovery.session, checked, outcome, step_list)
+    return [" ".join(line.split()) for line in screen.lines(file="FILE")], "\n".join(screen.commands)
+
+
+def repairer(cluster, journal, watch):
+    no_newer_tasks = NewerTasks(cluster, lambda _: {}, 0, print)
+    return Repairer(cluster, journal, watch, no_newer_tasks, lambda *_: None, lambda _: None)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.restore.test_outcome_screen import shown
+from tests.restore.recovery import shown
 
 pytestmark = pytest.mark.essential
 

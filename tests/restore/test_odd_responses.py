@@ -14,7 +14,7 @@ from snapkit.restore.journal import Journal, read
 from snapkit.restore.sticky import markers
 from tests.conftest import path_of
 from tests.restore.mock_cluster import MockCluster, simulate_clock
-from tests.restore.test_repair import repairer
+from tests.restore.recovery import repairer
 
 pytestmark = pytest.mark.essential
 

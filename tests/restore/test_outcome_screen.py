@@ -7,30 +7,13 @@ from dataclasses import replace
 import pytest
 
 from snapkit.cli.restore_dialog import TerminalDialog
-from snapkit.restore import procedure
 from snapkit.restore.dialog import RestartOffer
 from snapkit.restore.messages import CHECKS
-from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.screens.lines import Line, laid_out
-from snapkit.restore.screens.outcome_screen import finding_lines, outcome_screen
-from snapkit.restore.screens.step_list import StepList
+from snapkit.restore.screens.outcome_screen import finding_lines
 from snapkit.restore.sticky.arrival import Arrival
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk
-from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
-from tests.restore.test_singleton_wait import offered
-
-
-def shown(recovery, steps, findings=()):
-    """Return the lines of the screen, with single spaces, and the text of its file."""
-    checked = recovery.checked.with_findings(findings)
-    report = checked.report
-    routine = tuple(procedure._routine_findings(recovery.session, checked))
-    results = {"ok": report.ok, "state_ok": report.state_ok, "next_steps": tuple(steps), "_routine": routine}
-    outcome = Outcome("restored", "", report, None, "j", "HEAD", "", checked.workloads, **results)
-    step_list = StepList(recovery.session, checked, steps)
-    recovery.journal.end("restored", "", first_step=step_list.first)
-    screen = outcome_screen(recovery.session, checked, outcome, step_list)
-    return [" ".join(line.split()) for line in screen.lines(file="FILE")], "\n".join(screen.commands)
+from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR, offered, shown
 
 
 def test_each_job_has_one_row_and_data_comes_before_the_restart(recovery):

@@ -23,6 +23,7 @@ from snapkit.restore.journal import Journal
 from snapkit.restore.procedure import check_goal
 from snapkit.restore.state.check_result import CheckResult
 from tests.restore.mock_cluster import MockCluster, large_cluster, simulate_clock
+from tests.restore.recovery import repairer
 
 
 @pytest.fixture(autouse=True)
@@ -44,11 +45,6 @@ def states(cluster, reports=None):
 
 def severities(workloads):
     return {finding.check: finding.severity for finding in job_findings(workloads, is_final=True)}
-
-
-def repairer(cluster, journal, watch):
-    no_newer_tasks = NewerTasks(cluster, lambda _: {}, 0, print)
-    return Repairer(cluster, journal, watch, no_newer_tasks, lambda *_: None, lambda _: None)
 
 
 def repaired(cluster, journal, named=(), *, hands_over=True):

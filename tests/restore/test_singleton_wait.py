@@ -16,7 +16,7 @@ from snapkit.restore.clients.singleton_wait import MIN_STOP_TIMEOUT, NewerTasks
 from snapkit.restore.clients.stop_times import CLEANUP, POSTSTOP, queue_time, stop_time
 from snapkit.restore.clients.unreachable import Orphan
 from snapkit.restore.dialog import Dialog, RestartOffer
-from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
+from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR, Operator, offered
 
 pytestmark = pytest.mark.essential
 SECOND = 10**9
@@ -188,29 +188,6 @@ def test_a_job_waits_for_the_slowest_of_its_groups(recovery):
 
 
 # -- the offer
-
-
-class Operator(Dialog):
-    offers_restart = True
-
-    def __init__(self, answer, counts_down):
-        self.answer = answer
-        self.counts_down = counts_down
-        self.offers = []
-
-    def accepts(self, offer):
-        self.offers.append(offer)
-        self.asked_at = time.monotonic()
-        return offer.default if self.answer == "Enter" else self.answer
-
-
-def offered(recovery, probes=FOLLOWS, *, answer=True, counts_down=False, keeps_state=True, **options):
-    operator = Operator(answer, counts_down)
-    recovery.upload()
-    recovery.session.dialog = operator
-    recovery.session.is_already_applied = lambda: keeps_state or not operator.offers
-    recovery.steps = recovery.check(probes, **options)
-    return operator
 
 
 def test_the_offer_has_only_safe_jobs_and_comes_after_their_newer_tasks(recovery):
