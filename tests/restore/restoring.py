@@ -24,6 +24,7 @@ from tests.conftest import path_of
 from tests.support import damage
 
 THURSDAY, FRIDAY = path_of("v2.0.5/thursday"), path_of("v2.0.5/friday")
+ON_CALL = ("acl_tokens", "9f7b97d6-f7e9-e57f-06d5-60be27b01eb2")  # its rights come from a role
 CONFIRM = "f806eeae"  # for the recorded cluster
 
 
@@ -170,3 +171,10 @@ def late(client: Client, first: Callable[[], object] = int, last: Callable[[], o
     assert isinstance(slow, Late)
     slow.first, slow.last = first, last
     return slow
+
+
+def changed(cluster: ServedCluster, since: Any = FRIDAY) -> set[tuple[str, str, str]]:
+    """Return table, key and change of everything that differs since then, except the Index table."""
+    with client_of(cluster).snapshot() as after:
+        found = snapkit.compare(since, after)
+        return {(r["Table"], "/".join(map(str, r["Key"])), r["Change"]) for r in found.objects.to_dict("records")}

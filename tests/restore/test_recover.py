@@ -41,6 +41,7 @@ from snapkit.restore.objects.selection import TABLES
 from snapkit.restore.recover import RecoverError, recover
 from snapkit.snapshot.edit import Edits, edited
 from tests.conftest import DATA, ORACLES, path_of
+from tests.restore.restoring import ON_CALL, changed
 from tests.runbooks.responses import alter
 from tests.support import damage
 from tests.support.agents import binary, bootstrap, release, servers
@@ -53,7 +54,6 @@ THURSDAY = path_of("v2.0.5/thursday")
 FRIDAY = path_of("v2.0.5/friday")
 LOST = [("jobs", "payments", "payments"), ("variables", "payments", "psp/credentials")]
 TIMEOUT = 30.0
-ON_CALL = ("acl_tokens", "9f7b97d6-f7e9-e57f-06d5-60be27b01eb2")  # its rights come from a role
 KINDS = sorted(set(TABLES) - {"acl_tokens"} | {"job_versions", "job_submissions", "job_summaries", "scaling_policies"})
 
 
@@ -70,13 +70,6 @@ def client_of(cluster: ServedCluster) -> Client:
 def items(snap: snapkit.Snapshot) -> dict[str, str]:
     """Return the items of the lost variable."""
     return dict(snap.unlock()["Items"].to_dict()["payments", "psp/credentials"])
-
-
-def changed(cluster: ServedCluster, since: Any = FRIDAY) -> set[tuple[str, str, str]]:
-    """Return table, key and change of everything that differs since then, except the Index table."""
-    with client_of(cluster).snapshot() as after:
-        found = snapkit.compare(since, after)
-        return {(r["Table"], "/".join(map(str, r["Key"])), r["Change"]) for r in found.objects.to_dict("records")}
 
 
 def without(tables: Iterable[str], tmp_path: Path) -> Path:

@@ -11,7 +11,7 @@ from snapkit.restore.objects.selection import omitted_by
 from snapkit.restore.recover import RecoverError, matching, recover
 from tests.cli import failed, output_of, run
 from tests.conftest import path_of
-from tests.restore.test_recover import changed
+from tests.restore.restoring import changed
 from tests.support import forge, samples
 
 THURSDAY = path_of("v2.0.5/thursday")

@@ -18,8 +18,7 @@ from snapkit.runbooks.verdict import Code, StepFailedError
 from tests import cli
 from tests.conftest import path_of
 from tests.restore.accidents import ACCIDENTS, RELEASES, live
-from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
-from tests.restore.test_recover import ON_CALL
+from tests.restore.restoring import CONFIRM, FRIDAY, ON_CALL, THURSDAY
 from tests.runbooks.running import run_cells
 from tests.support.agents import bootstrap, servers, wait_for_key
 
