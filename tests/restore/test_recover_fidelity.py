@@ -22,6 +22,7 @@ from snapkit.restore.recover import RecoverError, recover
 from snapkit.restore.restore import plan
 from snapkit.snapshot.release import parse
 from tests.conftest import path_of
+from tests.restore.nomad_api import leaves
 from tests.support import forge, samples
 
 THURSDAY = path_of("v2.0.5/thursday")
@@ -55,13 +56,6 @@ def converted(table: str, release: str, **more: Any) -> tuple[dict[str, Any], Ap
     key = ["text-x"] * len(BY_TABLE[table].key)
     with snapkit.open(samples.archive({table: [record]})) as snap:
         return snap.get(table, *key, reveal=True), api_objects(snap, [(table, *key)])[0]
-
-
-def leaves(value: Any, path: tuple[Any, ...] = ()) -> dict[tuple[Any, ...], Any]:
-    if not value or not isinstance(value, dict | list):
-        return {path: value}
-    items = value.items() if isinstance(value, dict) else enumerate(value)
-    return {inner: leaf for name, item in items for inner, leaf in leaves(item, (*path, name)).items()}
 
 
 @pytest.mark.parametrize("release", releases())

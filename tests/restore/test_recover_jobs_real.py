@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from tests.cli import output_of
-from tests.restore.test_recover_real import Api, stable
+from tests.restore.nomad_api import Api, stable
 from tests.support.agents import real_client, servers, until, wait_for_key
 
 pytestmark = pytest.mark.nomad

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
-import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -19,8 +17,8 @@ from snapkit.restore.objects.object_files import write_files
 from snapkit.restore.recover import RecoverError, recover
 from snapkit.restore.restore import apply, plan
 from snapkit.snapshot.release import parse
-from tests.restore.test_recover_fidelity import leaves
-from tests.support.agents import RealServer, agent, bootstrap, installed, servers, until, wait_for_key, wait_for_leader
+from tests.restore.nomad_api import Api, leaves, stable
+from tests.support.agents import agent, bootstrap, installed, servers, until, wait_for_key, wait_for_leader
 
 pytestmark = pytest.mark.nomad
 
@@ -60,56 +58,12 @@ job "büro" {
   }
 }
 """
-#: What a server gives a new object. This list is written by hand, so that it does not share a mistake of the schema.
-NEW_EACH_TIME = {
-    "CreateIndex", "ModifyIndex", "JobModifyIndex", "CreateTime", "ModifyTime", "SubmitTime", "Hash", "Status",
-    "NomadTokenID", "AccessorID", "SecretID",
-}  # fmt: skip
-
-
-class Api:
-    """Nomad's API and command, without snapkit."""
-
-    def __init__(self, server: RealServer, token: str = "") -> None:
-        self.server, self.token = server, token
-        self.client = Client(server.address, token=token)
-
-    def __call__(self, method: str, path: str, body: Any = None) -> Any:
-        url, headers = f"{self.server.address}/v1/{path}", {"X-Nomad-Token": self.token}
-        response = requests.request(method, url, json=body, headers=headers, timeout=60)
-        if method == "GET" and response.status_code == 404:
-            return None
-        assert response.ok, (path, response.text)
-        return response.json() if response.content else None
-
-    def shell(self, command: str) -> str:
-        environment = {"NOMAD_ADDR": self.server.address, "NOMAD_TOKEN": self.token}
-        environment["PATH"] = f"{Path(self.server.nomad).parent}:{os.environ['PATH']}"
-        folder = self.server.config.parent
-        ran = subprocess.run(
-            command, shell=True, env=environment, cwd=folder, capture_output=True, text=True, check=False
-        )
-        return ran.stdout + ran.stderr
 
 
 def job(name: str, **fields: Any) -> dict[str, Any]:
     task = {"Name": "t", "Driver": "docker", "Config": {"image": "app"}}
     group = {"Name": "g", "Tasks": [task], "Scaling": {"Max": 3}}
     return {"Job": {"ID": name, "Datacenters": ["dc1"], "TaskGroups": [group], **fields}}
-
-
-def stable(value: Any) -> Any:
-    """Return a response without indexes, times and UUIDs."""
-    if isinstance(value, list):
-        return [stable(item) for item in value]
-    if not isinstance(value, dict):
-        return value
-    is_uuid = len(str(value.get("ID"))) == 36
-    return {
-        name: stable(item)
-        for name, item in value.items()
-        if name not in NEW_EACH_TIME and (name, is_uuid) != ("ID", True)
-    }
 
 
 def create_every_kind(api: Api, release: tuple[int, ...]) -> list[str]:
