@@ -17,7 +17,7 @@ import pytest
 from snapkit import Client
 from snapkit.restore.restore import Outcome, PlanChangedError, RestoreError, apply, plan, resume, rollback
 from tests.restore.restoring import errors, found, late
-from tests.restore.test_restore_workloads import sleeping
+from tests.restore.sleeping_job import sleeping
 from tests.support.agents import RealServer, bootstrap, real_client, servers, until, wait_for_key, wait_for_leader
 from tests.support.reports import wait_for_last_reports
 

@@ -17,17 +17,11 @@ from snapkit.restore.clients.last_reports import client_work
 from snapkit.restore.journal import Journal, not_seen_running
 from snapkit.restore.restore import Outcome, apply, plan, resume, rollback
 from tests.conftest import path_of
+from tests.restore.sleeping_job import sleeping
 from tests.support.agents import bootstrap, real_client, servers, until, wait_for_key
 from tests.support.reports import wait_for_last_reports
 
 TYPES = {"kept": "service", "web": "service", "stopped": "service", "agent": "system", "report": "batch"}
-
-
-def sleeping(name: str, kind: str, seconds: int) -> dict[str, Any]:
-    """Return a job with a single process that no other test has."""
-    task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/sleep", "args": [str(seconds)]}}
-    group = {"Name": "g", "Count": 1, "Tasks": [task | {"Resources": {"CPU": 20, "MemoryMB": 20}}]}
-    return {"Job": {"ID": name, "Name": name, "Type": kind, "Datacenters": ["dc1"], "TaskGroups": [group]}}
 
 
 class Cluster:
