@@ -14,7 +14,7 @@ from snapkit.runbooks.verdict import StepFailedError
 from tests._internal.raftlog.disks import damaged_disk
 from tests.restore.mock_cluster import MockCluster, simulate_clock
 from tests.restore.node_states import alloc, job, state
-from tests.runbooks.test_lost_quorum import without_leader
+from tests.runbooks.leaderless import without_leader
 from tests.support import samples
 
 pytestmark = [pytest.mark.usefixtures("operator"), pytest.mark.essential]

@@ -5,25 +5,11 @@ from contextlib import nullcontext
 import pytest
 
 import snapkit
-from snapkit._internal.model.servers import RaftServer
-from snapkit.runbooks.lost_quorum import Survivor
 from snapkit.runbooks.verdict import StepFailedError
+from tests.runbooks.leaderless import without_leader
 from tests.support import samples
-from tests.support.ports import closed_address
 
 pytestmark = pytest.mark.usefixtures("operator")
-
-
-def without_leader(monkeypatch, voters, survivors):
-    """Return a run on a cluster whose first servers have survived."""
-    run = snapkit.LostQuorum(address=closed_address(), timeout=0)
-    peers = [RaftServer(ID=f"s{n}", Node=f"s{n}", Address=f"rpc{n}", Voter=True) for n in range(voters)]
-    found = [Survivor(None, peer.Node, peer.ID, peer.Address, (1, 1), "") for peer in peers[:survivors]]
-    monkeypatch.setattr(run, "_leader", lambda: "")
-    monkeypatch.setattr(run, "_query_servers", lambda _: (peers, found))
-    monkeypatch.setattr(run, "_unlisted_servers", list)
-    monkeypatch.setattr(run, "_peers", lambda: peers[:survivors])
-    return run
 
 
 @pytest.mark.parametrize(("voters", "survivors"), [(3, 1), (4, 2), (5, 2)])
