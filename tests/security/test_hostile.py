@@ -21,8 +21,8 @@ from snapkit._internal.schema.types import BY_TABLE, TYPES
 from snapkit.archive import Limits
 from snapkit.errors import LimitError, SnapshotError
 from tests.conftest import DATA, path_of
-from tests.snapshot.test_snapshot import all_tables
 from tests.support import capped, forge, samples
+from tests.support.tables import all_tables
 
 SMALL = samples.archive(
     {

@@ -6,7 +6,7 @@ import gc
 import html
 import io
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -20,6 +20,7 @@ from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
 from tests.support import forge, samples
+from tests.support.tables import all_tables
 
 Open = Callable[..., snapkit.Snapshot]
 
@@ -37,10 +38,6 @@ def no_such(ask: Callable[[], Any]) -> NotInSnapshotError:
 
 
 # -- sources
-
-
-def all_tables(snap: snapkit.Snapshot) -> Mapping[str, str]:
-    return {table: snap.table(table, snap.columns(table), reveal=True).to_csv() for table in snap.tables.index}
 
 
 @pytest.mark.parametrize("archive", ["v0.12.12/monday", FRIDAY])
