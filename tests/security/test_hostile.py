@@ -8,7 +8,6 @@ import tracemalloc
 import zlib
 from collections.abc import Callable
 from contextlib import suppress
-from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -17,21 +16,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import snapkit
-from snapkit._internal.schema.types import BY_TABLE, TYPES
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.archive import Limits
 from snapkit.errors import LimitError, SnapshotError
 from tests.conftest import DATA, path_of
-from tests.support import capped, forge, samples
+from tests.support import capped, forge
+from tests.support.odd_input import SMALL, odd_records, real_state, says_what_and_where
 from tests.support.tables import all_tables
-
-SMALL = samples.archive(
-    {
-        "indexes": [{"Key": "jobs", "Value": 7}],
-        "nodes": [{"ID": "n1", "Name": "client1", "SecretID": "s"}],
-        "acl_tokens": [{"AccessorID": "a", "CreateTime": samples.GO_TIME, "Policies": ["p"]}],
-        "cluster_metadata": [{"ClusterID": "c", "CreateTime": 5}],
-    }
-)
 
 
 def operations(snap: snapkit.Snapshot) -> list[Callable[[], Any]]:
@@ -54,11 +45,6 @@ def operations(snap: snapkit.Snapshot) -> list[Callable[[], Any]]:
             lambda t=table: snap.record_bytes(t),  # type: ignore[misc]
         ]
     return ways
-
-
-def says_what_and_where(error: SnapshotError) -> None:
-    assert error.message
-    assert error.place or "bytes in memory" in error.message
 
 
 def holds(source: bytes) -> bool:
@@ -92,40 +78,10 @@ def test_any_state_is_a_snapshot_or_an_error(data: bytes) -> None:
     holds(forge.archive(b"\x80" + data))
 
 
-keys = st.none() | st.booleans() | st.integers(-5, 5) | st.binary(max_size=3) | st.sampled_from([b"ID", b"Name"])
-leaves = (
-    st.none()
-    | st.booleans()
-    | st.integers(-(2**63), 2**64 - 1)
-    | st.floats()
-    | st.binary(max_size=20)
-    | st.sampled_from([samples.GO_TIME, forge.go_time(0), b"\x01" * 15, b"\x02" * 16])
-)
-values = st.recursive(leaves, lambda v: st.lists(v, max_size=3) | st.dictionaries(keys, v, max_size=3), max_leaves=8)
-
-
-@st.composite
-def odd_records(draw: st.DrawFn) -> bytes:
-    """Generate a record with some of its fields, and values of any type in them."""
-    kind = draw(st.sampled_from(TYPES))
-    if draw(st.integers(0, 9)) == 0:
-        return forge.record(kind.byte, forge.pack(draw(values)))
-    whole = samples.struct(kind.struct)
-    names = draw(st.lists(st.sampled_from(sorted(whole)), max_size=4, unique=True))
-    kept = draw(st.booleans())
-    row = (whole if kept else {}) | {name: draw(values) for name in names}
-    return forge.record(kind.byte, [row] if kind.table == "time_table" else row)
-
-
 @settings(max_examples=40)
 @given(st.lists(odd_records(), min_size=1, max_size=3))
 def test_records_with_unusual_values_can_be_read_or_are_named_in_an_error(records: list[bytes]) -> None:
     assert holds(forge.archive(forge.state(*records)))
-
-
-@cache
-def real_state() -> bytes:
-    return forge.untar(path_of("v0.12.12/monday").read_bytes())[1][1]
 
 
 @settings(max_examples=10)

@@ -20,8 +20,8 @@ from snapkit.diff.compare import compare
 from snapkit.diff.result import Changes
 from snapkit.errors import SnapshotError
 from snapkit.investigate.redact.leaks import leaks
-from tests.security.test_hostile import SMALL, odd_records, real_state, says_what_and_where
 from tests.support import forge
+from tests.support.odd_input import SMALL, odd_records, real_state, says_what_and_where
 
 
 def operations(snap: snapkit.Snapshot, other: snapkit.Snapshot) -> Iterator[Callable[[], Any]]:
