@@ -24,10 +24,10 @@ from snapkit.investigate.report.handout import Handout, handout
 from snapkit.investigate.report.sections import FIELDS, LARGEST, ROWS
 from snapkit.investigate.report.timeline_svg import LINES, timeline_svg
 from tests.conftest import DATA, RAFT_DIRECTORIES, oracle, path_of
-from tests.security.test_masking import records, shows
 from tests.support import forge, samples
 from tests.support.html_tables import Page
 from tests.support.odd_input import SMALL, odd_records, real_state
+from tests.support.planted_secrets import records, shows
 
 WEDNESDAY, THURSDAY, FRIDAY = (path_of(f"v2.0.5/{day}") for day in ("wednesday", "thursday", "friday"))
 ONE = ["overview", "verdict", "triage", "about", "tables", "sizes", "timeline", "tokens", "page"]
