@@ -12,7 +12,7 @@ import pytest
 from snapkit._internal.schema.types import TYPES
 from snapkit.errors import SnapshotError
 from tests.conftest import ROOT
-from tests.security import test_hostile_forensics
+from tests.security.investigations import holds
 from tests.support import samples
 from tests.tools.fuzz import one
 
@@ -64,4 +64,4 @@ def test_extreme_values_are_read_or_refused(extreme: str) -> None:
     change, more = EXTREMES[extreme], [None] if extreme == "nothing in each list" else []
     tables = {kind.table: [with_leaves(samples.struct(kind.struct), change, more)] for kind in TYPES}
     with suppress(SnapshotError):
-        test_hostile_forensics.holds(samples.archive(tables))
+        holds(samples.archive(tables))
