@@ -6,11 +6,8 @@ import json
 import re
 import runpy
 import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager
 from itertools import pairwise
 from pathlib import Path
-from typing import Any
 
 import nbformat
 import pytest
@@ -22,38 +19,11 @@ from snapkit.jupyter import prepare_lab
 from snapkit.training import exercise_files, live
 from snapkit.training.exercises import PLANS
 from snapkit.training.learner import is_copy
-from snapkit.training.tutor import Exercise, Reply
+from tests.training.course_checks import SOLUTIONS, listening
 
 from ..cli import run
 from ..conftest import ROOT, path_of
 from . import incident
-
-SOLUTIONS = Path(__file__).parent / "solutions"
-
-
-@contextmanager
-def listening() -> Iterator[dict[str, Reply]]:
-    """Yield the results of all checks by question, and then stop the clusters of the exercises."""
-    told: dict[str, Reply] = {}
-    made: list[Exercise] = []
-    check, begin = Exercise.check, Exercise.__init__
-
-    def heard(self: Exercise, question: str, answer: Any = ...) -> Reply:
-        told[question] = check(self, question, answer)
-        return told[question]
-
-    def noted(self: Exercise, *args: Any) -> None:
-        made.append(self)
-        begin(self, *args)
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Exercise, "check", heard)
-        patch.setattr(Exercise, "__init__", noted)
-        try:
-            yield told
-        finally:
-            for exercise in made:
-                getattr(exercise, "stop", lambda: None)()
 
 
 @pytest.fixture

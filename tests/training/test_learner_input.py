@@ -16,7 +16,7 @@ from snapkit.training.exercises import PLANS
 from snapkit.training.first_edition import FIRST_EDITION
 from snapkit.training.tutor import Reply
 from tests.conftest import ROOT
-from tests.training.test_course import listening
+from tests.training.course_checks import listening
 
 ANSWERS = (ROOT / "docs/reference/course-answers.md").read_text(encoding="utf-8")
 NOTEBOOKS = ROOT / "notebooks/training"

@@ -18,7 +18,7 @@ from tests.conftest import ROOT
 from tests.notebooks.conftest import run, shell  # noqa: F401
 from tests.support.agents import until
 from tests.support.ports import free_port
-from tests.training.test_course import SOLUTIONS, listening
+from tests.training.course_checks import SOLUTIONS, listening
 
 NOTEBOOKS = ROOT / "notebooks"
 #: These run in this process, because a new kernel needs many seconds under Wine.
