@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from tests.containers.cluster import IMAGE
+from tests.containers.cluster import IMAGE, until
 
 SECOND = 10**9
 #: Nomad replaces `${NAME}` in arguments, and leaves `$NAME` to the shell. Like a database, a sticky task keeps its
@@ -100,3 +100,16 @@ class Job:
             "Resources": {"CPU": 20, "MemoryMB": self.memory},
             "LogConfig": {"Disabled": True, "MaxFiles": 1, "MaxFileSizeMB": 1},  # Saves two processes for each task.
         }
+
+
+def answer(cluster, job):
+    """Wait for the web server of a job, and return its address and its page."""
+
+    def ask():
+        for service in cluster.get(f"service/{job}"):
+            return service["Address"], cluster.http.get(
+                f"http://{service['Address']}:{service['Port']}", timeout=5
+            ).text
+        return None
+
+    return until(ask, f"an answer of {job}")

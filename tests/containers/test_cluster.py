@@ -11,15 +11,14 @@ import pytest
 from tests.conftest import ROOT
 from tests.containers import cluster as module
 from tests.containers.cluster import container_cluster, until
-from tests.containers.jobs import Job
+from tests.containers.jobs import Job, answer
 from tests.containers.machine import TIMEOUT
 
 #: Starts a container and an exec task, prints the cgroups and processes of its machines, and waits for a signal.
 PROGRAM = """
 import json, pathlib, signal, sys
 from tests.containers.cluster import container_cluster
-from tests.containers.jobs import Job
-from tests.containers.test_cluster import answer
+from tests.containers.jobs import Job, answer
 
 signal.signal(signal.SIGINT, signal.default_int_handler)  # A job in the background ignores it otherwise.
 with container_cluster(pathlib.Path(sys.argv[1])) as cluster:
@@ -30,19 +29,6 @@ with container_cluster(pathlib.Path(sys.argv[1])) as cluster:
     print(json.dumps(node.cgroups + cluster.server.cgroups), flush=True)
     sys.stdin.read()
 """
-
-
-def answer(cluster, job):
-    """Wait for the web server of a job, and return its address and its page."""
-
-    def ask():
-        for service in cluster.get(f"service/{job}"):
-            return service["Address"], cluster.http.get(
-                f"http://{service['Address']}:{service['Port']}", timeout=5
-            ).text
-        return None
-
-    return until(ask, f"an answer of {job}")
 
 
 def processes_in(cgroups):
