@@ -13,7 +13,7 @@ from snapkit.restore.objects.api_objects import ApiObject
 from snapkit.restore.objects.suspicious_jobs import suspicion
 from tests.cli import run
 
-WEEK = Path(__file__).parents[2] / "data/nightly/intrusion"
+WEEK = Path(__file__).parents[3] / "data/nightly/intrusion"
 BACKUP = WEEK / "wednesday.snap"
 MINER = "jobs/default/metrics-agent"
 WARNING = "default/metrics-agent looks MALICIOUS"
