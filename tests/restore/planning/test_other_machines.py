@@ -21,7 +21,7 @@ from tests.support import samples
 from tests.support.agents import agent, until
 from tests.support.machines import assert_survives_restart, configure
 
-RECORDED = Path(__file__).with_name("snapshots") / "other-machine"
+RECORDED = Path(__file__).parents[1] / "snapshots" / "other-machine"
 OLD, NEW, AFTER = (RECORDED / f"{name}.snap" for name in ("old-machine", "new-machine", "after-restore"))
 PRODUCTION = ROOT / "tests/investigate/why/farm/day1.snap"
 

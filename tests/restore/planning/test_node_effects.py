@@ -270,7 +270,7 @@ def test_an_interrupted_upload_can_be_repeated_with_the_acceptance(friday, tmp_p
 
 
 def test_a_restore_changes_only_the_record_of_a_volume():
-    folder = Path(__file__).with_name("snapshots") / "csi"
+    folder = Path(__file__).parents[1] / "snapshots" / "csi"
     with snapkit.open(folder / "before.snap") as live, snapkit.open(folder / "backup.snap") as backup:
         findings = list(preflight._effects(impact.effects(live, backup)))
     messages = {finding.place: finding.message for finding in findings}
