@@ -34,7 +34,7 @@ from tests.support import samples
 pytestmark = pytest.mark.essential
 
 NEW_VARIABLE = Effect("variables", ("default", "new"), "goes away", "", 2, "")
-RECORDED = Path(__file__).with_name("snapshots")
+RECORDED = Path(__file__).parents[1] / "snapshots"
 
 
 def recorded(name):
