@@ -31,7 +31,7 @@ from tests.restore.restoring import client_of, errors, found
 from tests.support.failed_requests import NO_GATEWAY
 from tests.support.shells import paste
 
-RECORDED = Path(__file__).with_name("snapshots") / "keys"
+RECORDED = Path(__file__).parents[1] / "snapshots" / "keys"
 JOURNAL = "restore.jsonl"
 NO_PATH = (404, "No path to node")
 UNLISTED = (500, "Unknown node 1234")
