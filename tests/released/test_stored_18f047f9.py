@@ -11,7 +11,7 @@ import pytest
 import snapkit
 from tests.cli import run
 
-from .work_directories import cells_of, entries_of, plan_in, restore, script_calls, unpack
+from .stored_files import cells_of, entries_of, plan_in, restore, script_calls, unpack
 
 HERE = Path(__file__).parent
 ACCEPT_LOSS = ("--accept", "preflight.data-lost")  # No served node confirms that its disk is saved.

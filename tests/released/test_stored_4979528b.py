@@ -12,7 +12,7 @@ from snapkit.restore.journal import read
 from snapkit.restore.restore import Plan, journal_html
 from tests.cli import output_of, run
 
-from .work_directories import FRIDAY, MONDAY, RESTORES, plan_in, unpack
+from .stored_files import FRIDAY, MONDAY, RESTORES, plan_in, unpack
 
 HERE = Path(__file__).parent
 

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from .work_directories import cells_of, entries_of, plan_in, restore, script_calls, unpack
+from .stored_files import cells_of, entries_of, plan_in, restore, script_calls, unpack
 
 HERE = Path(__file__).parent
 

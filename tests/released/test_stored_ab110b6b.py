@@ -9,7 +9,7 @@ import pytest
 from snapkit.restore.restore import Plan, journal_html
 from tests.cli import output_of, run
 
-from .work_directories import plan_in, unpack
+from .stored_files import plan_in, unpack
 
 HERE = Path(__file__).parent
 

@@ -15,7 +15,7 @@ from snapkit.training import live
 from snapkit.training.learner import PROGRESS, CourseFolder
 from tests.cli import run
 
-from .work_directories import plan_in, unpack
+from .stored_files import plan_in, unpack
 
 HERE = Path(__file__).parent
 

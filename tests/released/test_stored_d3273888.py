@@ -14,7 +14,7 @@ from snapkit import training
 from snapkit.training import live
 from tests.cli import run
 
-from .work_directories import plan_in, unpack
+from .stored_files import plan_in, unpack
 
 HERE = Path(__file__).parent
 

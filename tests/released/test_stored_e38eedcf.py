@@ -9,7 +9,7 @@ import pytest
 import snapkit
 from tests.cli import run
 
-from .work_directories import cells_of, entries_of, plan_in, restore, unpack
+from .stored_files import cells_of, entries_of, plan_in, restore, unpack
 
 HERE = Path(__file__).parent
 NOTEBOOKS = ["01-open-and-verify", "02-explore-state", "04-restore", "05-forensics", "07-who-did-it"]

@@ -8,7 +8,7 @@ import pytest
 
 import snapkit
 
-from .work_directories import cells_of, entries_of, plan_in, restore, unpack
+from .stored_files import cells_of, entries_of, plan_in, restore, unpack
 
 HERE = Path(__file__).parent
 JOURNAL = Path("restores/finished/restore.jsonl")
