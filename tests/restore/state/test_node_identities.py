@@ -1,6 +1,6 @@
 """The renewal of node identities, on served states of Nomad 2.0.5 whose clients are a mock.
 
-`test_sticky_real.py` and `test_other_machines.py` restart real servers afterwards.
+`sticky/test_sticky_real.py` and `planning/test_other_machines.py` in `tests/restore` restart real servers afterwards.
 """
 
 import os

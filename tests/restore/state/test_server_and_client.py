@@ -1,4 +1,7 @@
-"""The outcome for machines that are server and client, on a mock. `test_one_machine_real.py` has a real one."""
+"""The outcome for machines that are server and client, on a mock.
+
+`tests/restore/test_one_machine_real.py` has a real one.
+"""
 
 import sys
 from types import SimpleNamespace
