@@ -20,6 +20,11 @@ from snapkit.errors import SnapshotError
 from tests.client.raw import Raw, listening
 from tests.support import agents
 
+# pytest shows the values of a failed assertion only in test modules, and in these.
+pytest.register_assert_rewrite(
+    "tests.restore.nomad_api", "tests.support.html_tables", "tests.support.html_tags", "tests.support.odd_input"
+)
+
 ROOT = Path(__file__).resolve().parent.parent
 DATA = ROOT / "data"
 ORACLES = ROOT / "tests" / "oracles"
