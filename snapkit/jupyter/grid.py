@@ -34,7 +34,7 @@ from snapkit.jupyter.grid_columns import (
 )
 from snapkit.jupyter.widgets import create_widget
 
-FIRST = 100  # rows that are sent with a new view. PAGE in grid.js has to be the same
+FIRST = 100  # rows that are sent with a new view. PAGE in grid_rows.js has to be the same
 STATIC_ROWS, STATIC_COLUMNS = 10, 8  # rows and columns in the static HTML
 MAX_ROWS = 500  # rows in one message
 #: Columns with sentences, which get the remaining width. In a short table, they wrap.
