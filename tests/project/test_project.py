@@ -1,4 +1,4 @@
-"""The project's wheel, its dependencies, and content that no file may have."""
+"""The project's wheel, its dependencies, the imports among its tests, and content that no file may have."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ import sysconfig
 import tomllib
 import venv
 import zipfile
+from collections.abc import Iterator
 from functools import cache
 from importlib.metadata import packages_distributions
 from pathlib import Path
@@ -291,6 +292,36 @@ def test_constraints_pin_every_dependency_within_its_limits() -> None:
         ]
         assert versions, f"{requirement.name} is not pinned"
         assert all(version in requirement.specifier for version in versions), f"{requirement} has {versions}"
+
+
+# -- imports among the tests
+
+#: An import in the text of a program that a test runs in another process.
+IMPORT_IN_TEXT = re.compile(r"\b(?:from|import) tests\.[\w., ]+")
+
+
+def imports_in(source: str) -> Iterator[str]:
+    """Yield each import statement of a module, including those in functions and strings."""
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Import | ast.ImportFrom):
+            yield ast.unparse(node)
+        elif isinstance(node, ast.Constant) and isinstance(node.value, str):
+            yield from IMPORT_IN_TEXT.findall(node.value)
+
+
+@pytest.mark.essential
+def test_no_module_imports_a_test_module() -> None:
+    """Shared builders belong in a plain module, and shared fixtures in a conftest.py."""
+    test_module = re.compile(r"(?<!def )\btest_")
+    found = []
+    for path in tracked():
+        name = path.relative_to(ROOT).as_posix()
+        if not name.startswith(("tests/", "bench/")) or path.suffix != ".py":
+            continue
+        source = path.read_text(encoding="utf-8")
+        if test_module.search(source):  # Parsing every file would take seconds.
+            found += [f"{name}: {statement}" for statement in imports_in(source) if test_module.search(statement)]
+    assert found == []
 
 
 # -- forbidden content
