@@ -2,6 +2,7 @@
 
 The functions in `upload_step.py`, `repair_steps.py` and `restore_steps.py` take it as `progress`. They take the runbook
 as `run`, and use only its public members, such as `client`, `journal` and `outcome`.
+They call `run.options()` and its neighbours through the runbook, because users' subclasses override these methods.
 """
 
 from __future__ import annotations

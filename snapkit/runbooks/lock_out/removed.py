@@ -1,4 +1,9 @@
-"""Reads from the evidence which tokens, binding rules and policies a lock-out has deleted or reduced."""
+"""Reads from the evidence which tokens, binding rules and policies a lock-out has deleted or reduced.
+
+Access comes back from the evidence, the state that the runbook saved first. The baseline, a backup from before the
+leak, only decides what needs acceptance. An object keeps the ID that it has in the evidence, also when it is reduced
+or back, so that one acceptance covers the check and the way back.
+"""
 
 from __future__ import annotations
 
