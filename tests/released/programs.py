@@ -2,6 +2,7 @@
 
 To record a release, run this file with that release's package, which is all that it imports from this project:
 
+    mkdir -p /tmp/release tests/released/VERSION
     git archive COMMIT snapkit | tar -x -C /tmp/release
     PYTHONPATH=/tmp/release python tests/released/programs.py > tests/released/VERSION/outputs.json
 

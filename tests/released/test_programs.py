@@ -1,4 +1,4 @@
-"""Programs that were written for the first release, 53659a2, still work. `test_outputs.py` compares results."""
+"""Programs that were written for the first release, 0.1.0-1, still work. `test_outputs.py` compares results."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 
 @pytest.fixture(autouse=True)
 def signed(tmp_path, monkeypatch):
-    """Work with `evidence`, whose first entry 53659a2 signed with the key `ours`, and whose second one is new."""
+    """Work with `evidence`, whose first entry 0.1.0-1 signed with the key `ours`, and whose second one is new."""
     monkeypatch.chdir(tmp_path)
     shutil.copytree(HERE / "0.1.0-2/stored/backups", "backups")
     shutil.copytree(HERE / "0.1.0-1/stored/signed-with-test-key", "evidence")

@@ -16,7 +16,7 @@ from ..conftest import DATA, ROOT
 
 WEEK = [DATA / f"v2.0.5/{day}.snap" for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
 BREAK_IN = {
-    "jobs/default/metrics-agent": {"triage.job-by-new-token", "triage.job-mines"},  # by 95bb9fe, and by 826a51f9
+    "jobs/default/metrics-agent": {"triage.job-by-new-token", "triage.job-mines"},  # by 0.1.0-2, and by 0.1.0-3
     "acl_policies/anonymous": {"triage.anonymous-may-write"},
 }
 TOKEN = "acl_tokens/b11d19dc-ef33-7f21-5ff8-f259fc98a764"
