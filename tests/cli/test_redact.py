@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shlex
 import stat
 from pathlib import Path
 
@@ -13,6 +12,7 @@ import pytest
 import snapkit
 from snapkit.investigate.redact.redactor import redact
 from tests.support import forge
+from tests.support.snippets import Reader
 
 from ..conftest import ROOT, path_of
 from . import failed, output_of, run
@@ -114,17 +114,14 @@ def test_errors_exit_with_2(tmp_path: Path) -> None:
 
 def test_the_commands_of_the_documentation_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     page = (ROOT / "docs" / "redaction.md").read_text(encoding="utf-8")
-    commands = [shlex.split(line) for line in re.findall(r"^\$ snapkit (.*)", page, re.M)]
-    assert len(commands) == page.count("\n$ snapkit ") > 1
+    assert page.count("\n$ snapkit ") > 1
     data = tmp_path / "data/nightly/intrusion"
     data.mkdir(parents=True)
     for day in ("monday", "tuesday"):
         (data / f"{day}.snap").write_bytes(path_of(f"nightly/intrusion/{day}").read_bytes())
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SNAPKIT_REDACT_KEY", "a key")
-    for command in commands:
-        ran = run(*command)
-        assert (ran.status, ran.err) == (1 if command[0] == "diff" else 0, ""), command
+    Reader().read(page)
     output_of("redact", "--profile", "training", "--add-token", data / "monday.snap", "training-monday.snap")
     output_of("redact", "--profile", "training", data / "tuesday.snap", "training-tuesday.snap")
     summaries = [
