@@ -385,7 +385,7 @@ def test_no_file_installs_snapkit_from_an_index() -> None:
 PATHS = [f"/{name}/" for name in ("work", "root", "home")]
 HOSTS = ["python" + "hosted.org", "artifact" + "ory", "npm" + "js.org", "nexus" + "."]
 #: Recordings of real clusters, inputs of a fuzzer, and files of earlier releases.
-RECORDED = ("data/", "tests/oracles/", "tests/security/corpus/", "tests/released/stored")
+RECORDED = re.compile(r"data/|tests/(oracles|security/corpus|released/[^/]+/stored)/")
 #: Files that search for such paths themselves.
 LOOKING = ("tests/notebooks/test_clean.py",)
 
@@ -396,7 +396,7 @@ def texts() -> list[tuple[str, str]]:
     return [
         (name, content.decode("utf-8"))
         for name, content in named
-        if not name.startswith(RECORDED) and name not in LOOKING and b"\0" not in content
+        if not RECORDED.match(name) and name not in LOOKING and b"\0" not in content
     ]
 
 

@@ -17,7 +17,7 @@ from tests.conftest import ROOT
 from tests.support.shells import paste
 
 RUNBOOKS = ROOT / "notebooks" / "runbooks"
-RELEASED = ROOT / "tests" / "released" / "runbooks-4b05164d"  # the code cells of the copies that teams have
+RELEASED = ROOT / "tests" / "released" / "0.4.0" / "runbooks"  # the code cells of the copies that teams have
 
 
 @dataclass

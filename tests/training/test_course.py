@@ -48,7 +48,7 @@ def test_the_solution_passes_every_check(copy: Path, number: int) -> None:
 @pytest.mark.parametrize("number", PLANS)
 def test_the_answers_in_a_released_notebook_stay_correct(copy, number):
     with listening() as told:
-        runpy.run_path(str(ROOT / "tests" / "released" / "course-c201ed13" / f"exercise_{number}.py"))
+        runpy.run_path(str(ROOT / "tests" / "released" / "0.8.0" / "course" / f"exercise_{number}.py"))
     assert [str(verdict) for verdict in told.values() if not verdict.ok] == []
     assert training.course().table["State"][number] == "done"
 

@@ -368,7 +368,7 @@ def test_a_change_during_the_prompt_holds_an_object_back(incident, monkeypatch):
 def test_a_released_copy_of_the_notebook_brings_nothing_back(incident, monkeypatch):
     incident.save_baseline()
     monkeypatch.setenv("NOMAD_TOKEN", incident.cluster.token)
-    released = json.loads((ROOT / "tests/released/notebooks-bfa7edd3.json").read_bytes())
+    released = json.loads((ROOT / "tests/released/0.9.0/notebooks.json").read_bytes())
     parameters, *cells = released["runbooks/lost-token"]
     values = {}
     exec(parameters, values)
