@@ -97,18 +97,27 @@ def test_a_notebook_runs_and_shows_the_expected_outputs(lab: Lab, browser, noteb
             assert page.get_by_text("Jupyter news").count() == 0
             assert faint(panel.locator(".jp-OutputArea-output")) == []
             if PICTURES:
-                heading = panel.get_by_role("heading").filter(has_text=SHOWN[notebook])
-                for _ in range(3):  # Outputs are drawn when they become visible, which moves those below them.
-                    heading.evaluate("heading => heading.scrollIntoView({block: 'start'})")
-                    page.wait_for_timeout(300)
+                scroll_to_heading(page, panel, SHOWN[notebook])
                 picture(page, notebook if theme.endswith("Light") else f"{notebook}-dark")
+            if PICTURES and notebook == "03-compare-snapshots":
+                scroll_to_heading(page, panel, "Another sample")
+                picture(page, "compare-edits" if theme.endswith("Light") else "compare-edits-dark")
         if notebook == "06-fleet":
             compare_two_nights(page, panel)
+        if notebook == "08-why-is-it-down":
+            picture(panel.locator(".jp-RenderedHTML > img").first, "why-chart")
 
 
 def is_dark(chart) -> bool:
     with Image.open(BytesIO(chart.screenshot())) as image:
         return ImageStat.Stat(image.convert("L")).median[0] < 128
+
+
+def scroll_to_heading(page, panel, text):
+    heading = panel.get_by_role("heading").filter(has_text=text)
+    for _ in range(3):  # Outputs are drawn when they become visible, which moves those below them.
+        heading.evaluate("heading => heading.scrollIntoView({block: 'start'})")
+        page.wait_for_timeout(300)
 
 
 def compare_two_nights(page, panel) -> None:

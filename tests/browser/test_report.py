@@ -62,6 +62,18 @@ def test_the_report_is_readable_in_light_and_dark_mode(scheme: str, report: Path
     assert asked == [report.as_uri()]  # It loads nothing else.
 
 
+def test_the_report_of_an_intrusion_leads_with_its_errors(browser: Any) -> None:
+    days = ("monday", "tuesday", "wednesday", "thursday", "friday")
+    with chdir(DATA / "nightly/intrusion"):
+        html = handout(*(f"{day}.snap" for day in days), key="fixed").to_html()
+    context = browser.new_context(viewport=SCREEN, color_scheme="light")
+    page = context.new_page()
+    page.set_content(html)
+    expect(page.get_by_role("heading", level=1)).to_contain_text("looks like a cryptominer")
+    picture(page, "report-intrusion")
+    context.close()
+
+
 @pytest.fixture(scope="module")
 def pages(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     folder = tmp_path_factory.mktemp("pages")
