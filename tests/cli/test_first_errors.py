@@ -59,9 +59,9 @@ def test_an_unpacked_snapshot_is_not_taken_for_the_state_of_a_server(monkeypatch
 
 def test_the_period_in_the_manual_keeps_the_actions_without_a_time(monkeypatch):
     monkeypatch.chdir(ROOT)
-    block = re.search(r"## Select a period\s+```python\n(.*?)```", Path("docs/api.md").read_text("utf-8"), re.DOTALL)
-    *statements, result = block[1].splitlines()
-    names = {"snapkit": snapkit}
+    section = re.search(r"## Select a period\n(.*?)\n## ", Path("docs/api.md").read_text("utf-8"), re.DOTALL)
+    *statements, result = re.findall(r"^>>> (.*)", section[1], re.MULTILINE)
+    names = {"actions": snapkit.actions("data/nightly/outage")}
     exec("\n".join(statements), names)
     rows = eval(result, names)
-    assert (len(rows), rows.Time.isna().sum()) == (8, 4)
+    assert (len(rows), rows.Time.isna().sum()) == (3, 2)
