@@ -1,4 +1,4 @@
-"""The files of the restore lesson, which last as long as its demo cluster."""
+"""The files of the restore lesson, which last as long as its served snapshot."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from snapkit._internal.files import path_exists, temporary_folder
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError
 
-#: For each client of a demo cluster: the name of its snapshot, and what ends together with the cluster.
+#: For each client of a served snapshot: the name of its file, and what ends together with it.
 DEMOS: WeakKeyDictionary[Client, tuple[str, ExitStack]] = WeakKeyDictionary()
 
 
