@@ -96,14 +96,18 @@ def test_the_interrupted_restore_resumes(capsys):
         slow("0.14.0", "restores/mixed"),
     ],
 )
-def test_the_command_continues_a_restore_without_an_upload(serve, work):
+def test_the_command_continues_a_restore_without_an_upload(serve, release, work):
     state, backup = RESTORES.get(work, (f"{work}.snap", "night.snap"))
     served = serve(state, plan_in(work))
     journal = Path(work, "restore.jsonl")
     before = journal.read_bytes()
-    ran = run("restore", backup, "--resume", journal, "--timeout", "0", "--json")
-    assert (ran.status, json.loads(ran.out)["Status"]) == (0, "restored"), ran
-    assert (served.uploads, served.ineligible()) == (0, []), ran
+    options = ["--json"] if release in ("0.5.0", "0.14.0") else []  # The others test the printed outcome.
+    ran = run("restore", backup, "--resume", journal, "--timeout", "0", *options)
+    assert (ran.status, served.uploads, served.ineligible()) == (0, 0, []), ran
+    if options:
+        assert json.loads(ran.out)["Status"] == "restored", ran
+    else:
+        assert "Restored" in ran.out, ran
     assert journal.read_bytes().startswith(before)
 
 

@@ -98,10 +98,15 @@ def test_a_plan_that_loses_data_can_be_applied(serve):
         slow("0.11.0", "plan-new-servers.json", "new-server.snap"),
     ],
 )
-def test_a_plan_for_new_servers_can_be_applied(serve, plan, state):
+def test_a_plan_for_new_servers_can_be_applied(serve, release, plan, state):
     served = serve(state, json.loads(Path(plan).read_bytes()))
-    ran = restore("--apply", plan, "--journal", "new.jsonl", *served.options)
-    assert (json.loads(ran.out)["Status"], served.uploads) == ("restored", 1), ran
+    options = ["--json"] if release == "0.11.0" else []  # The others test the printed outcome.
+    ran = run("restore", "night.snap", "--apply", plan, "--journal", "new.jsonl", *served.options, *options)
+    assert served.uploads == 1, ran
+    if options:
+        assert json.loads(ran.out)["Status"] == "restored", ran
+    else:
+        assert "Restored" in ran.out, ran
 
 
 @pytest.mark.slow
