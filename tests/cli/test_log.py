@@ -8,7 +8,10 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from snapkit._internal.raftlog.entries import read_entries, write_entries
+from tests._internal.raftlog.disks import unpacked
 from tests._internal.raftlog.servers import data_directory, snapshot_path, tokens
 
 from . import command, environment, failed, output_of, run
@@ -65,6 +68,28 @@ def test_the_output_file_has_the_fields_of_timesketch(tmp_path: Path) -> None:
     assert line["message"] == "svc-backup registered default/metrics-agent, version 0"
     assert line["datetime"] == "2026-12-17T06:54:15.877616+00:00"
     assert line["timestamp_desc"] == "Event Time"
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("disk", "expected"), [("1.9.7-restored", "A snapshot was restored"), ("1.11.3-raised", "raised the index")]
+)
+def test_append_names_a_restore_once(disk: str, expected: str, tmp_path: Path) -> None:
+    server, audit = unpacked(disk, tmp_path / "disk"), tmp_path / "audit.jsonl"
+    assert expected in run("log", server, "--append", audit).err
+    again = run("log", server, "--append", audit)
+    assert (again.status, again.err) == (0, "")
+    assert expected in run("log", server).err
+
+
+def test_append_names_entries_that_are_missing_since_the_last_run(tmp_path: Path) -> None:
+    audit, log = tmp_path / "audit.jsonl", tmp_path / "raft.db"
+    entries = read_entries(SERVER).entries
+    write_entries(log, entries[:60])
+    output_of("log", log, "--append", audit)
+    log.unlink()
+    write_entries(log, entries[:60] + entries[100:])
+    assert "Entries 61 to 100 are missing." in run("log", log, "--append", audit).err
 
 
 def test_append_reports_gaps_in_its_exit_status(tmp_path: Path) -> None:
