@@ -149,6 +149,24 @@ def test_a_journal_of_format_4_resumes_and_rolls_back(serve):
     assert (json.loads(ran.out)["Status"], served.uploads) == ("rolled back", 1), ran
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("work", "status", "uploads"),
+    [
+        ("uploading", "restored", 1),
+        ("undoing", "rolled back", 0),
+        ("new-uploaded", "restored", 0),
+        ("new-probed", "restored", 0),
+        ("new-purged", "restored", 0),
+    ],
+)
+@written_by("0.15.0")
+def test_a_journal_of_format_4_continues_where_it_stopped(serve, work, status, uploads):
+    served = serve(f"restores/{work}.snap", plan_in(f"restores/{work}"))
+    ran = restore("--resume", f"restores/{work}/restore.jsonl", "--timeout", "0")
+    assert (json.loads(ran.out)["Status"], served.uploads) == (status, uploads), ran
+
+
 # -- rolling back
 
 
@@ -183,4 +201,13 @@ def test_a_journal_rolls_back(serve):
 def test_a_journal_with_a_renewal_rolls_back(serve):
     served = serve("restores/renewed.snap", plan_in("restores/renewed"))
     ran = run("restore", "--rollback", "restores/renewed/restore.jsonl", *served.options, "--json")
+    assert (json.loads(ran.out)["Status"], served.uploads) == ("rolled back", 1), ran
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("work", ["restores/finished", "restores/mixed"])
+@written_by("0.15.0")
+def test_a_journal_of_format_4_rolls_back(serve, work):
+    served = serve(f"{work}.snap", plan_in(work))
+    ran = run("restore", "--rollback", f"{work}/restore.jsonl", *served.options, "--json")
     assert (json.loads(ran.out)["Status"], served.uploads) == ("rolled back", 1), ran

@@ -11,6 +11,7 @@ COPIED = {
     "0.12.0": ["02-explore-state", "04-restore", "training/05-one-job-back", "training/06-the-drill"],
     "0.13.0": ["01-open-and-verify", "03-compare-snapshots", "04-restore", "08-why-is-it-down"],
     "0.14.0": ["01-open-and-verify", "02-explore-state", "04-restore", "05-forensics", "07-who-did-it"],
+    "0.15.0": ["02-explore-state", "03-compare-snapshots"],
 }
 
 

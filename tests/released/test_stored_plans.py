@@ -126,3 +126,14 @@ def test_a_plan_that_warns_about_node_identities_can_be_applied(serve):
     served = serve("restores/planned.snap", json.loads(plan.read_bytes()))
     ran = restore("--apply", plan, "--journal", "new.jsonl", *served.options)
     assert (json.loads(ran.out)["Status"], served.uploads) == ("restored", 1), ran
+
+
+@pytest.mark.slow
+@written_by("0.15.0")
+def test_a_plan_with_a_rebuilt_client_can_be_applied(serve):
+    file = Path("restores/new-planned/plan.json")
+    plan = json.loads(file.read_bytes())
+    assert plan["live"]["rebuilt_clients"] == ["client-1"]
+    served = serve("restores/new-planned.snap", plan)
+    ran = restore("--apply", file, "--journal", "new.jsonl", *served.options)
+    assert (json.loads(ran.out)["Status"], served.uploads) == ("restored", 1), ran
