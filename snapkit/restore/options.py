@@ -23,8 +23,8 @@ class ObjectOptions(TypedDict, total=False):
 
     #: A copy of a server's keystore directory. Up to Nomad 1.8, the root keys for variables are only there
     keystore: str | os.PathLike[str] | None
-    name: str | None  #: A new name for the object, if you recover only one. For a variable, this is the path
-    namespace: str | None  #: Another namespace for jobs and variables
+    name: str | None  #: Copy the object to this name, if you recover only one. For a variable, this is the path
+    namespace: str | None  #: Copy jobs and variables into this namespace. It is the target, and not a filter
     stopped: bool | None  #: Whether jobs are recovered as stopped jobs. Default: as in the snapshot
     #: Give client tokens their old AccessorID and secret again. Nomad 2.0 accepts this, Nomad 1.8 does not. No release
     #: accepts it for management tokens

@@ -105,6 +105,14 @@ def key_named(table: str, typed: tuple[str, ...], names: Mapping[Key, Collection
     return matches[0] if matches else typed
 
 
+def namesakes(typed: Sequence[str], keys: Collection[tuple[Any, ...]]) -> list[Key]:
+    """Return the jobs or variables, of all namespaces, that a name without a namespace can mean. A key means none."""
+    if tuple(typed) in keys:
+        return []
+    name = "/".join(typed)
+    return sorted((key for key in keys if key[1:] == (name,)), key=str)
+
+
 def has_names(table: str) -> bool:
     """Whether the objects of a table have a name in addition to their key."""
     kind = BY_TABLE.get(table)

@@ -130,6 +130,14 @@ def test_a_dry_run_names_the_groups_that_cannot_be_placed(friday, monkeypatch):
     assert 'could not place task groups "api" and "ledger". Exhausted resources: memory.' in of_job
 
 
+@pytest.mark.parametrize("evaluated", [0, 3])
+def test_a_dry_run_blames_the_datacenters_only_if_nomad_found_no_node_to_evaluate(friday, monkeypatch, evaluated):
+    failures = {"api": {"NodesEvaluated": evaluated}}
+    alter(monkeypatch, "/v1/job/payments/plan", lambda plan: plan | {"FailedTGAllocs": failures})
+    _, of_job = recover(client_of(friday), THURSDAY, LOST, dry_run=True).steps["Note"]
+    assert ("could not place" in of_job, "datacenters" in of_job) == (True, evaluated == 0)
+
+
 def test_a_dry_run_shows_the_changes_and_writes_nothing(friday: ServedCluster) -> None:
     with snapkit.open(THURSDAY, key="k") as thursday:
         shown = recover(client_of(friday), thursday, LOST, dry_run=True)

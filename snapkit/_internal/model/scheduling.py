@@ -22,6 +22,7 @@ class Metric(msgspec.Struct, gc=False):
     ConstraintFiltered: dict[str, int] | None = None
     DimensionExhausted: dict[str, int] | None = None
     QuotaExhausted: list[str] | None = None
+    NodesEvaluated: int | None = None
 
 
 class Eval(msgspec.Struct, gc=False):

@@ -10,7 +10,7 @@ from snapkit.analysis.health.reverts import Revert, choose_revert, stored_versio
 from snapkit.investigate.why.names import job_name
 from snapkit.investigate.why.outage import MARGIN, Outage
 from snapkit.investigate.why.readiness import missing_node, missing_variable
-from snapkit.investigate.why.recoveries import job_recovery_step
+from snapkit.investigate.why.recoveries import CORRECT, job_recovery_step
 from snapkit.investigate.why.series import JobEdit, is_off
 from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 
@@ -116,7 +116,7 @@ def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep:
         return _inspection_step(
             job, f"Job {changed.name} has also failed with version {revert.version}, so a revert may not help."
         )
-    advice = f"Register a corrected version of job {changed.name}, or revert the job to version {revert.version}"
+    advice = f"{CORRECT} {changed.name}, or revert the job to version {revert.version}"
     if edits[-1].action.action == Verb.STOPPED or (len(edits) == 1 and is_off(edits[0].after)):
         verb = "stopped" if job.Stop else "turned off"
         advice = (

@@ -27,6 +27,7 @@ from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 from snapkit.snapshot import Snapshot
 
 MAX_LISTED = 4  # jobs or items in a sentence
+CORRECT = "Unless the change was intended, register a corrected version of job"
 #: The tables whose objects `snapkit recover` can bring back, apart from jobs -> who else depends on one.
 _AFFECTED = {
     "variables": "every job that reads the variable",
@@ -182,7 +183,7 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> NextStep | None:
     live, saved = outage.now.spec, seen.spec or outage.spec
     if live is not None and live.kind != saved.kind:
         return NextStep(
-            f"Register a corrected version of job {outage.name}, or recover the job from {seen.source}. "
+            f"{CORRECT} {outage.name}, or recover the job from {seen.source}. "
             f"Nomad can't change a {live.kind} into a {saved.kind}, so for a recovery the job must be purged first. "
             "That stops it, and can lose the data on its sticky disks."
         )
@@ -196,9 +197,7 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> NextStep | None:
         return NextStep(text, _preview(source, cause.action))
     path = _path("jobs", outage.key)
     if outage.now.spec is not None:
-        text = (
-            f"Register a corrected version of job {outage.name}, or recover the job as it was before the purge. {_ASKS}"
-        )
+        text = f"{CORRECT} {outage.name}, or recover the job as it was before the purge. {_ASKS}"
         return NextStep(text, _recover(source, path, "--overwrite"))
     needs = _deleted_needs(outage, source, saved)
     text = f"Unless job {outage.name} was purged on purpose, recover it from {seen.source}."

@@ -20,7 +20,7 @@ from snapkit.analysis.records.field_diff import certainly_equal
 from snapkit.archive import describe
 from snapkit.archive.age_encryption import Identity
 from snapkit.errors import SnapshotError
-from snapkit.restore.objects.selection import TABLES, TableAndKey, finished_jobs, selected_in
+from snapkit.restore.objects.selection import TABLES, TableAndKey, finished_jobs, meanings, parse, selected_in
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.keyring import VariableReader
 
@@ -66,6 +66,16 @@ class OtherBackups:
         if self.gaps:
             notes.append(self.gaps)
         return [*notes, advice] if notes else []
+
+    def refuse_namesake(self, chosen: Snapshot, objects: Sequence[tuple[str, ...]], namespace: str) -> None:
+        """Raise an error if a name without a namespace may mean an object that the target namespace has lost."""
+        for source in (key for selector in objects for key in meanings(chosen, selector)):
+            own = key_text((source[0], namespace, source[2]))
+            if file := next((file for file, names in self.further.items() if own in names), None):
+                message = f"In {chosen.meta.source}, {source[2]!r:.60} is only {key_text(source)}, but {file} has {own}"
+                advice = f"Nothing was written. To recover {own}, name it in full, without --namespace. "
+                advice += f"To copy {key_text(source)} into namespace {namespace}, name that in full"
+                raise SnapshotError(message, "", advice)
 
 
 class Repeats:
@@ -137,6 +147,7 @@ def named_key(snapshot: Snapshot, key: tuple[str, ...]) -> tuple[str, ...]:
 
 def _selected_versions(snapshot: Snapshot, objects: Sequence[TableAndKey]) -> dict[tuple[str, ...], _Version]:
     selected = [key for key in selected_in(snapshot, objects) if key[0] in TABLES]
+    selected += [key for selector in objects for key in meanings(snapshot, parse(selector))]
     records = {table: snapshot.records(table) for table in {key[0] for key in selected}}
     variables = VariableReader([snapshot])
     versions = {}

@@ -10,7 +10,7 @@ from snapkit._internal.display.html import plain_line
 from snapkit.archive.copy_marks import describe_copy, kind_of_copy
 from snapkit.errors import NotInSnapshotError, SnapshotError, as_sentence
 from snapkit.restore.objects.recovery_result import Step
-from snapkit.restore.objects.selection import is_pattern, matching
+from snapkit.restore.objects.selection import is_pattern, matching, meanings, require_unambiguous
 from snapkit.snapshot import Snapshot
 
 
@@ -25,7 +25,11 @@ def open_first_with(
     open_file: Callable[[str], AbstractContextManager[Snapshot]],
     on_passed_over: Callable[[str, Snapshot], None],
 ) -> Iterator[tuple[str, Snapshot, bool]]:
-    """Open the first of some files that has all the objects, or else the very first. Also yield whether it has them."""
+    """Open the first of some files that has all the objects, or else the very first. Also yield whether it has them.
+
+    A name without a namespace means the object that has this name in the first file with one.
+    """
+    full_keys: dict[tuple[str, ...], tuple[str, ...]] = {}
     for file in files:
         with ExitStack() as stack:
             try:
@@ -33,7 +37,11 @@ def open_first_with(
             except SnapshotError as error:
                 error.advice = f"{as_sentence(error.advice)} To recover from an older backup, name that file.".strip()
                 raise
-            if _has_objects(snapshot, objects):
+            for selector in objects:
+                if selector not in full_keys and (keys := meanings(snapshot, selector)):
+                    require_unambiguous(snapshot, selector)
+                    full_keys[selector] = keys[0]
+            if _has_objects(snapshot, [full_keys.get(selector, selector) for selector in objects]):
                 yield file, snapshot, True
                 return
             on_passed_over(file, snapshot)
@@ -60,6 +68,16 @@ def copy_warning(snapshot: Snapshot) -> str:
     if not description:
         return ""
     return plain_line(f"{snapshot.meta.source} is {description}. Recover from the original if you have it.")
+
+
+def displacement_warning(snapshot: Snapshot) -> str:
+    """Return a warning if a request for the cluster's snapshot can delete this one. Otherwise ""."""
+    if snapshot.archive.kind != "raft directory":
+        return ""
+    return plain_line(
+        "Each run with --changed, also a dry run, makes the leader save a Raft snapshot and delete its oldest one. "
+        f"If a server uses this data directory, first copy it, and recover from the copy of {snapshot.meta.source}."
+    )
 
 
 def note_copy(snapshot: Snapshot, steps: Sequence[Step], *, dry_run: bool) -> None:

@@ -18,6 +18,7 @@ from snapkit.restore.objects.older_states import file_of
 from snapkit.snapshot import Snapshot
 
 MAX_LISTED = 5
+_BEFORE_COMMAND = " To run it instead, use "
 
 
 class WorkingVersions:
@@ -105,8 +106,13 @@ class WorkingVersions:
         key = key_text((*passed.key, passed.Version))
         show = shell_line(["snapkit", "show", "--json", "--reveal", "--", file, "job_versions", key])
         if any(group.update.Canary and not group.update.AutoPromote for group in passed.TaskGroups or ()):
-            return f"{fact} To run it instead, use `{show} | nomad job run -detach -json -`, and promote any canaries."
-        return f"{fact} To run it instead, use `{show} | nomad job run -json -`."
+            return f"{fact}{_BEFORE_COMMAND}`{show} | nomad job run -detach -json -`, and promote any canaries."
+        return f"{fact}{_BEFORE_COMMAND}`{show} | nomad job run -json -`."
+
+
+def without_command(note: str) -> str:
+    """Return the note about a deployment without the command that runs the last stable version."""
+    return note.partition(_BEFORE_COMMAND)[0]
 
 
 def _runs(job: Job) -> bool:

@@ -12,7 +12,8 @@ import snapkit
 from snapkit.restore.objects.older_states import open_from_log
 from tests._internal.raftlog.servers import data_directory
 from tests.cli import failed, output_of, run
-from tests.conftest import ORACLES
+from tests.conftest import ORACLES, path_of
+from tests.restore.accidents import live
 
 VARIABLE = ("variables", "payments", "psp/credentials")
 
@@ -44,3 +45,24 @@ def test_an_index_after_the_deletion_is_an_error_that_names_the_right_one(tmp_pa
     words = ("recover", "--from-log", data_directory("v2.0.5"), *VARIABLE, "--to", tmp_path)
     assert failed(run(*words)).endswith("was already deleted (at index 175). Use --index 174.")
     assert "has no version of variables payments/psp/credentials at index 20" in failed(run(*words, "--index", 20))
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("words", "ignored"),
+    [(["SERVER", "--index", 174], "--index"), (["--from-log", "SERVER", "--changed", "jobs"], "--changed")],
+)
+def test_an_option_that_would_select_another_version_is_refused(words, ignored, tmp_path):
+    words = [data_directory("v2.0.5") if word == "SERVER" else word for word in words]
+    assert ignored in failed(run("recover", *words, "jobs/shop/web", "--to", tmp_path))
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(
+    ("selection", "is_warned"), [(["--changed", "namespaces"], True), (["namespaces/shop"], False)]
+)
+def test_a_preview_that_can_displace_its_source_says_to_copy_that(selection, is_warned):
+    with live(path_of("v2.0.5/friday")):
+        ran = run("recover", data_directory("v2.0.5"), *selection, "--dry-run", "--json")
+    for text in (ran.err, " ".join(json.loads(ran.out)["Notes"])):
+        assert ("first copy it" in text) == is_warned

@@ -1,4 +1,6 @@
-"""`recover()` warns about the variables that the tasks of a recovered job would wait for."""
+"""`recover()` warns about the variables that the tasks of a recovered job would lack."""
+
+import re
 
 import pytest
 
@@ -8,6 +10,7 @@ from snapkit.restore.objects.api_objects import ApiObject
 from snapkit.restore.objects.job_notes import note_variables
 from snapkit.restore.recover import Step
 from tests.conftest import path_of
+from tests.support import samples
 from tests.support.failed_requests import BUSY, fail_requests
 
 READ = '{{ with nomadVar "%s" }}{{ .url }}{{ end }}'
@@ -20,11 +23,12 @@ def client():
         yield snapkit.Client(cluster.address, token=cluster.token)
 
 
-def note_of(client, template, *others, target=("payments", "web")):
+def note_of(client, template, *others, target=("payments", "web"), saved=None):
     task = {"Name": "t", "Templates": [{"EmbeddedTmpl": template}]}
     body = {"Namespace": target[0], "ID": target[1], "TaskGroups": [{"Name": "g", "Tasks": [task]}]}
     step = Step(ApiObject("jobs", ("payments", "web"), target, body), "create")
-    note_variables(client, [*others, step])
+    with snapkit.open(samples.archive(saved or {})) as snapshot:
+        note_variables(client, snapshot, [*others, step])
     return step.note
 
 
@@ -44,6 +48,35 @@ def note_of(client, template, *others, target=("payments", "web")):
 def test_only_a_required_variable_that_the_target_lacks_is_named(client, template, namespace, missing):
     note = note_of(client, template, target=(namespace, "web"))
     assert missing in note if missing else note == ""
+
+
+OWN, CERTS, LIVE = "nomad/jobs/web", "certs/www", "psp/credentials"
+SAVED = {"variables": [{"Namespace": "payments", "Path": path} for path in (OWN, CERTS, LIVE)]}
+WITH_ACLS = SAVED | {"acl_tokens": [{"AccessorID": "a"}]}
+GRANT = {
+    "Name": "certs",
+    "JobACL": {"Namespace": "payments", "JobID": "web"},
+    "Rules": 'namespace "payments" { variables { path "certs/*" { capabilities = ["read", "list"] } } }',
+}
+
+
+@pytest.mark.parametrize(
+    ("call", "saved", "namespace", "missing"),
+    [
+        ('range nomadVarList "certs"', SAVED, "payments", [CERTS]),
+        ('range nomadVarListSafe "/certs"', SAVED, "payments", [CERTS]),
+        ('range nomadVarList "psp"', SAVED, "payments", []),
+        ('range nomadVarList "psp"', SAVED, "shop", [LIVE]),
+        ('if nomadVarExists "certs/www"', SAVED, "payments", [CERTS]),
+        ('if nomadVarExists "certs"', SAVED, "payments", []),
+        ("range nomadVarList", SAVED, "payments", [CERTS, OWN]),
+        ("range nomadVarList", WITH_ACLS, "payments", [OWN]),
+        ("range $each := (nomadVarListSafe)", WITH_ACLS | {"acl_policies": [GRANT]}, "payments", [CERTS, OWN]),
+    ],
+)
+def test_a_lost_variable_that_a_template_lists_or_tests_for_is_named(client, call, saved, namespace, missing):
+    note = note_of(client, f"{{{{ {call} }}}}{{{{ end }}}}", target=(namespace, "web"), saved=saved)
+    assert re.findall(rf"variables/{namespace}/([\w/]+)", note) == missing
 
 
 @pytest.mark.parametrize(("action", "is_named"), [("create", False), ("blocked", True)])

@@ -52,6 +52,14 @@ def test_the_command_in_the_note_prints_the_version_that_worked(tmp_path):
     assert "nomad job run" not in " ".join(renamed[0].notes), "it would register the old name"
 
 
+def test_in_another_region_the_note_has_no_command_because_that_would_keep_the_old_region():
+    with snapkit.serve(RELEASES / "3.snap", region="east") as cluster:
+        client = snapkit.Client(cluster.address, token=cluster.token)
+        (step,) = snapkit.recover(client, RELEASES / "2.snap", "jobs/store/basket", dry_run=True)._steps
+    for text in (step.note, " ".join(step.obj.todo)):
+        assert ("Version 0" in text, "nomad job run" in text) == (True, False)
+
+
 @pytest.mark.parametrize(
     ("change", "overwrite", "is_advised"),
     [
