@@ -66,6 +66,7 @@ def test_a_dry_run_exits_with_1_if_a_live_object_differs(friday: ServedCluster) 
     output_of("recover", "--overwrite", "--confirm", friday.address, THURSDAY, "jobs", "shop", "web")
 
 
+@pytest.mark.essential
 def test_objects_are_written_after_confirmation(friday: ServedCluster) -> None:
     data = json.loads(output_of("recover", "--json", "--confirm", friday.address, THURSDAY, *LOST))
     assert list(data) == ["Address", "Source", "DryRun", "Steps", "Fields", "Tokens", "Notes"]
@@ -84,12 +85,14 @@ def test_the_confirmation_can_have_any_form_that_nomad_addr_can_have(
     assert "payments" in jobs(friday)
 
 
+@pytest.mark.essential
 def test_without_confirmation_nothing_is_written(friday: ServedCluster) -> None:
     assert f"Add --confirm {friday.address}, or --dry-run" in failed(run("recover", THURSDAY, *LOST))
     assert "Nothing was sent" in failed(run("recover", "--confirm", "http://other", THURSDAY, *LOST))
     assert "payments" not in jobs(friday)
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(("typed", "status"), [("", 0), ("http://other:4646", 2)])
 def test_a_terminal_shows_the_plan_and_asks_for_confirmation(friday: ServedCluster, typed: str, status: int) -> None:
     ours, theirs = pty.openpty()
@@ -108,6 +111,7 @@ def test_a_terminal_shows_the_plan_and_asks_for_confirmation(friday: ServedClust
     assert ("payments" in jobs(friday)) == (status == 0)
 
 
+@pytest.mark.essential
 @pytest.mark.usefixtures("friday")
 def test_changed_replaces_no_files_unless_asked(tmp_path: Path) -> None:
     command = ("recover", THURSDAY, "--changed", "jobs", "--to", tmp_path)
@@ -137,6 +141,7 @@ def test_changed_recovers_all_changes_of_a_table(friday: ServedCluster) -> None:
     assert "No objects to recover" in failed(run("recover", THURSDAY))
 
 
+@pytest.mark.essential
 def test_the_new_secret_of_a_token_is_shown_on_request(friday: ServedCluster, tmp_path: Path) -> None:
     with snapkit.open(path_of("v2.0.5/monday")) as snap:
         gone = [str(a) for a, row in snap.acl_tokens.iterrows() if row["Name"] == "ops dashboard"]
@@ -148,6 +153,7 @@ def test_the_new_secret_of_a_token_is_shown_on_request(friday: ServedCluster, tm
     assert Client(friday.address, token=secret).self_token()["Name"] == "ops dashboard"
 
 
+@pytest.mark.essential
 def test_a_failure_reports_earlier_writes_and_new_secrets(
     friday: ServedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

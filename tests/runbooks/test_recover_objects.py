@@ -100,6 +100,7 @@ def test_there_is_no_line_if_nothing_was_deleted(client):
     assert "objects = " not in repr(stop.value.verdict)
 
 
+@pytest.mark.essential
 def test_the_line_has_patterns_for_whole_namespaces_and_no_tokens():
     odd = 'a"\\\n\N{GRINNING FACE}'
     deleted = [("namespaces", "shop"), ("jobs", "shop", "web"), ("acl_policies", "shop"), ("jobs", "x", odd)]
@@ -132,7 +133,6 @@ def summary_of(client, objects, overwrite=False, backup=FRIDAY):
     return run.finish()
 
 
-@pytest.mark.essential
 def test_the_summary_stays_open_while_tokens_lack_a_recovered_role(client):
     token = "/".join(ON_CALL)
     role = client.get("/v1/acl/role/name/on-call").value
@@ -225,7 +225,6 @@ def checked(client, backup, objects):
     return " ".join(task for task in tasks if "deploy them again" not in task), summary.text
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("objects", "words", "file"),
     [
@@ -244,7 +243,6 @@ def test_what_an_older_backup_has_is_a_task_until_a_file_is_named(operator, tmp_
         assert checked(client, folder / file, objects)[0] == ""
 
 
-@pytest.mark.essential
 def test_a_plain_recovery_and_its_repetition_leave_no_task_despite_another_version(operator):
     with live(ACCIDENTS / "3.snap") as client:
         client.delete("/v1/var/nomad/jobs/till", namespace="pay")

@@ -79,6 +79,7 @@ def test_the_result_the_runbook_and_the_files_warn(client):
     assert LIMIT not in output_of("recover", path_of("v2.0.5/friday"), WEB, "--to", "plain")
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("allocations", "updates", "warns"),
     [

@@ -49,6 +49,7 @@ def test_the_command_warns_before_it_writes_and_still_writes(client, monkeypatch
     assert run("recover", BACKUP, MINER, "--dry-run").err == ""
 
 
+@pytest.mark.essential
 def test_python_warns_before_it_writes(client):
     assert WARNING in snapkit.recover(client, BACKUP, [MINER], dry_run=True).warning
     with pytest.raises(UserWarning, match=WARNING):  # The tests turn warnings into errors.
