@@ -13,7 +13,7 @@ from functools import cache, cached_property
 from pkgutil import resolve_name
 from typing import Any, is_typeddict
 
-from docs.python_names import CORE, RESULTS, SECTIONS
+from docs.python_names import CORE, INTERNAL, RESULTS, SECTIONS
 
 WIDTH = 88  # columns of a signature
 LISTS = {"Args": "Parameters", "Attributes": "Attributes", "Raises": "Raises"}  # a docstring's section -> its title
@@ -192,7 +192,7 @@ def _signature(name: str, function: Any, width: int = WIDTH) -> str:
     signature = inspect.signature(function)
     parts: list[str] = []
     for parameter in signature.parameters.values():
-        if parameter.name in ("self", "cls"):
+        if parameter.name in ("self", "cls", *INTERNAL.get(name, ())):
             continue
         if parameter.kind is parameter.KEYWORD_ONLY and not any(part.startswith("*") for part in parts):
             parts.append("*")

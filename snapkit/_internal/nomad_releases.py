@@ -1,6 +1,6 @@
 """The limits on the Nomad releases that snapkit supports. Each comment says what to check before you raise a limit.
 
-A series is the first two numbers of a release: (1, 10) for 1.10.5. CONTRIBUTING.md has the whole procedure.
+A series is the first two numbers of a release: (1, 10) for 1.10.5. docs/maintenance.md has the procedure.
 """
 
 #: The series whose record types are in the schema. `--target` refuses any other.

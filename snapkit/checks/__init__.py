@@ -48,6 +48,7 @@ def verify(
     limits: Limits = DEFAULT_LIMITS,
     progress: Progress | None = None,
     identity: Identity | None = None,
+    # These three serve snapkit itself, so the reference omits them. `VerifyOptions` describes them.
     on_input: Callable[[CheckInput], object] | None = None,
     on_records: Callable[[int, Sequence[memoryview]], object] | None = None,
     on_snapshot: Callable[[Snapshot], object] | None = None,
@@ -61,7 +62,7 @@ def verify(
         report.ok  # whether it would restore into this release
         report.findings  # as a DataFrame
 
-    Most calls need only the file and `target`. The last four parameters serve other parts of snapkit.
+    Most calls need only the file and `target`.
 
     For a server's data directory, the last level also checks the Raft log, Raft snapshots, keystore and peers.
     `Report.server` then has the result.
@@ -79,10 +80,6 @@ def verify(
         limits: Limits against hostile input.
         progress: Called with the number of bytes that were read, and their total.
         identity: The identity that decrypts the snapshot (age): the path of an identity file, or its text.
-        on_input: Called with the input of the checks before it is closed.
-        on_records: Called with the type byte and consecutive records of this type while they are read.
-        on_snapshot: Called with the opened snapshot if its archive and framing have no errors. This saves a second read
-            of the source. The caller must close the snapshot.
         state_only: For a data directory, check only the newest Raft snapshot.
 
     Raises:

@@ -45,8 +45,9 @@ class VerifyOptions:
     against: Source | Snapshot | None = None
     progress: Progress | None = None
     identity: Identity | None = None
-    on_input: Callable[[CheckInput], object] | None = None
-    on_records: OnRecords | None = None
+    on_input: Callable[[CheckInput], object] | None = None  # gets the input of the checks before it is closed
+    on_records: OnRecords | None = None  # gets the type byte and consecutive records of this type while they are read
+    # Gets the opened snapshot, and must close it, if its archive and framing have no errors. This saves a second read.
     on_snapshot: Callable[[Snapshot], object] | None = None
 
     def for_other_snapshot(self, progress: Progress) -> VerifyOptions:

@@ -46,7 +46,7 @@ EXCEPTIONS |= {"job-evaluations": EXCEPTIONS["evaluations"], "job-clients": EXCE
 def cluster() -> Iterator[ServedCluster]:
     source = os.environ.get("SNAPKIT_WEB_UI")
     if not source:
-        pytest.skip("needs Nomad's web UI, which conda-forge's build lacks: set SNAPKIT_WEB_UI, see CONTRIBUTING.md")
+        pytest.skip("needs Nomad's web UI, which conda-forge's build lacks: set SNAPKIT_WEB_UI, see docs/testing.md")
     with snapkit.serve(RECORDED / "cluster.snap") as served:
         served.ui(source)
         yield served
@@ -120,7 +120,7 @@ def test_the_link_logs_in_and_the_page_says_that_it_is_a_backup(cluster: ServedC
 @pytest.fixture(scope="module")
 def web_ui() -> None:
     if not os.environ.get("SNAPKIT_WEB_UI"):
-        pytest.skip("needs Nomad's web UI, which conda-forge's build lacks: set SNAPKIT_WEB_UI, see CONTRIBUTING.md")
+        pytest.skip("needs Nomad's web UI, which conda-forge's build lacks: set SNAPKIT_WEB_UI, see docs/testing.md")
 
 
 ALLOC, NODE = "02423c8f-68f9-25cc-2373-aaacd060511f", "21d5be79-1724-f554-87cb-3dcd9450b451"

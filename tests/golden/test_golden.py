@@ -7,7 +7,6 @@ import pytest
 from tests.golden.transcripts import STORIES, record
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
 def test_the_output_is_that_of_the_golden_file(story):
     expected = story.golden_file.read_text(encoding="utf-8").splitlines()

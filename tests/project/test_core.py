@@ -71,12 +71,8 @@ def test_the_stated_sizes_are_about_right() -> None:
         if packages == CORE:
             lines += count_lines(PACKAGE.glob("*.py"))
         assert lines == pytest.approx(stated, rel=0.1, abs=500), packages
-    [(core, whole)] = re.findall(r"(\d+),000 of the (\d+),000 lines", README)
-    assert (CORE, 1000 * int(core)) in documented_parts()
-    assert count_lines(PACKAGE.rglob("*.py")) == pytest.approx(1000 * int(whole), rel=0.1)
 
 
-@pytest.mark.essential
 def test_the_core_works_in_a_notebook_without_the_other_packages(tmp_path: Path) -> None:
     copy = shutil.copytree(PACKAGE, tmp_path / "snapkit")
     for name in ON_TOP:

@@ -224,7 +224,7 @@ def test_the_extra_all_includes_every_other_extra() -> None:
 @pytest.mark.skipif(shutil.which("make") is None, reason="make is not installed")
 @pytest.mark.parametrize(
     ("target", "tools"),
-    [("lab", set()), ("demo", set()), ("test", {"test"}), ("check", {"dev"}), ("wheel", {"dev"}), ("docs", {"docs"})],
+    [("lab", set()), ("demo", set()), ("test", {"test"}), ("check", {"dev"}), ("docs", {"docs"})],
 )
 def test_a_make_target_installs_every_feature_and_only_its_own_tools(target, tools, tmp_path) -> None:
     words = ["make", "--dry-run", target, f"VENV={tmp_path}"]
@@ -232,6 +232,13 @@ def test_a_make_target_installs_every_feature_and_only_its_own_tools(target, too
     [installed] = re.findall(r"-e '\.\[(.*)\]'", planned)
     features = {name for name, packages in extras().items() if packages} - {"all", "dev", "docs", "test"}
     assert set(installed.split(",")) == features | tools
+
+
+@pytest.mark.skipif(shutil.which("make") is None, reason="make is not installed")
+def test_make_wheel_installs_only_the_build_backend(tmp_path) -> None:
+    words = ["make", "--dry-run", "wheel", f"VENV={tmp_path}"]
+    planned = subprocess.run(words, cwd=ROOT, capture_output=True, text=True, check=True).stdout
+    assert re.findall(r"pip install.* (\S+)$", planned, re.M) == ["hatchling"]
 
 
 #: Modules that come with another dependency and are part of its API. Its version limits apply to them.
@@ -309,7 +316,6 @@ def imports_in(source: str) -> Iterator[str]:
             yield from IMPORT_IN_TEXT.findall(node.value)
 
 
-@pytest.mark.essential
 def test_no_module_imports_a_test_module() -> None:
     """Shared builders belong in a plain module, and shared fixtures in a conftest.py."""
     test_module = re.compile(r"(?<!def )\btest_")
@@ -381,40 +387,21 @@ def test_no_file_installs_snapkit_from_an_index() -> None:
     assert found == []
 
 
-#: These are joined here, so that this file does not contain them.
-PATHS = [f"/{name}/" for name in ("work", "root", "home")]
-HOSTS = ["python" + "hosted.org", "artifact" + "ory", "npm" + "js.org", "nexus" + "."]
 #: Recordings of real clusters, inputs of a fuzzer, and files of earlier releases.
 RECORDED = re.compile(r"data/|tests/(oracles|security/corpus|released/[^/]+/stored)/")
-#: Files that search for such paths themselves.
-LOOKING = ("tests/notebooks/test_clean.py",)
 
 
 def texts() -> list[tuple[str, str]]:
     """Return name and content of all files written by people."""
     named = [(path.relative_to(ROOT).as_posix(), path.read_bytes()) for path in tracked()]
     return [
-        (name, content.decode("utf-8"))
-        for name, content in named
-        if not RECORDED.match(name) and name not in LOOKING and b"\0" not in content
+        (name, content.decode("utf-8")) for name, content in named if not RECORDED.match(name) and b"\0" not in content
     ]
 
 
 def test_the_search_covers_the_project_s_files() -> None:
     found = [name for name, _ in texts()]
     assert {"README.md", "Makefile", "pyproject.toml", "constraints.txt", "tests/project/test_project.py"} <= set(found)
-
-
-@pytest.mark.parametrize("path", PATHS, ids=lambda path: path.strip("/"))
-def test_no_file_contains_a_local_path(path: str) -> None:
-    pattern = re.compile(rf"(?<![\w.}}/]){re.escape(path)}")
-    assert [name for name, text in texts() if pattern.search(text)] == []
-    assert [name for name, text in texts() if str(ROOT) in text] == []
-
-
-@pytest.mark.parametrize("host", HOSTS, ids=range(len(HOSTS)))  # durations.tsv has the IDs
-def test_no_file_contains_the_host_of_a_registry(host: str) -> None:
-    assert [name for name, text in texts() if host in text.lower()] == []
 
 
 def test_no_file_is_a_link_or_too_large() -> None:

@@ -24,7 +24,6 @@ def test_each_released_module_is_found():
     assert [path for path in OLD_PATHS if find_spec(path) is None] == []
 
 
-@pytest.mark.essential
 def test_an_old_path_has_the_same_objects():
     for path in filter(current_path, OLD_PATHS):
         old = import_module(path)
@@ -34,7 +33,6 @@ def test_an_old_path_has_the_same_objects():
                 assert getattr(old, name) is value, f"{path}.{name}"
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("paths", "names"),
     [

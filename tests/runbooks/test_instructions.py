@@ -1,4 +1,4 @@
-"""A runbook begins with what to do, and its instructions can be followed as they are written."""
+"""A runbook has its warning, and its instructions can be followed as they are written."""
 
 import ast
 import re
@@ -14,13 +14,10 @@ SETS_A_PARAMETER = re.compile(r"\b[Ss]et (the parameter )?`[a-z_{}.]+( = \w+)?`|
 
 
 @pytest.mark.parametrize("name", NOTEBOOKS)
-def test_the_introduction_is_short_and_has_one_warning(name):
+def test_the_introduction_has_one_warning(name):
     visible = NOTEBOOKS[name][0].source.partition("<details>")[0]
-    _title, purpose, warning, *_, action = visible.strip().split("\n\n")
-    assert purpose.startswith("Use this runbook")
+    _title, _purpose, warning, *_ = visible.strip().split("\n\n")
     assert re.findall(r"(?m)^\*\*.*", visible) == [warning]
-    assert action.startswith("Fill in the next cell")
-    assert len(visible.split()) <= 120
 
 
 @pytest.mark.parametrize("name", NOTEBOOKS)

@@ -1,5 +1,7 @@
 """What keeps `recover()` from harming the cluster, a file or a secret, apart from `overwrite` and the confirmation."""
 
+from uuid import UUID
+
 import pytest
 
 import snapkit
@@ -86,7 +88,8 @@ def test_a_job_is_sent_stopped_on_request_and_without_the_tokens_of_its_old_regi
 
 
 def test_an_expired_token_does_not_come_back(client):
-    token = {"AccessorID": "a", "Type": "management", "ExpirationTime": forge.go_time(1_600_000_000)}
+    in_2020 = forge.go_time(63_720_000_000)
+    token = {"AccessorID": str(UUID(int=1)), "Type": "management", "ExpirationTime": in_2020}
     assert step_of(client, "acl_tokens", token).action == "blocked"
 
 
