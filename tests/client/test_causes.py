@@ -25,10 +25,12 @@ MALFORMED = [
     "ops:Zq8w0rd@127.0.0.1:5200",
     "ops:Zq8://w0rd@127.0.0.1:5200",
     "htp://ops:Zq8w0rd@127.0.0.1:5200",
+    "htp://Zq8w0rd@127.0.0.1:5200",
     "127.0.0.1:5200/ui/?ott=Zq8w0rd",
 ]
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("address", MALFORMED)
 def test_a_malformed_address_shows_no_password(address):
     text = "".join(traceback.format_exception(error_of(ClusterError, lambda: Client(address)), limit=0))
@@ -53,6 +55,7 @@ def test_a_missing_key_is_named_with_its_certificate(tmp_path):
     assert f"key in {key}" in error.message
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(("no_proxy", "is_named"), [("other.test", True), ("nomad.test", False)])
 def test_an_ignored_proxy_is_named_without_its_password(no_proxy, is_named, monkeypatch):
     def unknown_host(*_):

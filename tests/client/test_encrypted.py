@@ -49,6 +49,7 @@ def _at_once(monkeypatch: pytest.MonkeyPatch) -> None:
 # -- save
 
 
+@pytest.mark.essential
 def test_save_writes_an_encrypted_private_file(raw: Callable[..., Raw], tmp_path: Path) -> None:
     client = Client(raw(http(LARGE, Digest=digest(LARGE))).address)
     path = tmp_path / "a.age"
@@ -78,6 +79,7 @@ def test_the_default_file_name_ends_in_age(scheme: str, raw: Callable[..., Raw],
     assert list(contents(tmp_path)) == [NAMED]
 
 
+@pytest.mark.essential
 def test_save_can_encrypt_to_standard_output_and_to_a_url(
     raw: Callable[..., Raw], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -96,6 +98,7 @@ def test_save_can_encrypt_to_standard_output_and_to_a_url(
         system.rm("/encrypted", recursive=True)
 
 
+@pytest.mark.essential
 def test_an_invalid_recipient_is_an_error_before_any_request(raw: Callable[..., Raw], tmp_path: Path) -> None:
     server = raw(http(MONDAY))
     for recipients in (["age1nobody"], ["nobody"], [MINE], [TO_ME, ""]):
@@ -106,6 +109,7 @@ def test_an_invalid_recipient_is_an_error_before_any_request(raw: Callable[..., 
 ALTERED = LARGE[:-30] + bytes([LARGE[-30] ^ 1]) + LARGE[-29:]
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("answer", "kind"),
     [
@@ -194,6 +198,7 @@ def test_restore_sends_the_decrypted_archive(kind: str, raw: Callable[..., Raw],
     fsspec.filesystem("memory").rm("/restore.age")
 
 
+@pytest.mark.essential
 def test_restore_checks_the_decrypted_archive(raw: Callable[..., Raw]) -> None:
     server = raw(http())
     client = Client(server.address)
@@ -205,6 +210,7 @@ def test_restore_checks_the_decrypted_archive(raw: Callable[..., Raw]) -> None:
     assert server.asked("PUT")[0].body == twice
 
 
+@pytest.mark.essential
 def test_without_the_right_identity_nothing_is_sent(raw: Callable[..., Raw], tmp_path: Path) -> None:
     server = raw(http())
     client = Client(server.address)
@@ -219,6 +225,7 @@ def test_without_the_right_identity_nothing_is_sent(raw: Callable[..., Raw], tmp
     assert server.connections == 0
 
 
+@pytest.mark.essential
 def test_a_file_altered_after_the_check_is_an_error(raw: Callable[..., Raw], tmp_path: Path) -> None:
     sealed = bytearray(pyrage.encrypt(LARGE, [IDENTITY.to_public()]))
     path = tmp_path / "a.age"
@@ -301,6 +308,7 @@ def watch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Watch:
 linux = pytest.mark.skipif(sys.platform != "linux", reason="/proc tells of open files")
 
 
+@pytest.mark.essential
 @linux
 def test_saving_writes_no_plain_text_to_disk(raw: Callable[..., Raw], watch: Watch, tmp_path: Path) -> None:
     client = Client(raw(http(LARGE)).address)
@@ -312,6 +320,7 @@ def test_saving_writes_no_plain_text_to_disk(raw: Callable[..., Raw], watch: Wat
     fsspec.filesystem("memory").rm("/watched.age")
 
 
+@pytest.mark.essential
 @linux
 def test_restoring_writes_no_plain_text_to_disk(raw: Callable[..., Raw], watch: Watch, tmp_path: Path) -> None:
     path = tmp_path / "a.age"

@@ -90,6 +90,13 @@ def test_each_fault_has_its_error_and_changes_no_file(
     assert contents(tmp_path) == {"old.snap": b"of yesterday"}
 
 
+@pytest.mark.essential
+def test_a_wrong_digest_saves_nothing(faulty: Callable[..., Client], tmp_path: Path) -> None:
+    with pytest.raises(DigestError):
+        faulty(Faults(digest="wrong")).save(tmp_path / "a.snap")
+    assert contents(tmp_path) == {}
+
+
 @pytest.mark.parametrize("place", ["new.snap", "old.snap"])
 def test_a_missing_digest_is_no_error_but_is_reported(
     place: str, faulty: Callable[..., Client], tmp_path: Path
@@ -113,6 +120,7 @@ def test_after_the_fault_saving_works_again(faulty: Callable[..., Client], tmp_p
     assert contents(tmp_path) == {"a.snap": MONDAY}
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("stale", [False, True])
 def test_a_stale_save_works_without_a_leader(stale: bool, faulty: Callable[..., Client], tmp_path: Path) -> None:
     client = faulty(Faults(no_leader=True))

@@ -6,6 +6,7 @@ from itertools import product
 import pytest
 
 import snapkit
+from snapkit.client import cluster_errors
 from snapkit.client.cluster_errors import RedirectError, ServerError
 from tests.client.raw import http, listening
 from tests.restore.restoring import FRIDAY, client_of
@@ -91,6 +92,7 @@ def test_a_write_that_a_proxy_answers_is_neither_written_nor_rejected(proxy, cli
     assert "rejected" not in str(caught.value)
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     "path",
     [
@@ -111,6 +113,89 @@ def test_a_write_that_a_proxy_answers_is_neither_written_nor_rejected(proxy, cli
 def test_an_empty_200_is_no_write(path):
     with listening(http()) as server, pytest.raises(ServerError, match="confirmation"):
         snapkit.Client(server.address).put(path, {})
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("body", [b"{}", b'["Index"]'])
+def test_json_without_an_index_is_no_write(body):
+    with listening(http(body)) as server, pytest.raises(ServerError, match="confirmation"):
+        snapkit.Client(server.address).delete("var/a")
+
+
+LOST = http(status="404 Not Found")
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("path", "answers"),
+    [
+        ("job/a", [http(b"disk on fire", "500 E")]),
+        ("job/a", [LOST, http(b"disk on fire", "500 E")]),
+        ("job/a", [http(b"404 page not found", "404 Not Found")]),
+        ("acl/token/self", [http(b"ACL token not found", "404 Not Found")]),
+        ("acl/policy/a%20b", [LOST, http(b'[{"Name": "a b"}]'), LOST]),
+        *(
+            (f"{kind}/a", [LOST, http(b'[{"%b": "a"}]' % key), LOST])
+            for kind, key in [
+                ("acl/auth-method", b"Name"),
+                ("acl/binding-rule", b"ID"),
+                ("acl/token", b"AccessorID"),
+                ("namespace", b"Name"),
+                ("node/pool", b"Name"),
+            ]
+        ),
+    ],
+)
+def test_a_doubtful_response_is_not_taken_for_a_missing_object(path, answers):
+    with listening(*answers) as server, pytest.raises(ServerError):
+        snapkit.Client(server.address).find(path)
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("status", "body", "meaning"),
+    [
+        (400, "invalid job", {"is_answer", "is_invalid_request"}),
+        (500, "invalid job", {"is_answer"}),
+        (500, "rpc error: leadership lost while committing log", {"is_response_lost"}),
+        (500, "rpc error: EOF", {"is_response_lost"}),
+        (500, "<html>", {"is_response_lost"}),
+        (502, "", {"is_response_lost"}),
+        (200, "", {"is_response_lost"}),
+        (500, "No cluster leader", set()),
+        (403, "Permission denied", set()),
+        (400, "Bad Request", set()),
+        (404, "", set()),
+        (429, "slow down", set()),
+        (302, "moved", set()),
+    ],
+)
+def test_only_nomads_own_refusal_proves_that_nothing_was_written(status, body, meaning):
+    error = cluster_errors.response_error(status, body, "", "PUT /v1/jobs", "")
+    questions = (cluster_errors.is_answer, cluster_errors.is_invalid_request, cluster_errors.is_response_lost)
+    assert {question.__name__ for question in questions if question(error)} == meaning
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("kind", [cluster_errors.InterruptedStreamError, cluster_errors.ClusterTimeoutError])
+def test_a_write_without_a_response_may_have_been_applied(kind):
+    assert cluster_errors.is_response_lost(kind("No response."))
+    assert not cluster_errors.is_answer(kind("No response."))
+
+
+@pytest.mark.essential
+def test_the_list_is_asked_in_the_region_of_the_object():
+    with listening(LOST, http(b"[]"), LOST) as server:
+        assert snapkit.Client(server.address, region="north").find("acl/policy/a", region="south") is None
+    assert {heard.target.partition("?")[2] for heard in server.heard} == {"region=south"}
+
+
+@pytest.mark.essential
+def test_a_redirect_s_query_is_not_shown():
+    answer = http(status="302 Found", Location="/login?cookie=hunter2")
+    with listening(answer) as server, pytest.raises(RedirectError) as caught:
+        snapkit.Client(server.address).jobs()
+    assert "hunter2" not in str(caught.value)
 
 
 @pytest.mark.parametrize(

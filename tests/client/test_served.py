@@ -5,12 +5,13 @@ from unittest import mock
 import pytest
 
 import snapkit
-from snapkit.client.served import is_served_snapshot
+from snapkit.client.served import is_served_snapshot, require_writable
 from snapkit.emulator.server import Faults
 from tests.client.raw import http, reset
 from tests.conftest import DATA
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("answer", [http(b"", "404 Not Found"), http(b"<html>a proxy</html>"), reset])
 def test_no_response_of_a_real_server_counts_as_served(raw, answer):
     assert not is_served_snapshot(snapkit.Client(raw(answer).address))
@@ -19,6 +20,18 @@ def test_no_response_of_a_real_server_counts_as_served(raw, answer):
 def test_a_served_snapshot_says_so_without_a_token_or_a_leader():
     with snapkit.serve(DATA / "nightly/outage/monday.snap", faults=Faults(no_leader=True)) as cluster:
         assert is_served_snapshot(snapkit.Client(cluster.address))
+
+
+@pytest.mark.essential
+def test_on_windows_nothing_is_written_to_a_real_cluster(raw, monkeypatch):
+    for module in ("connection", "served"):
+        monkeypatch.setattr(f"snapkit.client.{module}.WINDOWS", True)
+    server = raw(http(b"{}", X_Nomad_Index=7))
+    client = snapkit.Client(server.address)
+    for write in (require_writable, lambda it: it.put("job/plan", {}), lambda it: it.delete("job/web/plan")):
+        with pytest.raises(snapkit.SnapshotError, match="WSL"):
+            write(client)
+    assert {heard.method for heard in server.heard} == {"GET"}
 
 
 @pytest.mark.slow

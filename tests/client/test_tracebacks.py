@@ -23,6 +23,7 @@ def arguments_in(error):
     return repr(values)
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("waiting_in", ["socket.socket.connect", "socket.SocketIO.readinto"])
 def test_an_interrupted_request_shows_neither_the_token_nor_the_login(waiting_in, monkeypatch):
     def interrupt(stream, _):

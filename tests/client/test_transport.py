@@ -110,12 +110,14 @@ def test_a_private_ca_works(by: dict[str, str], served: Any, pem: Callable[[str]
     assert_works(Client(cluster.address, token=cluster.token, **options), tmp_path)
 
 
+@pytest.mark.essential
 def test_a_ca_file_has_priority_over_a_folder(served: Any, pem: Callable[[str], Path]) -> None:
     cluster = served(tls_cert=pem("server.pem"))
     client = Client(cluster.address, ca_cert=pem("other-ca.pem"), ca_path=pem("ca-folder"))
     error_of(TLSError, client.leader)
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("trusted", [None, "other-ca.pem"])
 def test_an_unknown_ca_is_an_error_that_names_the_variable(
     trusted: str | None, served: Any, pem: Callable[[str], Path], tmp_path: Path
@@ -129,6 +131,7 @@ def test_an_unknown_ca_is_an_error_that_names_the_variable(
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.essential
 def test_a_certificate_for_another_name_needs_tls_server_name(
     served: Any, pem: Callable[[str], Path], tmp_path: Path
 ) -> None:
@@ -189,6 +192,21 @@ def test_a_tls_error_before_the_upload_is_no_unclear_result(
     monkeypatch.setattr(Client, "leader", lambda self: "127.0.0.1:4647")
     cluster = served(tls_cert=pem("server.pem"))
     error_of(TLSError, lambda: Client(cluster.address, ca_cert=pem("other-ca.pem")).restore(MONDAY))
+
+
+@pytest.mark.essential
+def test_a_given_ca_is_the_only_one_that_is_trusted(
+    served: Any, pem: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    address = served(tls_cert=pem("server.pem")).address
+    monkeypatch.setenv("SSL_CERT_FILE", str(pem("ca.pem")))
+    monkeypatch.setattr("requests.adapters.DEFAULT_CA_BUNDLE_PATH", str(pem("ca.pem")))
+    pem("other-folder").mkdir()
+    pem("other-folder/a.pem").write_bytes(pem("other-ca.pem").read_bytes())
+    for name, file in [("NOMAD_CACERT", "other-ca.pem"), ("NOMAD_CAPATH", "other-folder")]:
+        error_of(TLSError, Client.from_env({"NOMAD_ADDR": address, name: str(pem(file))}).leader)
+    context = connection.tls_context(pem("ca.pem"), None, None, None, skip_verify=False)
+    assert context.minimum_version >= ssl.TLSVersion.TLSv1_2
 
 
 # -- client certificates
@@ -428,6 +446,7 @@ def test_a_used_or_impossible_address_is_an_error(tmp_path: Path) -> None:
         error_of(SnapshotError, partial(snapkit.serve, MONDAY, **options))
 
 
+@pytest.mark.essential
 def test_serving_beyond_loopback_needs_consent_and_tls() -> None:
     for host in ("127.0.0.1", "127.9.9.9", "::1", "localhost"):
         require_consent(host, False, None)
@@ -457,6 +476,7 @@ def serve_and_close(tmp_path: Path) -> None:
     error_of(NoRouteError, Client(cluster.address).leader)
 
 
+@pytest.mark.essential
 def test_repr_shows_address_and_source_but_no_token() -> None:
     with snapkit.serve(MONDAY) as cluster:
         assert cluster.address in repr(cluster)
