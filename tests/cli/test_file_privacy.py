@@ -14,7 +14,6 @@ from tests.cli import run
 from tests.conftest import DATA, path_of
 from tests.restore.restoring import CONFIRM
 
-pytestmark = pytest.mark.essential
 THURSDAY = path_of("v2.0.5/thursday")
 WARNING = "is readable by other users"
 
@@ -43,20 +42,21 @@ def share(monkeypatch):
     monkeypatch.setattr(Path, "chmod", lambda *_: None)
 
 
+@pytest.mark.essential(cases=8)
 @pytest.mark.usefixtures("friday", "share")
 @pytest.mark.parametrize(
     ("words", "warnings"),
     [
         (["save", "out.snap"], 1),
         (["save", "out.snap", "--mode", "640"], 1),
-        (["save", "out.snap", "--mode", "644"], 0),
         (["unpack", THURSDAY, "out"], 1),
         (["export", THURSDAY, "out.snap", "--archive"], 1),
         (["export", THURSDAY, "out.sqlite", "--table", "acl_tokens", "--reveal"], 1),
-        (["export", THURSDAY, "out.sqlite", "--table", "acl_tokens"], 0),
         (["verify", THURSDAY, "--salvage", "out.snap"], 1),
         (["rebuild", DATA / "who-did-it/server", "out.snap"], 1),
         (["recover", THURSDAY, "jobs/shop/*", "--to", "out"], 1),
+        (["save", "out.snap", "--mode", "644"], 0),
+        (["export", THURSDAY, "out.sqlite", "--table", "acl_tokens"], 0),
         (["redact", THURSDAY, "out.snap"], 0),
     ],
     ids=lambda value: "-".join(word for word in value if isinstance(word, str)) if isinstance(value, list) else None,
@@ -66,6 +66,7 @@ def test_a_share_that_ignores_modes_gets_one_warning(words, warnings):
     assert (ran.status, " ".join(ran.err.split()).count(WARNING)) == (0, warnings), ran.err
 
 
+@pytest.mark.essential
 @pytest.mark.usefixtures("friday", "share")
 def test_the_warning_about_a_safety_snapshot_has_its_final_name():
     ran = run("restore", THURSDAY, "--confirm", CONFIRM, "--safety", "safety.snap", "--timeout", 0)
@@ -73,6 +74,7 @@ def test_the_warning_about_a_safety_snapshot_has_its_final_name():
     assert ".part" not in ran.err
 
 
+@pytest.mark.essential
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux lists the options of its mounts")
 @pytest.mark.parametrize(
     ("kind", "options", "expected"),
@@ -93,6 +95,7 @@ def test_only_a_private_mount_with_made_up_modes_is_exempt(monkeypatch, kind, op
     assert file_privacy.mode_if_shared(mounts) == expected
 
 
+@pytest.mark.essential(cases=2)
 @pytest.mark.parametrize("given", ["case/out", "case"])
 @pytest.mark.parametrize(
     ("directory", "state", "warns"), [(0o755, 0o644, True), (0o755, 0o640, False), (0o700, 0o644, False)]
@@ -121,6 +124,7 @@ def has_warning(path):
     return any(finding.check == "archive.mode" for finding in snapkit.verify(path, level="archive").finding_list)
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("mode", "warns"), [(0o700, False), (0o750, False), (0o744, False), (0o711, True), (0o755, True)]
 )
@@ -131,6 +135,7 @@ def test_a_parent_that_keeps_other_users_out_ends_the_warning(mode, warns):
         assert has_warning("a.snap") == warns
 
 
+@pytest.mark.essential
 def test_the_parents_of_a_link_s_target_count():
     private = backup_in(0o700)
     Path("link.snap").symlink_to(private)
@@ -141,6 +146,7 @@ def test_the_parents_of_a_link_s_target_count():
     assert has_warning("top/../public.snap")
 
 
+@pytest.mark.essential
 def test_a_parent_on_another_file_system_does_not_count(monkeypatch):
     path, stat = backup_in(0o700), Path.stat
 

@@ -21,6 +21,7 @@ def _backups(tmp_path, monkeypatch):
     Path("backups/cut.snap").write_bytes(THURSDAY.read_bytes()[:12_000])
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(("name", "status"), [("cut", 1), ("good", 0), ("missing", 2)])
 def test_verify_keeps_its_status(closed_pipe, name, status):
     assert run("verify", f"backups/{name}.snap", stdout=closed_pipe).status == status

@@ -110,6 +110,7 @@ def test_a_new_log_is_not_truncated():
     assert "first" in Path("case.jsonl").read_text()
 
 
+@pytest.mark.essential
 @pytest.mark.usefixtures("friday")
 @pytest.mark.parametrize(
     "words",
@@ -181,6 +182,7 @@ def test_a_full_temporary_directory_is_named():
         assert "TMPDIR" in failed(run("show", MONDAY, "jobs"))
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.usefixtures("friday")
 @pytest.mark.parametrize(
     "words", [["save", "a.snap", "--mode", "640"], ["export", MONDAY, "x.duckdb", "--table", "jobs", "--reveal"]]

@@ -9,6 +9,7 @@ import shutil
 import stat
 from pathlib import Path
 from typing import Any
+from unittest import mock
 from xml.etree import ElementTree as ET
 
 import pytest
@@ -71,6 +72,7 @@ def made(monkeypatch: pytest.MonkeyPatch) -> list[dict[str, Any]]:
 # -- exit status, with prepared reports
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("name", "at_error", "at_warning", "at_note"),
     [("clean", 0, 0, 0), ("note", 0, 0, 1), ("warning", 0, 1, 1), ("error", 1, 1, 1), ("gone", 2, 2, 2)],
@@ -83,6 +85,7 @@ def test_fail_on_sets_the_severity_that_counts_as_failure(
     assert statuses == [at_error, at_warning, at_note]
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("names", "status"),
     [("clean note", 0), ("clean error", 1), ("error clean", 1), ("gone error", 2), ("error gone clean", 2)],
@@ -90,6 +93,17 @@ def test_fail_on_sets_the_severity_that_counts_as_failure(
 def test_the_worst_file_sets_the_exit_status(names: str, status: int, made: list[dict[str, Any]]) -> None:
     assert run("verify", *names.split()).status == status
     assert [call["src"] for call in made] == names.split(), "all are looked at"
+
+
+@pytest.mark.essential
+def test_a_warning_elsewhere_does_not_hide_an_error(made: Any) -> None:
+    assert run("verify", "warning", "error").status == 1
+
+
+@pytest.mark.essential
+def test_an_unreadable_url_is_listed_without_its_password(made: Any) -> None:
+    (unread,) = json.loads(run("verify", "clean", "memory://me:hunter2@bucket/odd.snap", "--json").out)["unread"]
+    assert "hunter2" not in str(unread)
 
 
 def test_unreadable_files_are_listed_at_the_end(made: Any) -> None:
@@ -115,6 +129,7 @@ def test_without_a_readable_file_there_is_no_output(form: str, made: Any, tmp_pa
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.essential
 def test_options_are_passed_to_verify(made: list[dict[str, Any]]) -> None:
     output_of("verify", "a", "--target", "2.0.5+ent", "--keystore", "ks", "--digest", "sha-256=x", "--against", "b")
     output_of("verify", "a", "--level", "framing", "--now", "2026-11-24T08:00:00+02:00")
@@ -127,6 +142,7 @@ def test_options_are_passed_to_verify(made: list[dict[str, Any]]) -> None:
     assert third == {"level": "references"}
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
@@ -202,7 +218,6 @@ def test_a_single_file_has_details_and_several_have_one_line_each(made: Any) -> 
     ]
 
 
-@pytest.mark.essential
 def test_a_rare_warning_stands_out_from_one_that_all_files_have(public_path: Path) -> None:
     for night, sample in enumerate([MONDAY, path_of("v1.8.4/monday"), MONDAY]):
         Path(shutil.copyfile(sample, public_path / f"{night}.snap")).chmod(0o644)
@@ -261,6 +276,7 @@ def test_control_characters_in_an_archive_are_not_printed(form: str, count: int,
     assert all(c.isprintable() or c == "\n" for c in ran.out)
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("form", ["text", "json", "junit", "html"])
 def test_output_writes_a_private_file_and_prints_one_line_per_source(form: str, made: Any, tmp_path: Path) -> None:
     path = tmp_path / "report"
@@ -300,6 +316,7 @@ def test_a_terminal_with_ascii_only_gets_replacement_characters(
 # -- evidence
 
 
+@pytest.mark.essential
 def test_evidence_is_recorded_and_checked(made: Any, tmp_path: Path) -> None:
     log, snap = tmp_path / "evidence.jsonl", tmp_path / "snaps" / "error.snap"
     snap.parent.mkdir()
@@ -351,9 +368,60 @@ def test_a_file_without_evidence_is_an_error(tmp_path: Path) -> None:
     assert "No such file" in failed(run("verify", "--check-evidence", tmp_path / "none"))
 
 
+@pytest.mark.essential
+def test_a_log_without_the_anchor_is_not_intact(made: Any, tmp_path: Path) -> None:
+    output_of("verify", "clean", "--evidence", tmp_path / "log")
+    assert run("verify", "--check-evidence", tmp_path / "log", "--anchor", "0" * 64).status == 1
+
+
+# -- outputs
+
+
+@pytest.fixture
+def _peers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let any file stand for a server's data directory."""
+    found = {"11111111-2222-3333-4444-555555555555": "127.0.0.1:4647"}, []
+    monkeypatch.setattr("snapkit.restore.data_directory.remaining_peers.remaining_peers", lambda *_: found)
+
+
+@pytest.mark.essential
+@pytest.mark.usefixtures("_peers", "made")
+@pytest.mark.parametrize("option", ["--output", "--salvage", "--peers"])
+def test_an_output_replaces_neither_an_input_nor_a_file_that_appears(option: str, snap: Path, cut: Path) -> None:
+    before = cut.read_bytes()
+    assert "would overwrite the input" in failed(run("verify", snap, "--against", cut, option, cut, "--overwrite"))
+    out, verify_each = snap.with_name("out"), verify_command._verify_each
+
+    def appear(*args: Any) -> Any:
+        out.write_bytes(b"mine")
+        return verify_each(*args)
+
+    with mock.patch.object(verify_command, "_verify_each", appear):
+        assert run("verify", snap, option, out).status == 2
+    assert (out.read_bytes(), cut.read_bytes()) == (b"mine", before)
+
+
+@pytest.mark.essential
+@pytest.mark.usefixtures("_peers", "made")
+@pytest.mark.parametrize(("other", "status"), [("clean", 0), ("gone", 2), ("nothing*", 2)])
+def test_peers_json_is_written_only_if_every_server_was_read(other: str, status: int, tmp_path: Path) -> None:
+    assert run("verify", "note", other, "--peers", tmp_path / "peers.json").status == status
+    assert (tmp_path / "peers.json").exists() == (status == 0)
+
+
+@pytest.mark.essential
+def test_salvage_writes_no_snapshot_without_records(tmp_path: Path) -> None:
+    path = tmp_path / "altered.snap"
+    meta, _, sums = forge.members(forge.LITTLE)
+    path.write_bytes(forge.gzipped(forge.tar([meta, ("state.bin", forge.LITTLE[:-1] + b"!"), sums])))
+    ran = run("verify", path, "--salvage", tmp_path / "out.snap")
+    assert (ran.status, list(tmp_path.iterdir())) == (2, [path])
+
+
 # -- salvage
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("form", ["text", "json", "junit"])
 def test_salvage_saves_intact_records_and_reports_the_losses(form: str, cut: Path, tmp_path: Path) -> None:
     out = tmp_path / "out.snap"
@@ -382,6 +450,7 @@ def test_salvage_of_an_intact_archive_writes_a_copy(snap: Path, tmp_path: Path) 
         assert list(copy.raw()) == list(whole.raw())
 
 
+@pytest.mark.essential
 def test_without_any_intact_record_salvage_writes_nothing(tmp_path: Path) -> None:
     page = tmp_path / "page.snap"
     page.write_bytes(b"<!DOCTYPE html>")
@@ -395,6 +464,7 @@ def test_without_any_intact_record_salvage_writes_nothing(tmp_path: Path) -> Non
 # -- real archives
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_real_archives_are_ok(archive: str) -> None:
     assert output_of("verify", path_of(archive)).startswith(f"{path_of(archive)}: OK")
@@ -426,6 +496,7 @@ def test_skipped_checks_are_no_junit_test_cases(snap: Path, cut: Path) -> None:
     assert "archive.truncated" in cases(cut)
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("what", DAMAGED)
 def test_a_damaged_archive_is_a_finding_and_no_error(what: str, tmp_path: Path) -> None:
     path = tmp_path / "damaged.snap"
@@ -436,6 +507,7 @@ def test_a_damaged_archive_is_a_finding_and_no_error(what: str, tmp_path: Path) 
     assert run("verify", path, MONDAY).status == 1
 
 
+@pytest.mark.essential
 def test_an_unreadable_file_is_an_error_and_no_finding(tmp_path: Path) -> None:
     assert "No such file" in failed(run("verify", tmp_path / "none.snap"))
     assert "no snapshot" in failed(run("verify", tmp_path))
@@ -445,6 +517,7 @@ def test_an_unreadable_file_is_an_error_and_no_finding(tmp_path: Path) -> None:
         assert "Permission denied" in failed(run("verify", secret))
 
 
+@pytest.mark.essential
 def test_the_error_for_a_url_does_not_show_its_credentials() -> None:
     assert "hunter2" not in failed(run("verify", "nosuch://user:hunter2@host/x.snap?sig=hunter2"))
 
@@ -455,6 +528,7 @@ def test_a_separate_process_has_the_same_exit_status(snap: Path, cut: Path) -> N
     assert (ran.status, ran.err) == (1, "")
 
 
+@pytest.mark.essential
 def test_a_file_that_changes_during_the_check_is_not_recorded_as_evidence(
     snap: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -532,6 +606,19 @@ def test_a_successful_rehearsal_is_recorded_as_evidence(tmp_path: Path, monkeypa
     done = json.loads(run("verify", "--rehearse", MONDAY, "--json", "--target", "1.6.2").out)
     assert not done["reports"][0]["ok"]
     assert done["rehearsal"]["sources"] == [str(MONDAY)], "the file is intact, although 1.6.2 can't read it"
+
+
+@pytest.mark.essential
+def test_a_failed_rehearsal_fails_and_a_damaged_file_gets_none(cut: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    good = cut.with_name("good.snap")
+    good.write_bytes(forge.archive(forge.LITTLE))
+    finding = Finding("rehearsal.crashed", "error", "a place", "a message", "advice")
+    rehearse = mock.Mock(return_value=Rehearsal((finding,), "9.9.9", 1.0))
+    monkeypatch.setattr(verify_command, "_find_nomad", lambda: ("nomad", "9.9.9"))
+    monkeypatch.setattr("snapkit.restore.rehearse.run_rehearsal", rehearse)
+    assert run("verify", good).status == 0
+    assert [run("verify", "--rehearse", path).status for path in (good, cut)] == [1, 1]
+    assert rehearse.call_count == 1
 
 
 # -- the target release
