@@ -1,4 +1,4 @@
-"""What keeps `recover()` from harming the cluster, a file or a secret, apart from `overwrite` and the confirmation."""
+"""What keeps `recover()` from harming the cluster, a file or a secret."""
 
 from uuid import UUID
 
@@ -7,6 +7,7 @@ import pytest
 import snapkit
 from snapkit._internal.model.json_values import from_api
 from snapkit._internal.model.servers import AgentSelf
+from snapkit.client.cluster_errors import ServerError
 from snapkit.errors import TargetExistsError
 from snapkit.restore.objects.api_objects import ApiObject, api_objects
 from snapkit.restore.objects.live_objects import find_live
@@ -115,6 +116,24 @@ def test_a_job_is_not_written_to_a_release_that_would_drop_a_setting():
         assert client.find("/v1/job/new", namespace="shop") is None
 
 
+def test_nothing_is_sent_for_an_object_whose_dependency_was_rejected(client, monkeypatch):
+    sent = []
+
+    def reject(client, obj, *live):
+        sent.append(obj.table)
+        raise ServerError("invalid namespace", client.address, "Look", 400, body="invalid namespace")
+
+    monkeypatch.setattr("snapkit.restore.recover.write", reject)
+    with pytest.raises(RecoverError):
+        snapkit.recover(client, samples.archive({"namespaces": [{"Name": "n"}], "jobs": [job(Namespace="n")]}), "*/n/*")
+    assert sent == ["namespaces"]
+
+
+def test_the_id_of_another_cluster_confirms_nothing(client):
+    failed(run("recover", THURSDAY, "jobs/payments/payments", "--confirm", "0123abcd"))
+    assert client.find("/v1/job/payments", namespace="payments") is None
+
+
 def test_a_multiregion_job_is_not_written(client):
     assert step_of(client, "jobs", job(Multiregion={"Regions": [{"Name": "eu"}]})).action == "blocked"
 
@@ -179,9 +198,10 @@ def test_a_file_that_appears_after_the_check_is_kept(tmp_path, monkeypatch):
     assert (tmp_path / "shop_new.job.json").read_text() == "mine"
 
 
-def test_the_name_of_an_object_leads_to_no_other_directory(tmp_path):
+def test_a_new_directory_is_private_and_no_name_leads_out_of_it(tmp_path):
     (file,) = write_files(samples.archive({"jobs": [job(Namespace="../up")]}), ["jobs/*"], tmp_path / "out")
     assert file.path.resolve().parent == (tmp_path / "out").resolve()
+    assert file.path.parent.stat().st_mode & 0o777 == 0o700
 
 
 def test_a_note_can_not_add_a_command_to_the_script(tmp_path):
