@@ -115,8 +115,11 @@ def search_other_backups(
     if not searched:
         return result
     saved = _selected_versions(chosen, objects)
-    last_seen = dict(saved)
     known = {*saved, *finished_jobs(chosen), *live}
+    for keys in (meanings(chosen, parse(selector)) for selector in objects):
+        if len(keys) > 1:  # The name selects none of them, so an older backup is no remedy.
+            saved = {key: version for key, version in saved.items() if key not in keys}
+    last_seen = dict(saved)
     with phase("Searching the other backups") as progress:
         for done, file in enumerate(searched):
             progress(done, len(searched))

@@ -112,17 +112,18 @@ def by_function(cluster, source, objects, **options):
     return {"/".join((row.Table, *row.Target)): "/".join((row.Table, *row.Key)) for row in writes.itertuples()}
 
 
-def planned(cluster, source, objects, overwrite=False):
+def opened_runbook(cluster, source):
     runbook = snapkit.RecoverObjects(address=cluster.client.address, backup=source, confirm=CONFIRM, timeout=0)
     runbook.connect()
     runbook.choose_backup()
-    missing = runbook.list_missing(objects)
-    return runbook, missing, runbook.plan(objects, overwrite)
+    return runbook
 
 
 def by_runbook(cluster, source, objects, **options):
+    runbook = opened_runbook(cluster, source)
+    runbook.list_missing(objects)
     try:
-        runbook, _, plan = planned(cluster, source, objects, **options)
+        plan = runbook.plan(objects, **options)
     except StepFailedError:
         return {}
     runbook.recover()
@@ -182,6 +183,11 @@ def test_a_copy_of_a_policy_replaces_no_other_without_overwrite(cluster):
     assert (ran.status, "a copy of anonymous" in ran.out) == (1, True)
 
 
+def test_a_notebook_shows_the_object_that_a_copy_replaces_before_its_source(cluster):
+    recovery = snapkit.recover(cluster.client, THU, "jobs/staging/site", namespace="prod", overwrite=True, dry_run=True)
+    assert re.findall(r"\w+/site", recovery._repr_html_())[:2] == ["prod/site", "staging/site"]
+
+
 def test_a_role_is_a_copy_only_under_another_name(cluster):
     with snapkit.open(THU) as snapshot:
         role = snapshot.table("acl_roles")["Name"].iloc[0]
@@ -209,15 +215,17 @@ def test_an_ambiguous_name_gets_one_error_everywhere(cluster, name):
     with pytest.raises(NotInSnapshotError, match=choices) as caught:
         snapkit.recover(cluster.client, THU, name, dry_run=True)
     assert isinstance(caught.value, AmbiguousError)
+    runbook = opened_runbook(cluster, "backups")
+    assert "mon.snap" not in repr(runbook.list_missing(name)), "an older backup is no remedy"
     with pytest.raises(StepFailedError, match=choices) as caught:
-        planned(cluster, "backups", name)
-    assert "`backup`" not in str(caught.value), "an older backup is no remedy"
+        runbook.plan(name)
+    assert "`backup`" not in str(caught.value)
 
 
 def test_a_namesake_that_only_earlier_backups_have_is_named(cluster):
     ran = run("recover", "backups", "jobs/cart", "--dry-run", "--json")
     assert (ran.status, "jobs/prod/cart" in " ".join(json.loads(ran.out)["Notes"])) == (0, True)
-    _, missing, _ = planned(cluster, "backups", "jobs/cart")
+    missing = opened_runbook(cluster, "backups").list_missing("jobs/cart")
     assert (missing.status, "jobs/prod/cart" in repr(missing)) == ("warning", True)
     assert "prod/cart" in snapkit.why("cart", "backups").to_text()
     assert "prod/cart" not in snapkit.why("staging/cart", "backups").to_text()
