@@ -15,6 +15,7 @@ from snapkit.restore.journal import Journal
 from tests.restore.mock_cluster import MockCluster, SimulatedDatetime, simulate_clock
 from tests.restore.recovery import Recovery
 from tests.restore.restoring import FRIDAY, Runs, close_shared, serving
+from tests.restore.small_restores import LIVE, SmallRuns, upload_only
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -32,6 +33,14 @@ def friday() -> Iterator[ServedCluster]:
 @pytest.fixture
 def runs(friday: ServedCluster, tmp_path: Path) -> Runs:
     return Runs(friday, tmp_path)
+
+
+@pytest.fixture
+def small(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[SmallRuns]:
+    monkeypatch.setattr("snapkit.restore.restore.carry_out", upload_only)
+    monkeypatch.setattr("snapkit.client.connection.RETRY_DELAYS", (0.001,))
+    with serving(LIVE) as cluster:
+        yield SmallRuns(cluster, tmp_path)
 
 
 @pytest.fixture
