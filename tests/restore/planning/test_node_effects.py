@@ -17,8 +17,6 @@ from tests.restore.node_states import BACKUP, DB, WRITTEN, alloc, deploying, eff
 from tests.restore.restoring import CONFIRM, THURSDAY, client_of
 from tests.support import samples
 
-pytestmark = pytest.mark.essential
-
 
 def heirs(live, backup):
     """Return the restored allocation that gets each disk."""
@@ -26,6 +24,7 @@ def heirs(live, backup):
         return {disk.allocation: disk.to_allocation for job in job_effects(now, then, ()) for disk in job.disks}
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("allocs", "holder"),
     [
@@ -47,16 +46,19 @@ def test_each_newer_allocation_that_holds_sticky_data_is_named(allocs, holder):
         assert heirs(state(allocs), BACKUP) == {holder: "old"}
 
 
+@pytest.mark.essential
 def test_neither_a_canary_nor_a_pending_allocation_has_the_data():
     assert heirs(state([alloc("canary", DB, CreateIndex=9), alloc("new", DB)]), BACKUP) == {"canary": "", "new": "old"}
     waiting = alloc("next", DB, ClientStatus="pending", CreateIndex=9)
     assert heirs(state([waiting, alloc("new", DB, runs=False)]), BACKUP) == {"next": "", "new": "old"}
 
 
+@pytest.mark.essential
 def test_a_running_allocation_that_has_ended_in_the_restored_state_loses_its_disk():
     assert heirs(BACKUP, state([alloc("old", DB, runs=False), alloc("new", DB)])) == {"old": "new"}
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("is_listed", "migrate", "previous", "is_late"),
     [(False, False, "", True), (True, True, "first", True), (True, True, "", False), (True, False, "first", False)],
@@ -73,12 +75,14 @@ def test_a_disk_is_unpacked_after_the_upload_if_the_client_may_empty_the_directo
         assert removed_disks(replaced, restored) == [(("default", "db"), "new", "old", "one", is_late)]
 
 
+@pytest.mark.essential
 def test_the_disk_of_a_system_job_is_not_handed_to_another_node():
     logs = job("logs", sticky=True, kind="system")
     live = state([alloc("old", logs, runs=False), alloc("new", logs, node="two")])
     assert heirs(live, state([alloc("old", logs)])) == {"new": ""}
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(("disk", "count"), [({"sticky": True}, 2), ({"migrate": True}, 1)], ids=["sticky", "migrate"])
 def test_data_follows_an_allocation_to_another_node_only_with_migrate(disk, count):
     db = job("db", **disk)
@@ -201,6 +205,7 @@ def test_a_restore_needs_acceptance_and_a_rollback_only_warns(friday, tmp_path):
     assert "check.data-lost" in set(outcome.to_frame()["Check"])
 
 
+@pytest.mark.essential
 @pytest.mark.usefixtures("all_sticky")
 def test_a_resume_that_has_sent_nothing_needs_the_acceptance_too(runs, monkeypatch):
     with monkeypatch.context() as killed, pytest.raises(KeyboardInterrupt):  # noqa: PT012
@@ -214,6 +219,7 @@ def test_a_resume_that_has_sent_nothing_needs_the_acceptance_too(runs, monkeypat
     assert "check.data-lost" not in set(outcome.to_frame()["Check"])
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.usefixtures("all_sticky")
 @pytest.mark.parametrize("confirm", [CONFIRM, ""], ids=["parameter", "prompt"])
 def test_only_the_parameter_accept_gives_up_a_disk_in_the_runbook(friday, tmp_path, monkeypatch, confirm):
@@ -277,3 +283,36 @@ def test_a_restore_changes_only_the_record_of_a_volume():
     assert messages["table csi_volumes, default/billing (billing)"].startswith("A deleted volume")
     assert messages["table csi_volumes, default/legacy (legacy)"].startswith("A restored volume")
     assert messages["table jobs, default/billing-db"].endswith("will be deleted.")
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    "successor", [alloc("new", DB, ClientStatus="pending"), alloc("new", job("db"))], ids=["pending", "not sticky"]
+)
+def test_a_successor_that_has_not_taken_the_data_leaves_it_at_risk(successor):
+    assert heirs(state([alloc("mid", DB, runs=False, NextAllocation="new"), successor]), BACKUP)["mid"] == "old"
+
+
+@pytest.mark.essential
+def test_on_new_servers_each_sticky_disk_of_the_backup_may_be_at_risk():
+    assert list(of_check(effects(samples.archive({}), BACKUP, are_new_servers=True), DATA_LOST)) == ["db, group g"]
+
+
+@pytest.mark.essential
+def test_a_disk_on_a_node_that_is_cut_off_is_at_risk():
+    assert heirs(state([alloc("new", DB, node="gone", ClientStatus="unknown")]), BACKUP) == {"new": "old"}
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("restored", "still_runs"),
+    [
+        (alloc("old", DB, Name="db.g[1]"), False),
+        (alloc("old", DB, runs=False), False),
+        (alloc("old", job("db")), False),
+        (alloc("old", DB), True),
+    ],
+    ids=["another replica", "ended", "not sticky", "in use"],
+)
+def test_a_disk_is_handed_only_to_its_own_dead_replica(restored, still_runs):
+    assert heirs(state([alloc("new", DB), *[restored] * still_runs]), state([restored])) == {"new": ""}

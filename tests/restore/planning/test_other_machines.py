@@ -35,7 +35,6 @@ def kinds(plan):
     return {job.id: job.relocations[0].kind for job in plan.jobs if job.relocations}
 
 
-@pytest.mark.essential
 def test_the_plan_and_the_outcome_have_the_reasons_for_a_replacement_machine():
     plan = planned(NEW, OLD)
     assert Plan.from_json(json.loads(json.dumps(plan.to_json()))).jobs == plan.jobs

@@ -6,10 +6,13 @@ from unittest.mock import Mock
 import pytest
 
 import snapkit
-from snapkit.restore.planning.same_cluster import require_cluster_of_journal
+from snapkit.restore.planning.confirmation import confirms_restore
+from snapkit.restore.planning.same_cluster import require_cluster_of_journal, require_cluster_of_plan
 from snapkit.restore.restore import ConfirmationError, PlanChangedError, RestoreError, SafetySaveError, plan
 from tests.cli import run
 from tests.conftest import path_of
+from tests.restore.accidents import night
+from tests.restore.plans import plan_with
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, build_archive, client_of, found, state, state_of
 from tests.support import damage
 from tests.support.failed_requests import fail_requests
@@ -119,3 +122,31 @@ def test_a_clone_that_responds_only_from_the_save_on_is_not_rolled_back(runs, mo
             runs.resume(client=client_of(clone), rollback=True, confirm=CONFIRM)
         assert state(clone) == state_of(THURSDAY)
     assert runs.resume().status == "restored"
+
+
+@pytest.mark.essential
+def test_only_eight_characters_of_the_live_cluster_s_id_confirm_a_restore():
+    planned = plan_with()
+    planned = replace(planned, live=planned.live | {"cluster_id": "01234567-live"})
+    assert confirms_restore("01234567", planned)
+    for wrong in ("0123456", "01234568", planned.archive["cluster_id"], None, True, 7):
+        assert not confirms_restore(wrong, planned), wrong
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    "live", [{"cluster_id": "0123abcd"}, {"region": "mars"}], ids=["the cluster of the backup", "another region"]
+)
+def test_without_server_ids_a_plan_is_bound_to_the_id_and_the_region(small, live):
+    with pytest.raises(PlanChangedError, match="another cluster"):
+        require_cluster_of_plan(small.client, small.planned_for(server_ids=[], **live))
+
+
+@pytest.mark.essential
+def test_the_safety_snapshot_and_the_live_one_stand_in_for_unknown_server_ids(small, monkeypatch, tmp_path):
+    safety = night(tmp_path, 1, {}, "original")
+    small.client.restore(night(tmp_path, 2, {}, "clone"), force=True)
+    fail_requests(monkeypatch, "GET /v1/operator/raft/configuration")
+    planned = small.planned_for(server_ids=[], cluster_id="11111111")
+    with pytest.raises(RestoreError, match="other servers"):
+        require_cluster_of_journal(small.client, planned, small.journal, str(safety))

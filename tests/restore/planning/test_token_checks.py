@@ -7,11 +7,10 @@ import pytest
 import snapkit
 from snapkit._internal.model.acl import Token
 from snapkit._internal.model.json_values import from_api
+from snapkit.restore.options import Options
 from snapkit.restore.planning.token_checks import token_findings
 from tests.restore.preflight_inputs import NOW, inputs_of
 from tests.support import samples
-
-pytestmark = pytest.mark.essential
 
 TOKEN = {"Type": "management", "AccessorID": "a", "SecretID": "secret"}
 BOOTSTRAPPED = {"indexes": [{"Key": "acl_token_bootstrap", "Value": 7}]}
@@ -41,6 +40,7 @@ def test_the_way_to_a_token_depends_on_the_backup(tables, way):
     assert way in lost.advice
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(("seconds", "severities"), [(13, ["error"]), (300, ["warning"]), (3600, [])])
 def test_a_token_that_expires_soon_is_named(seconds, severities):
     token = TOKEN | {"ExpirationTime": (NOW + timedelta(seconds=seconds)).isoformat()}
@@ -51,3 +51,26 @@ def test_a_token_that_expires_soon_is_named(seconds, severities):
 def test_a_response_without_the_secret_does_not_stop_the_restore():
     (finding,) = findings({"acl_tokens": [TOKEN]}, TOKEN | {"SecretID": None})
     assert (finding.check, finding.severity) == ("preflight.untold", "warning")
+
+
+EXPIRED = {"ExpirationTime": (NOW - timedelta(days=1)).isoformat()}
+SUCCESSOR = {"Type": "management", "AccessorID": "b", "SecretID": "next"}
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("tokens", "token_after", "check"),
+    [
+        ([TOKEN | EXPIRED], None, "preflight.token-lost"),
+        ([TOKEN | {"Type": "client"}], None, "preflight.token-lost"),
+        ([SUCCESSOR], None, "preflight.token-lost"),
+        ([SUCCESSOR], "wrong", "preflight.token-lost"),
+        ([SUCCESSOR | {"ExpirationTime": (NOW + timedelta(seconds=5)).isoformat()}], "next", "preflight.token"),
+    ],
+    ids=["expired", "weaker", "missing", "wrong successor", "expiring successor"],
+)
+def test_a_restore_that_would_lock_the_operator_out_is_an_error(tokens, token_after, check):
+    with snapkit.open(samples.archive({"acl_tokens": tokens})) as backup:
+        inputs = inputs_of(token=from_api(TOKEN, Token), backup=backup)
+        inputs.options = Options(token_after=token_after)
+        assert [each.check for each in token_findings(inputs) if each.severity == "error"] == [check]

@@ -8,6 +8,7 @@ import snapkit
 from snapkit.restore.planning.job_effect import JobEffect, StickyDisk
 from snapkit.restore.restore import PlanChangedError
 from snapkit.restore.state.planned_stops import stopped_as_planned
+from tests.restore.plans import plan_with
 from tests.restore.restoring import found
 from tests.support import samples
 
@@ -28,6 +29,7 @@ def test_such_a_stop_is_no_lost_write(runs):
     assert found(outcome.report, "check.lost-write") == []
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("stops", "is_planned"),
     [({9: False, 11: True, 12: True}, True), ({9: False, 11: False, 12: True}, False), ({12: True}, False)],
@@ -42,3 +44,14 @@ def test_a_stop_hides_no_other_write(runs, stops, is_planned):
     with snapkit.open(samples.archive({"job_versions": versions, "scaling_policies": policies})) as live:
         objects = stopped_as_planned(replace(runs.plan, live={"index": 10}, jobs=(WEB,)), live)
     assert objects == ({("jobs", WEB.key), ("scaling_policies", ("web",))} if is_planned else set())
+
+
+@pytest.mark.essential
+def test_the_stop_of_a_job_without_disks_was_not_planned():
+    versions = [
+        {"Namespace": "shop", "ID": "api", "Version": index, "JobModifyIndex": index, "Stop": index == 11}
+        for index in (1, 11)
+    ]
+    api = JobEffect("shop", "api", "service", "running", "running")
+    with snapkit.open(samples.archive({"job_versions": versions})) as live:
+        assert stopped_as_planned(plan_with([WEB, api]), live) == set()
