@@ -18,6 +18,7 @@ BACKUP = {
 }
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("last_write", "places"),
     [
