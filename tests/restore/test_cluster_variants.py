@@ -179,7 +179,6 @@ def test_autopilot_s_settings_are_in_the_plan_and_written_back() -> None:
         assert "CleanupDeadServers false" in found(report, "check.autopilot")[0].message
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(("authoritative", "followers"), [("global", ["mars"]), ("mars", [])])
 def test_only_a_secondary_region_leaves_its_policies_to_replication(authoritative: str, followers: list[str]) -> None:
     config = {"config": {"Server": {"AuthoritativeRegion": authoritative}}}
@@ -193,7 +192,6 @@ def test_only_a_secondary_region_leaves_its_policies_to_replication(authoritativ
     assert bool(found(report, "check.missing")) == bool(followers)
 
 
-@pytest.mark.essential
 def test_a_key_in_a_kms_needs_the_keyring_block_and_no_keystore() -> None:
     backup = ROOT / "tests/investigate/why/farm/kms-3-rekeyed.snap"
     with snapkit.serve(backup) as cluster:

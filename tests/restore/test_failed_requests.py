@@ -37,7 +37,6 @@ def clients(runs, monkeypatch):
     return clients
 
 
-@pytest.mark.essential
 def test_resume_wakes_only_the_client_that_has_missed_the_probe(runs, clients):
     missed = min(clients.busy)
     clients.ineligible = {missed}
@@ -97,6 +96,7 @@ def test_the_rollback_of_an_interrupted_restore_saves_or_says_that_it_did_not(ru
     assert (is_saved, "NOT saved" in outcome.message) == (failures == 1, failures == 2)
 
 
+@pytest.mark.essential
 def test_a_token_that_sees_only_some_jobs_gets_no_verdict(runs):
     rules = 'operator { policy = "write" } node { policy = "write" } namespace "shop" { policy = "write" }'
     runs.client.put("/v1/acl/policy/operator", {"Name": "operator", "Rules": rules})

@@ -24,8 +24,6 @@ from tests.restore.restoring import client_of
 from tests.support import samples
 from tests.support.shells import paste
 
-pytestmark = pytest.mark.essential
-
 CONFIRM = "afd03fc9"
 REAL_SERVERS = Path(__file__).with_name("snapshots") / "other-machine/new-machine.snap"  # with the client minipc
 BACKUP = Path(__file__).with_name("snapshots") / "total-loss/backup.snap"
@@ -165,6 +163,7 @@ def test_the_runbook_offers_the_purge_and_counts_the_clients_that_are_left(new_s
         assert (verdict.status, verdict.text.startswith("No client is connected.")) == ("warning", True)
 
 
+@pytest.mark.essential
 def test_one_paste_purges_each_node_whatever_its_id_is(tmp_path):
     command = purge_node_command("a", "$(touch b) c")
     printed = paste(f'nomad() {{ echo "$5"; }}\n{command}', cwd=tmp_path, check=True).stdout

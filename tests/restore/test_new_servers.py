@@ -69,7 +69,6 @@ def test_a_script_needs_no_save_and_is_reminded_of_it(client, accept):
     assert {"save data", "put data back"} <= {step.kind for step in outcome.next_steps}
 
 
-@pytest.mark.essential
 def test_a_person_who_gives_the_disks_up_is_not_sent_to_the_nodes(client):
     for outcome in restore(client, NotebookDialog(), DATA_LOST), snapkit.resume_restore(client, JOURNAL, timeout=0):
         assert outcome.status == "restored"
@@ -117,7 +116,6 @@ def test_the_runbook_prints_its_parameter_raise_index_as_the_option(client):
     assert "--raise-index" in runbook.outcome.next_steps[-1].command
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("path", ["/v1/client/stats", "/v1/allocations"])
 def test_a_failed_read_does_not_allow_the_rollback_to_empty_servers(client, monkeypatch, path):
     outcome = restore(client, Dialog())

@@ -106,7 +106,7 @@ def is_open(outcome):
     return is_error
 
 
-@pytest.mark.essential(cases=2)
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("live", "backup", "names"),
     [
@@ -138,7 +138,6 @@ def test_the_request_precedes_the_end_of_the_first_check(site):
     assert steps[steps.index("upload") + 1] == "renew-identities"
 
 
-@pytest.mark.essential
 def test_a_served_node_is_not_asked(site):
     outcome = site.serve(has_clients=False).restore()
     assert (outcome.ok, outcome.next_steps, site.asked) == (True, (), [])
@@ -190,7 +189,6 @@ def test_a_resume_renews_what_an_earlier_version_has_left(site, monkeypatch):
     assert (run("restore", "--resume", JOURNAL).status, site.renewed) == (0, site.rotated)
 
 
-@pytest.mark.essential
 def test_a_rollback_names_and_renews_its_own_nodes(site):
     outcome = site.serve("backup", "rotated").restore()
     assert site.asked == []
@@ -235,7 +233,6 @@ def test_the_command_for_many_nodes_is_on_the_screen_and_shifts_no_step_of_the_p
     assert Path("calls").read_text().splitlines() == [f"node identity renew {node}" for node in nodes]
 
 
-@pytest.mark.essential
 def test_the_runbook_stops_until_the_renewal_is_confirmed(site, tmp_path):
     site.serve().heartbeats = False
     parameters = {"backup": site.backup, "confirm": site.plan.confirmation, "work": tmp_path, "timeout": 0.1}
@@ -264,6 +261,7 @@ def test_a_silent_client_makes_the_repair_repeat_a_probe_but_send_no_first_one(s
     assert wake.called == was_probed
 
 
+@pytest.mark.essential
 def test_the_wizard_is_not_green_and_asks_only_after_a_click(site):
     site.failures["PUT"] = NO_GATEWAY
     site.serve().restore()
