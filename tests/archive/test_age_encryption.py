@@ -26,7 +26,10 @@ import snapkit
 from snapkit import archive
 from snapkit.archive import age_encryption, spool
 from snapkit.archive.age_encryption import IdentityError, IdentityMissingError, RecipientError, WrongIdentityError
+from snapkit.archive.backup_search import find_backups
+from snapkit.archive.locations import BackupAccess
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError
+from tests.archive.backup_forms import zipped
 from tests.client.raw import large
 from tests.conftest import error_of, path_of
 from tests.support import forge
@@ -76,6 +79,7 @@ def _nothing_is_left() -> Iterator[None]:
 # -- encrypt and decrypt
 
 
+@pytest.mark.essential(cases=2)
 @pytest.mark.parametrize("size", [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK + 7])
 def test_decryption_restores_the_data(size: int) -> None:
     data = random.Random(size).randbytes(size)
@@ -107,6 +111,7 @@ def test_an_encrypted_archive_opens_like_the_plain_one(name: str, armored: bool,
     assert report.members == snapkit.verify(data).members
 
 
+@pytest.mark.essential
 def test_an_encrypted_state_file_opens() -> None:
     with snapkit.open(encrypt(forge.LITTLE), identity=MINE) as snap:
         assert (snap.archive.kind, snap.archive.encrypted) == ("state file", True)
@@ -125,6 +130,12 @@ def test_limits_apply_to_the_decrypted_content() -> None:
     bomb = encrypt(forge.archive(forge.state(forge.record(0, {"ID": "n", "Name": "x" * (80 << 20)}))))
     with pytest.raises(LimitError):
         snapkit.open(bomb, identity=MINE, limits=snapkit.Limits(ratio=2.0))
+
+
+@pytest.mark.essential
+def test_a_decrypted_wrapper_has_the_limit_on_its_size() -> None:
+    with pytest.raises(LimitError, match="source has more than"):
+        snapkit.open(encrypt(b"\r\n" * 5_000 + SMALL), identity=MINE, limits=snapkit.Limits(total=9_000))
 
 
 # -- recipients and identities
@@ -171,6 +182,7 @@ def fails(kind: type[SnapshotError], do: Callable[[], object]) -> Any:
     return error
 
 
+@pytest.mark.essential
 def test_a_missing_identity_is_an_error_that_names_the_option() -> None:
     error = fails(IdentityMissingError, lambda: snapkit.open(SEALED))
     assert error.message == "The snapshot is encrypted with age."
@@ -186,6 +198,7 @@ def test_the_identity_is_ignored_for_a_plain_snapshot() -> None:
         assert not snap.archive.encrypted
 
 
+@pytest.mark.essential
 def test_a_wrong_identity_is_an_error() -> None:
     for do in (snapkit.open, snapkit.verify):
         error = fails(WrongIdentityError, lambda do=do: do(SEALED, identity=THEIRS))  # type: ignore[misc]
@@ -197,6 +210,7 @@ def test_a_snapshot_encrypted_with_a_passphrase_is_an_error() -> None:
     assert "passphrase" in fails(WrongIdentityError, lambda: snapkit.open(sealed, identity=MINE)).message
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     "text",
     [
@@ -219,6 +233,12 @@ def test_an_invalid_identity_is_an_error_that_does_not_show_it(text: str, tmp_pa
         fails(IdentityError, lambda: snapkit.open(SEALED, identity=text))
 
 
+@pytest.mark.essential
+@pytest.mark.parametrize("text", ["-----BEGIN OPENSSH PRIVATE KEY----- hunter2", "mistyped hunter2\n"])
+def test_an_identity_is_not_taken_for_the_name_of_a_file(text: str) -> None:
+    assert "hunter2" not in str(fails(IdentityError, lambda: snapkit.open(SEALED, identity=text)))
+
+
 def test_an_unreadable_identity_file_is_an_error_that_names_it(tmp_path: Path) -> None:
     error = fails(IdentityError, lambda: snapkit.open(SEALED, identity=tmp_path / "nowhere"))
     assert str(tmp_path / "nowhere") in error.place
@@ -227,6 +247,7 @@ def test_an_unreadable_identity_file_is_an_error_that_names_it(tmp_path: Path) -
     fails(IdentityError, lambda: snapkit.open(SEALED, identity=tmp_path))
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     "recipients", [[], [""], ["nobody"], ["age1nobody"], ["ssh-rsa AAAA"], [TO_ME, "nobody"], [MINE]], ids=nameless
 )
@@ -241,6 +262,7 @@ def test_an_invalid_recipient_is_an_error_and_nothing_is_written(recipients: Seq
     assert out.getvalue() == b""
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("text", ["", "# none\n", "nonsense\n", f"{MINE}\n", "age1nobody"], ids=nameless)
 def test_a_recipients_file_without_keys_is_an_error(text: str, tmp_path: Path) -> None:
     (tmp_path / "recipients").write_text(text)
@@ -296,6 +318,7 @@ def body(sealed: bytes) -> int:
     return sealed.index(b"\n", sealed.index(b"\n--- ") + 1) + 1 + 16
 
 
+@pytest.mark.essential
 def test_missing_or_reordered_chunks_are_refused() -> None:
     begin, size = body(SEALED_LARGE), CHUNK + 16
     head, chunks = SEALED_LARGE[:begin], SEALED_LARGE[begin:]
@@ -314,6 +337,7 @@ def test_missing_or_reordered_chunks_are_refused() -> None:
     assert decrypt(head + b"".join(pieces)) == LARGE
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("tail", [b"x", b"\n", bytes(100), SEALED, SMALL], ids=nameless)
 def test_extra_bytes_at_the_end_are_refused(tail: bytes) -> None:
     refused(SEALED + tail)
@@ -339,6 +363,7 @@ def test_damage_inside_the_encrypted_archive_has_the_usual_errors() -> None:
     assert "This is not a Nomad snapshot" in refused(encrypt(b"something else")).message
 
 
+@pytest.mark.essential
 def test_an_encrypted_snapshot_can_not_be_salvaged() -> None:
     for damaged in (SEALED_LARGE[:-1], encrypt(LARGE[:-1000])):
         for source, spill in ((damaged, True), (damaged, False), (io.BytesIO(damaged), True)):
@@ -376,6 +401,7 @@ def test_a_read_error_of_the_source_is_reported() -> None:
         snapkit.open(Failing(SEALED_LARGE, KeyboardInterrupt()), identity=MINE)
 
 
+@pytest.mark.essential
 def test_a_write_error_of_the_target_leaves_an_unfinished_file() -> None:
     out = Failing(b"", OSError(28, "No space left on device"))
 
@@ -388,6 +414,7 @@ def test_a_write_error_of_the_target_leaves_an_unfinished_file() -> None:
     refused(out.getvalue())
 
 
+@pytest.mark.essential
 def test_an_exception_while_writing_leaves_an_unfinished_file() -> None:
     out = io.BytesIO()
 
@@ -427,6 +454,7 @@ def spilling(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
     return tmp_path
 
 
+@pytest.mark.essential
 @pytest.mark.skipif(sys.platform != "linux", reason="/proc tells of open files")
 def test_the_state_of_an_encrypted_source_is_never_written_to_disk(spilling: Path) -> None:
     data = forge.archive(forge.state(*(forge.record(0, {"ID": f"{i}", "Name": CANARY.decode()}) for i in range(999))))
@@ -451,6 +479,20 @@ def test_the_state_of_an_encrypted_source_is_never_written_to_disk(spilling: Pat
     snapkit.verify(encrypt(data), identity=MINE, progress=lambda *_: seen.extend(on_disk()))
     assert seen == []
     assert list(spilling.iterdir()) == []
+
+
+@pytest.mark.essential
+@pytest.mark.usefixtures("spilling")
+def test_a_decrypted_bundle_needs_no_temporary_file(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    state = forge.state(forge.record(0, {"ID": "n", "Name": random.Random(0).randbytes(2_000).hex()}))
+    members = {"notes": random.Random(0).randbytes(300_000), "a.snap": forge.archive(state)}
+    bundle = zipped(members)
+    (tmp_path / "a.zip.age").write_bytes(encrypt(bundle))
+    monkeypatch.delattr(tempfile, "TemporaryFile")
+    with snapkit.open(tmp_path / "a.zip.age", identity=MINE) as snap:
+        assert b"".join(snap.chunks()) == state
+    found = find_backups([str(tmp_path)], BackupAccess(b"", MINE))
+    assert [header.is_behind_others for header in found.headers.values()] == [True]
 
 
 def test_verify_ignores_the_file_mode_of_an_encrypted_snapshot(tmp_path: Path) -> None:

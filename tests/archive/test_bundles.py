@@ -14,11 +14,13 @@ from snapkit.archive import bundle_search
 from snapkit.archive.backup_search import find_backups
 from snapkit.archive.checksums import checksum_errors
 from snapkit.archive.locations import BackupAccess
+from snapkit.archive.model import GO_GZIP
 from snapkit.archive.path_shapes import series_of
 from snapkit.errors import ArchiveError, LimitError, SourceError
 from tests.cli import run
 from tests.investigate.fleet.series import START, written
-from tests.support.packed_backups import CONSUL, NOISE, OTHERS, PACKINGS, bundle, day
+from tests.support import forge
+from tests.support.packed_backups import CONSUL, GNUPG, NOISE, OTHERS, PACKINGS, bundle, day
 
 SCRIPTS = Path(__file__).with_name("scripts")
 
@@ -65,6 +67,7 @@ def test_a_bundle_with_much_other_data_has_a_note(others, severities):
     assert [finding.severity for finding in findings if finding.check == "archive.bundle"] == severities
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("form", ["plain", "zip"])
 def test_the_error_states_the_limit_on_members(form, monkeypatch):
     monkeypatch.setattr("snapkit.archive.targz.MAX_BUNDLE_MEMBERS", 100)
@@ -147,6 +150,7 @@ def test_beside_one_backup_only_a_date_joins_a_failed_save_to_its_cluster(direct
     assert ("There is no good backup" in run("fleet", "check", tmp_path).out) == is_apart
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("form", ["plain", "gzip", "zip"])
 @pytest.mark.parametrize(("content", "cause"), [(b"", "empty"), (b"<html>502 Bad Gateway</html>", "HTML")])
 def test_the_error_names_the_failed_save_in_a_bundle(content, cause, form):
@@ -158,6 +162,7 @@ def test_the_error_names_the_failed_save_in_a_bundle(content, cause, form):
             assert snapshot.meta.index == 101
 
 
+@pytest.mark.essential
 def test_a_snapshot_with_unusual_metadata_is_no_bundle():
     with tarfile.open(fileobj=io.BytesIO(day(1))) as tar:
         members = {member.name: tar.extractfile(member).read() for member in tar}
@@ -186,6 +191,71 @@ def test_pruning_keeps_bundles_and_what_they_would_displace(others, suffix, patt
     assert sorted(file.stem for file in folder.iterdir()) == [f"2026-{number}" for number in range(2, 7)]
 
 
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("others", "form"),
+    [
+        (OTHERS["jobs"], "zip"),
+        (OTHERS["checksums"], "gzip"),
+        ({"db.sql.gz": gzip.compress(b"CREATE TABLE")}, "zip"),
+        ({"failed.sql.gz": gzip.compress(b"")}, "zip"),
+        ({"db.sql.xz": PACKINGS["xz"](b"CREATE TABLE")}, "zip"),
+        ({"state.gz": gzip.compress(day(1))}, "zip"),
+        ({"latest.snap": day(1)}, "zip"),
+        ({"2.snap": b""}, "zip"),
+    ],
+    ids=["many files", "checksums", "dump", "failed dump", "xz", "packed copy", "copy", "failed save"],
+)
+def test_a_bundle_with_other_data_is_marked_so_that_it_is_never_pruned(others, form):
+    warnings = snapkit.archive.read(bundle(others | {"1.snap": day(1)}, form)).warnings
+    assert "archive.bundle" in [warning.check for warning in warnings]
+
+
+@pytest.mark.essential
+def test_a_gzipped_bundle_with_two_stored_archives_is_never_pruned():
+    stored = gzip.compress(bundle({"notes": b"\0" + GO_GZIP * 2, "1.snap": day(1)}, "plain"), compresslevel=0)
+    assert "archive.bundle" in [warning.check for warning in snapkit.archive.read(stored).warnings]
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("raft.db", b"text"),
+        ("old", b"\x80\x01"),
+        ("keys", GNUPG),
+        ("etc.tar", bundle({"hosts": b"localhost"}, "plain")),
+        ("old.txt", base64.encodebytes(PACKINGS["xz"](day(2)))),
+    ],
+    ids=["name", "state", "encrypted", "archive", "base64"],
+)
+def test_a_member_that_can_have_secrets_is_named(name, content):
+    assert snapkit.archive.read(bundle({name: content, "1.snap": day(1)}, "zip")).doubtful_members == (name,)
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("other", [b"text", day(1), gzip.compress(day(1))], ids=["text", "backup", "packed backup"])
+def test_the_files_of_a_snapshot_among_others_are_no_backup(other):
+    with pytest.raises(ArchiveError):
+        snapkit.archive.read(bundle(dict(forge.members(forge.LITTLE)) | {"other": other}, "zip"))
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(("second", "index"), [(day(2), 102), (b"", 101)], ids=["newer", "failed"])
+def test_the_newest_save_of_a_bundle_is_read_and_the_other_is_reported(second, index):
+    found = snapkit.archive.read(bundle({"1.snap": day(1), "2.snap": second}, "zip"))
+    assert found.meta["Index"] == index
+    assert found.warnings[0].leaves_out_saves
+
+
+@pytest.mark.essential
+def test_a_search_keeps_only_a_small_zip_file_in_memory(tmp_path, monkeypatch):
+    monkeypatch.setattr(bundle_search, "QUICK_SEARCH_IF_SLOW", 10_000)
+    written(tmp_path, "1.snap", day(1))
+    written(tmp_path, "home.zip.bz2", PACKINGS["bzip2"](bundle({"photo": NOISE[:20_000]}, "zip")))
+    assert find_backups([str(tmp_path)], BackupAccess(b"")).headers[str(tmp_path / "home.zip.bz2")].is_partly_searched
+
+
 def test_a_directory_suggests_no_old_backup():
     with pytest.raises(SourceError) as caught:
         snapkit.archive.read(SCRIPTS / "wiped/prod")
@@ -193,11 +263,13 @@ def test_a_directory_suggests_no_old_backup():
     assert "nomad-2026" not in caught.value.advice
 
 
+@pytest.mark.essential
 def test_a_carriage_return_ends_no_line_of_the_checksums():
     report = snapkit.verify(SCRIPTS / "checksums-with-cr.snap")
     assert [finding.check for finding in report.finding_list if finding.severity == "error"] == ["archive.sums"]
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("end", "is_accepted"),
     [("\r", True), ("\xa0", True), ("\x1c", False), (" " * 65_460, True), (" " * 65_461, False)],

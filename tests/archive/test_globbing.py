@@ -42,6 +42,7 @@ def test_a_pattern_matches_what_glob_matches(pattern, tmp_path, monkeypatch):
         assert sorted(map(os.path.normpath, matching_paths(each))) == expected
 
 
+@pytest.mark.essential
 def test_each_directory_is_listed_once_and_by_its_own_name(tmp_path):
     root = tmp_path / "backups"
     backup = written(root / "prod", "1.snap", day(1))

@@ -49,6 +49,7 @@ def test_the_header_can_be_any_map(header: bytes) -> None:
     assert framer.tallies[0].bytes == len(header) + 2
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("first", [b"\x00", b"\x90", b"\xc0", b"\xa1", b"\x1f", b"\xff"])
 def test_a_state_that_does_not_start_with_a_map_is_refused(first: bytes) -> None:
     with pytest.raises(RecordError) as caught:
@@ -57,6 +58,7 @@ def test_a_state_that_does_not_start_with_a_map_is_refused(first: bytes) -> None
     assert caught.value.place == "state.bin header, byte 0"
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("data", [b"", b"\x81", b"\x81\xa1a"])
 def test_a_state_that_ends_in_its_header_is_an_error(data: bytes) -> None:
     with pytest.raises(RecordError) as caught:
@@ -65,6 +67,7 @@ def test_a_state_that_ends_in_its_header_is_an_error(data: bytes) -> None:
     assert caught.value.place == "state.bin header, byte 0"
 
 
+@pytest.mark.essential
 def test_a_state_that_ends_inside_a_record_is_an_error_that_names_it() -> None:
     data = forge.state(forge.record(2, {"Key": "a", "Value": 1}), forge.record(0, {"ID": "abc"}))
     second = len(forge.state(forge.record(2, {"Key": "a", "Value": 1})))
@@ -75,6 +78,7 @@ def test_a_state_that_ends_inside_a_record_is_an_error_that_names_it() -> None:
         assert caught.value.advice
 
 
+@pytest.mark.essential
 def test_invalid_msgpack_is_an_error_that_names_the_record() -> None:
     with pytest.raises(RecordError, match=r"not msgpack at byte \d+") as caught:
         frame(forge.state(forge.record(2, {}), forge.record(69, b"\xc1")))
@@ -94,6 +98,7 @@ def test_a_record_that_claims_4_gb_is_refused_as_truncated(claim: bytes) -> None
     assert caught.value.place == "state.bin record 1 (Node), byte 1"
 
 
+@pytest.mark.essential(cases=3)
 @pytest.mark.parametrize("step", [1, 700, 1 << 20])
 @pytest.mark.parametrize(
     "value",
@@ -127,8 +132,22 @@ def test_random_bytes_give_the_same_records_or_error_for_any_chunk_size(data: by
     assert outcome(step) == outcome(1000) != ""
 
 
+@pytest.mark.essential
 def test_too_many_records_are_refused() -> None:
     data = b"\x80" + b"\0\xc0" * 100
     assert frame(data, 7, Limits(records=100)).tallies[0].count == 100
     with pytest.raises(LimitError, match="more than 99 records"):
         frame(data, 7, Limits(records=99))
+
+
+@pytest.mark.essential
+def test_a_long_record_is_refused_before_its_end() -> None:
+    data = forge.state(forge.record(0, {"ID": "x" * 5_000}))
+    with pytest.raises(LimitError):
+        Framer(Limits(record=2_000)).write(data[:-1])
+
+
+@pytest.mark.essential
+def test_one_record_with_too_many_values_is_refused_even_if_it_is_not_dense() -> None:
+    with pytest.raises(LimitError, match="more than 10 lists and maps"):
+        frame(forge.state(forge.record(0, {"Events": [{"Type": "x" * 50}] * 20})), limits=Limits(values=10))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import signal
@@ -12,6 +13,7 @@ import pytest
 
 import snapkit
 from snapkit import archive
+from snapkit.archive.data_directory import MAX_SMALL_FILE, DataDirectory, SavedState, loaded_state, read_small_file
 from snapkit.errors import SourceError
 from tests._internal.raftlog.servers import data_directory
 from tests.cli import failed, output_of, run
@@ -35,6 +37,7 @@ def folder(tmp_path: Path) -> Path:
     return Path(shutil.copytree(DATA / RAFT_DIRECTORIES[0], tmp_path / "copy"))
 
 
+@pytest.mark.essential
 @pytest.mark.usefixtures("no_hang")
 @pytest.mark.parametrize("name", [archive.META, archive.STATE])
 @pytest.mark.parametrize("kind", ["pipe", "device", "link"])
@@ -56,6 +59,7 @@ def test_the_name_of_a_raft_folder_can_have_any_characters(folder: Path) -> None
         assert snapshot.archive.kind == "raft directory"
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(("server", "log", "later"), [("v2.0.5", "raft.db", 11), ("v2.0.5-wal", "wal", 26)])
 def test_a_note_counts_the_writes_that_are_only_in_the_log(server: str, log: str, later: int, tmp_path: Path) -> None:
     whole = data_directory(server)
@@ -85,3 +89,51 @@ def test_errors_do_not_show_credentials_in_a_url(command: str) -> None:
     text = failed(run(command, "s3://ACCESSKEY:SECRETWORD@bucket/x.snap"))
     assert "ACCESSKEY" not in text
     assert "SECRETWORD" not in text
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    "change", [{"CRC": "AAAAAAAAAAA="}, {"CRC": None}, {"Version": 2}, {"ID": "1-1-1"}, {"Index": 1}], ids=str
+)
+def test_a_server_loads_no_damaged_state(change: dict[str, object], tmp_path: Path) -> None:
+    copy = Path(shutil.copytree(DATA / RAFT_DIRECTORIES[0], tmp_path / "snapshots" / Path(RAFT_DIRECTORIES[0]).name))
+    assert loaded_state(DataDirectory(tmp_path).saved_states()) is not None
+    meta = json.loads((copy / archive.META).read_text()) | change
+    (copy / archive.META).write_text(json.dumps({name: value for name, value in meta.items() if value is not None}))
+    assert loaded_state(DataDirectory(tmp_path).saved_states()) is None
+
+
+@pytest.mark.essential
+def test_a_link_in_place_of_a_small_file_is_not_followed(tmp_path: Path) -> None:
+    (tmp_path / "secret").write_text("hunter2")
+    (tmp_path / "node-id").symlink_to("secret")
+    with pytest.raises(SourceError):
+        read_small_file(tmp_path / "node-id")
+
+
+@pytest.mark.essential
+def test_a_server_tries_only_two_states() -> None:
+    damaged, intact = (SavedState(Path("1-1-1"), {"Index": 1}, damage) for damage in ("damaged", ""))
+    assert loaded_state([damaged, intact]) is intact
+    assert loaded_state([damaged, damaged, intact]) is None
+
+
+@pytest.mark.essential
+def test_neither_an_unfinished_nor_an_unreadable_state_is_called_damaged(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def deny(*_: object) -> None:
+        raise PermissionError(13, "Permission denied", "meta.json")
+
+    monkeypatch.setattr("snapkit.archive.data_directory.read_copy_meta", deny)
+    (tmp_path / "snapshots/1-1-1.tmp").mkdir(parents=True)
+    assert DataDirectory(tmp_path).saved_states() == []
+    (tmp_path / "snapshots/1-1-1").mkdir()
+    with pytest.raises(SourceError, match="Permission denied"):
+        DataDirectory(tmp_path).saved_states()
+
+
+@pytest.mark.essential
+def test_a_small_file_is_read_up_to_a_limit(tmp_path: Path) -> None:
+    (tmp_path / "node-id").write_bytes(bytes(MAX_SMALL_FILE + 1))
+    assert len(read_small_file(tmp_path / "node-id") or "") == MAX_SMALL_FILE

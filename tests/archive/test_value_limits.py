@@ -15,8 +15,6 @@ from tests.cli import run
 from tests.conftest import DATA
 from tests.support import forge
 
-pytestmark = pytest.mark.essential
-
 NIL, EMPTY_MAP = b"\xc0", b"\x80"
 
 
@@ -75,6 +73,14 @@ def test_inspect_refuses_too_many_values(name, tmp_path):
     assert "Limits.values" in ran.err
 
 
+@pytest.mark.essential
+@pytest.mark.parametrize("name", ["one list", "many lists", "empty maps", "many records", "behind text"])
+def test_each_count_of_values_has_a_limit(name):
+    with pytest.raises(LimitError, match=r"Limits\.values"):
+        snapkit.open(FILES[name]())
+
+
+@pytest.mark.essential
 def test_no_record_is_parsed_after_the_refusal():
     framer = Framer()
     framer.write(EMPTY_MAP + (b"\x01" + EMPTY_MAP) * 3_000_000)
@@ -94,6 +100,7 @@ def test_few_encrypted_variables_are_counted(monkeypatch):
     assert 10 < len(counted) < 400
 
 
+@pytest.mark.essential
 def test_a_save_or_restore_has_no_limit_on_values():
     source = NamedStream(io.BytesIO(FILES["one list"]()), "a.snap")
     assert check_archive(source).kind == "archive"
