@@ -130,6 +130,7 @@ def test_a_request_with_an_invalid_field_name_shows_no_value():
     assert attributes_that_show("hunter2", fields) == set()
 
 
+@pytest.mark.essential
 def test_a_keyring_shows_no_key(names):
     keyring = Keyring(names["b"].objects)
     [key, *_] = next(iter(keyring.wrapped.values()))

@@ -191,6 +191,7 @@ def test_an_empty_table_is_exported_with_its_columns(opened: Open, tmp_path: Pat
     assert read_back(tmp_path / "out.sqlite", "csi_volumes") == []
 
 
+@pytest.mark.essential(cases=5)
 @each_format
 @pytest.mark.parametrize("there", ["file", "link"])
 def test_an_existing_file_is_replaced_only_with_overwrite(form: str, there: str, opened: Open, tmp_path: Path) -> None:
@@ -211,6 +212,7 @@ def test_an_existing_file_is_replaced_only_with_overwrite(form: str, there: str,
     assert len(read_back(target, "nodes")) == len(snap.nodes)
 
 
+@pytest.mark.essential
 def test_an_existing_folder_is_never_replaced(opened: Open, tmp_path: Path) -> None:
     for overwrite in (False, True):
         with pytest.raises(TargetExistsError):
@@ -218,6 +220,7 @@ def test_an_existing_folder_is_never_replaced(opened: Open, tmp_path: Path) -> N
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.essential(cases=4)
 @pytest.mark.parametrize(
     ("target", "kwargs", "kind", "message"),
     [
@@ -242,6 +245,7 @@ def test_a_failed_export_is_explained_and_leaves_no_file(
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.essential(cases=5)
 @each_format
 @pytest.mark.parametrize("whole", [True, False], ids=["all tables", "one table"])
 def test_an_unreadable_record_leaves_no_file(
@@ -254,6 +258,7 @@ def test_an_unreadable_record_leaves_no_file(
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.essential
 @each_format
 def test_an_interrupted_export_leaves_no_file(
     form: str, opened: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -295,6 +300,7 @@ def test_hostile_names_and_values_are_not_executed(
     assert list(found.items())[:3] == list(row.items())
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("form", "tables"),
     [
@@ -313,6 +319,7 @@ def test_the_error_names_the_database_that_refuses_a_table(
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.essential
 def test_nobody_else_can_read_a_duckdb_file_while_it_is_written(
     open_: Callable[..., snapkit.Snapshot], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -330,6 +337,7 @@ def test_nobody_else_can_read_a_duckdb_file_while_it_is_written(
     assert (tmp_path / "out.duckdb").stat().st_mode & 0o777 == 0o600
 
 
+@pytest.mark.essential
 def test_text_in_csv_is_never_a_formula(tmp_path: Path) -> None:
     texts = ["=1+1", "+1", "-1", "@daily", "\t=1", "a=1", "", "a\n=1"]
     source = samples.archive({"acl_policies": [{"Name": str(i), "Description": text} for i, text in enumerate(texts)]})
@@ -341,6 +349,7 @@ def test_text_in_csv_is_never_a_formula(tmp_path: Path) -> None:
     assert list(pd.read_parquet(tmp_path / "out.parquet")["Description"]) == texts, "as it is"
 
 
+@pytest.mark.essential
 @each_format
 def test_the_size_of_the_batches_does_not_change_an_export(form, open_, tmp_path, monkeypatch):
     """Only the last record shows that a column needs text in SQLite, and which type an unknown field has."""
@@ -355,3 +364,65 @@ def test_the_size_of_the_batches_does_not_change_an_export(form, open_, tmp_path
     assert exported.rows == 4
     assert rows == read_back(tmp_path / f"whole.{form}", "nodes")
     assert int(rows[-1]["CreateIndex"]) == 2**64 - 1
+
+
+TOKEN = samples.archive({"acl_tokens": [{"AccessorID": "a", "SecretID": "hunter2"}]})
+
+
+@pytest.mark.essential
+@each_format
+def test_an_export_is_private_and_masked(form: str, tmp_path: Path) -> None:
+    [exported] = export(TOKEN, tmp_path / "out", format=form)
+    assert mode(exported.path) == 0o600
+    assert mode(tmp_path / "out") & 0o077 == 0
+    assert b"hunter2" not in exported.path.read_bytes()
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("name", ["out.csv", "out.sqlite"])
+def test_a_file_that_appears_during_an_export_is_kept(
+    name: str, open_: Callable[..., snapkit.Snapshot], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    snap = open_(TOKEN)
+    batches = snap.arrow_batches
+
+    def meddling(*args: Any, **kwargs: Any) -> Any:
+        (tmp_path / name).write_text("mine")
+        return batches(*args, **kwargs)
+
+    monkeypatch.setattr(snap, "arrow_batches", meddling)
+    with pytest.raises(TargetExistsError):
+        export(snap, tmp_path / name)
+    assert (tmp_path / name).read_text() == "mine"
+
+
+@pytest.mark.essential
+def test_revealed_secrets_that_others_can_read_get_a_warning(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("snapkit._internal.file_privacy._why_shared", lambda _: "is on a share")
+    with pytest.warns(UserWarning, match="is on a share"):
+        export(TOKEN, tmp_path / "out.csv", reveal=True)
+
+
+@pytest.mark.essential
+def test_an_export_has_neither_metadata_nor_control_characters(tmp_path: Path) -> None:
+    node = {"ID": "n", "Name": "\x9b\u202e", "Meta": {"team": "hunter2"}}
+    export(samples.archive({"nodes": [node]}), tmp_path / "out.jsonl")
+    text = (tmp_path / "out.jsonl").read_text(encoding="utf-8")
+    assert "hunter2" not in text
+    assert text.isascii()
+
+
+@pytest.mark.essential
+def test_a_failed_checkpoint_of_duckdb_leaves_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Closing the database would ignore the failure."""
+    connect = duckdb.connect
+
+    def failing(path: str) -> Any:
+        connection = connect(path)
+        connection.execute("SET debug_checkpoint_abort = 'before_header'")
+        return connection
+
+    monkeypatch.setattr(duckdb, "connect", failing)
+    with pytest.raises(SnapshotError, match="can't be written"):
+        export(TOKEN, tmp_path / "out.duckdb")
+    assert list(tmp_path.iterdir()) == []

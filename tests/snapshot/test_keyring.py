@@ -19,9 +19,11 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 import snapkit
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.snapshot.edit import edited
+from snapkit.snapshot.key_uses import key_uses
 from snapkit.snapshot.keyring import ExternalKeyError, Keyring, MissingKeyError
-from snapkit.snapshot.root_keys import AlteredError, KeyringError, WrongKeyError
+from snapkit.snapshot.root_keys import AlteredError, KeyringError, WrongKeyError, intact_key_in_file
 from tests.conftest import ARCHIVES, DATA, ORACLES, path_of
+from tests.support import samples
 
 Open = Callable[..., snapkit.Snapshot]
 
@@ -39,6 +41,7 @@ def keystore(archive: str) -> Path | None:
     return DATA / archive.partition("/")[0] / "keystore" if archive in IN_KEYSTORE else None
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("archive", IN_ARCHIVE + IN_KEYSTORE)
 def test_unlock_returns_the_variables_of_the_live_cluster(archive: str, open_: Open) -> None:
     snap = open_(path_of(archive))
@@ -86,6 +89,7 @@ def flip_bit(data: bytes, at: int = -1) -> bytes:
     return data[:at] + bytes([data[at] ^ 1]) + (data[at + 1 :] if at != -1 else b"")
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("table", "change", "kind", "place"),
     [
@@ -150,6 +154,7 @@ def test_one_variable_that_can_not_be_decrypted_does_not_hide_the_others(
     assert found.drop(index=[locked]).equals(before.drop(index=[locked]))
 
 
+@pytest.mark.essential
 def test_one_damaged_root_key_does_not_hide_the_others(sealed: Sealed) -> None:
     (wrapped,) = sealed.root_keys.WrappedKeys.iloc[0]
     records = [{"KeyID": "damaged", "WrappedKeys": [5]}, {"KeyID": sealed.key_id, "WrappedKeys": [wrapped]}]
@@ -173,6 +178,7 @@ def test_the_keystore_in_a_data_directory_is_read_with_its_state(open_: Open, tm
         open_(tmp_path).unlock()
 
 
+@pytest.mark.essential
 def test_a_variable_is_bound_to_the_id_of_its_key(open_: Open) -> None:
     """The key's ID is authenticated with the data."""
     snap = open_(path_of("v2.0.5/monday"))
@@ -224,6 +230,7 @@ def test_keys_that_a_browser_renamed_are_named(open_: Open, tmp_path: Path) -> N
     assert "nks (1).json was ignored" in caught.value.advice
 
 
+@pytest.mark.essential
 def test_an_altered_keystore_file_decrypts_nothing(open_: Open, tmp_path: Path) -> None:
     for path in (DATA / "v1.8.4" / "keystore").iterdir():
         document = json.loads(path.read_text())
@@ -232,6 +239,7 @@ def test_an_altered_keystore_file_decrypts_nothing(open_: Open, tmp_path: Path) 
         open_(path_of("v1.8.4/monday")).unlock(tmp_path)
 
 
+@pytest.mark.essential
 def test_an_unreadable_keystore_is_an_error(open_: Open, tmp_path: Path) -> None:
     with pytest.raises(SourceError, match="can't be read"):
         open_(path_of("v1.8.4/monday")).unlock(tmp_path / "nowhere")
@@ -326,6 +334,7 @@ def test_a_flipped_bit_anywhere_in_a_keystore_file_is_refused(release: str, tmp_
     assert refused > (len(data) - len(loose)) * 0.95
 
 
+@pytest.mark.essential
 def test_the_unused_bits_of_base64_are_refused(tmp_path: Path) -> None:
     (original,) = (DATA / "v1.4.14" / "keystore").iterdir()
     text = original.read_text()
@@ -404,6 +413,7 @@ def test_both_name_formats_of_keystore_files_work(name: str, sealed: Sealed, tmp
     assert Keyring(sealed.with_key(KeyEncryptionKey=None).objects, tmp_path).material(sealed.key_id) == "here"
 
 
+@pytest.mark.essential
 def test_the_1_7_name_of_the_signing_key_works(sealed: Sealed, tmp_path: Path) -> None:
     (wrapped,) = sealed.root_keys.WrappedKeys.iloc[0]
     old = {
@@ -426,6 +436,7 @@ def test_a_kms_with_its_own_name_in_a_keystore_is_named(sealed: Sealed, tmp_path
         keyring.key(sealed.key_id)
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     "changes",
     [
@@ -450,6 +461,7 @@ def test_a_keystore_file_that_nomad_would_not_write_is_refused(
     assert caught.value.advice
 
 
+@pytest.mark.essential
 def test_two_different_copies_of_a_key_are_refused(sealed: Sealed, tmp_path: Path) -> None:
     nonce, kek = bytes(12), bytes(32)
     other = base64.b64encode(nonce + AESGCM(kek).encrypt(nonce, bytes(32), None)).decode()
@@ -461,6 +473,7 @@ def test_two_different_copies_of_a_key_are_refused(sealed: Sealed, tmp_path: Pat
     assert caught.value.message == "The two copies of the key differ."
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("plain", [b"5", b"[]", b'{"a": 5}', b"{", b"\xff", b"[" * 100_000])
 def test_a_variable_that_decrypts_to_invalid_items_is_an_error(plain: bytes, sealed: Sealed) -> None:
     keyring, nonce = Keyring(sealed.objects), bytes(12)
@@ -469,6 +482,7 @@ def test_a_variable_that_decrypts_to_invalid_items_is_an_error(plain: bytes, sea
         keyring.open_variable("n", "p", sealed.key_id, data)
 
 
+@pytest.mark.essential
 def test_repr_shows_no_key(sealed: Sealed) -> None:
     keyring = Keyring(sealed.objects)
     key = keyring.key(sealed.key_id)
@@ -533,6 +547,7 @@ def test_the_age_of_a_key_depends_on_the_given_time(open_: Open) -> None:
     assert list(snap.keyring(now=created + pd.Timedelta(days=400)).Age) == [pd.Timedelta(days=400)]
 
 
+@pytest.mark.essential(cases=2)
 @pytest.mark.parametrize(
     ("table", "change", "material", "orphaned"),
     [
@@ -550,6 +565,7 @@ def test_the_report_shows_missing_keys(
     assert list(found.Variables) == [4]
 
 
+@pytest.mark.essential(cases=3)
 @pytest.mark.parametrize(
     ("state", "orphaned"),
     [(b"active", ""), (b"prepublished", ""), (b"inactive", "unused"), (b"rekeying", "unused"), (None, "unused")],
@@ -585,9 +601,41 @@ def test_the_keystore_of_another_cluster_is_reported_as_unused(open_: Open) -> N
     ]
 
 
+@pytest.mark.essential
 def test_the_report_shows_no_key(open_: Open) -> None:
     snap = open_(path_of("v2.0.5/monday"))
     (wrapped,) = snap.get("root_keys", *snap.root_keys.index, reveal=True)["WrappedKeys"]
     shown = snap.keyring().to_string() + str(snap.keyring().to_dict())
     assert wrapped["KeyEncryptionKey"] not in shown
     assert wrapped["WrappedDataEncryptionKey"]["ciphertext"] not in shown
+
+
+@pytest.mark.essential
+def test_a_damaged_key_file_is_not_called_intact(sealed: Sealed, tmp_path: Path) -> None:
+    [file] = keystore_file(sealed, tmp_path, KEK=base64.b64encode(bytes(32)).decode()).iterdir()
+    with pytest.raises(WrongKeyError):
+        intact_key_in_file(file)
+
+
+@pytest.mark.essential
+def test_a_key_is_needed_until_the_servers_and_the_client_have_ended_its_allocation(open_: Open) -> None:
+    statuses = {"running": ("stop", "running"), "wanted": ("run", "complete"), "ended": ("stop", "complete")}
+    allocs = [
+        {"ID": key, "SigningKeyID": key, "DesiredStatus": desired, "ClientStatus": status}
+        for key, (desired, status) in statuses.items()
+    ]
+    others = {"variables": [{"Path": "p", "KeyID": "variable"}], "nodes": [{"ID": "n", "IdentitySigningKeyID": "node"}]}
+    snap = open_(samples.archive({"allocs": allocs, **others}))
+    assert set(key_uses(snap)) == {
+        "running",
+        "wanted",
+        "variable",
+        "node",
+    }
+
+
+@pytest.mark.essential
+def test_the_damaged_key_of_one_server_does_not_hide_that_of_another(sealed: Sealed, tmp_path: Path) -> None:
+    keystore_file(sealed, tmp_path / "server-1", KEK=base64.b64encode(bytes(32)).decode())
+    keystore_file(sealed, tmp_path / "server-2")
+    assert Keyring(sealed.with_key(KeyEncryptionKey=None).objects, tmp_path).material(sealed.key_id) == "here"

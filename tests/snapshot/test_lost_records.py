@@ -134,6 +134,7 @@ def test_a_copy_of_a_copy_still_lacks_records(cut: Path, tmp_path: Path) -> None
             assert {mark, "salvaged"} <= set(describe_copy(snapshot.archive.meta).split())
 
 
+@pytest.mark.essential
 def test_an_export_says_that_records_are_lost(cut: Path, tmp_path: Path) -> None:
     with snapkit.open(cut) as snapshot:
         export(snapshot, tmp_path / "tables", tables=["jobs"])

@@ -96,6 +96,7 @@ def test_the_miner_is_found_only_on_wednesday(opened: Open) -> None:
         assert len(opened(f"v2.0.5/{day}").search("stratum")) == 0
 
 
+@pytest.mark.essential
 def test_the_items_of_variables_are_found(opened: Open) -> None:
     snap = opened(MONDAY)
     ((key, items),) = list(snap.unlock()["Items"].items())[:1]

@@ -7,6 +7,7 @@ import io
 import json
 import os
 import re
+import runpy
 import sqlite3
 import subprocess
 import sys
@@ -17,15 +18,18 @@ from typing import Any
 
 import duckdb
 import pandas as pd
+import pyarrow as pa
 import pytest
 
 import snapkit
 from snapkit._internal.schema.types import BY_TABLE, SECRETS, TYPES, Type, fields
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.snapshot.export import export
+from snapkit.snapshot.extract import Extractor
 from snapkit.snapshot.secrets import masker
 from tests.conftest import ARCHIVES, ROOT, path_of
-from tests.support import samples
+from tests.snapshot import leaking
+from tests.support import forge, samples
 
 Open = Callable[..., snapkit.Snapshot]
 
@@ -157,6 +161,7 @@ def snap(open_: Open) -> snapkit.Snapshot:
     return open_(samples.archive(PLANTED))
 
 
+@pytest.mark.essential
 def test_the_schema_masks_all_documented_secrets() -> None:
     assert set(KNOWN) <= set(PLACES)
 
@@ -189,6 +194,7 @@ def everything(snap: snapkit.Snapshot, reveal: bool) -> dict[str, str]:
 NOT_IN_JSON = {"Allocation.SignedIdentities"}
 
 
+@pytest.mark.essential
 def test_secrets_are_masked_in_all_output(snap: snapkit.Snapshot) -> None:
     shown = everything(snap, reveal=False)
     assert {way: leaks(text) for way, text in shown.items() if leaks(text)} == {}
@@ -247,6 +253,7 @@ def test_an_export_has_secrets_only_with_reveal(form: str, snap: snapkit.Snapsho
     assert leaks(exported(snap, tmp_path, form, reveal=True)) == set(PLACES)
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("value", [["canary"], {"a": "canary"}, 77_777])
 @pytest.mark.parametrize(("table", "name"), [("nodes", "SecretID"), ("jobs", "Payload"), ("acl_tokens", "SecretID")])
 def test_errors_do_not_show_a_secret_of_the_wrong_type(table: str, name: str, value: Any, open_: Open) -> None:
@@ -259,6 +266,7 @@ def test_errors_do_not_show_a_secret_of_the_wrong_type(table: str, name: str, va
     assert "canary" not in str(snap.get(table, *"k" * len(BY_TABLE[table].key)))
 
 
+@pytest.mark.essential
 def test_masked_and_revealed_tables_are_cached_separately(snap: snapkit.Snapshot) -> None:
     assert leaks(snap.nodes.to_csv()) == set()
     assert leaks(snap.table("nodes", reveal=True).to_csv()) == {"Node.SecretID"}
@@ -273,6 +281,79 @@ def test_an_empty_secret_is_shown_as_empty(open_: Open) -> None:
     assert snap.get("nodes", "a")["SecretID"] == ""
 
 
+@pytest.mark.essential
+def test_each_way_to_a_task_masks_its_secrets(open_: Open) -> None:
+    snap = open_(leaking.archive("hunter2"))
+    paths = ["Job.Meta.team", "Job.Meta", "Job.TaskGroups.Tasks.Env.A", "TaskStates.t", "TaskStates.t.State"]
+    ways: dict[str, Callable[..., Any]] = {
+        "get": lambda **how: snap.get("allocs", "a", **how),
+        "at": lambda **how: snap.at("allocs", 0, **how),
+        "objects": lambda **how: list(snap.objects("allocs", {"TaskStates": None}, **how)),
+        "table": lambda **how: snap.table("allocs", **how).to_csv(),
+        "nested": lambda **how: snap.table("allocs", ["TaskStates"], **how).to_csv(),
+        "paths": lambda **how: snap.table("allocs", [*paths, "Job.Name", "Job.VaultToken"], **how).to_csv(),
+        "arrow": lambda **how: snap.arrow("allocs", nested=True, **how).to_pylist(),
+        "batches": lambda **how: [each.to_pylist() for each in snap.arrow_batches("allocs", **how)],
+        "flat batches": lambda **how: [each.to_pylist() for each in snap.arrow_batches("tasks", **how)],
+        "item fields": lambda **how: snap.table("task_states", ["Events"], **how).to_csv(),
+        "events": lambda **how: snap.table("task_events", **how).to_csv(),
+        "references": lambda **how: snap.table("job_references", **how).to_csv(),
+        "reasons": lambda **how: snap.table("placement_failures", **how).to_csv(),
+        "search": lambda **how: snap.search("hunter", **how).to_csv(),
+        "search beside": lambda **how: snap.search("could not be found", **how).to_csv(),
+        "hits": lambda **how: snap.hits("hunter", **how),
+    }
+    assert [way for way, ask in ways.items() if "hunter2" not in str(ask(reveal=True))] == []
+    assert [way for way, ask in ways.items() if "hunter2" in str(ask())] == []
+    assert "hunter2" not in snap.table("tasks", ["Env.A", "Image"], metadata=True).to_csv()
+
+
+@pytest.mark.essential
+def test_the_store_of_a_fleet_gets_no_secret(open_: Open) -> None:
+    [(byte, record)] = open_(leaking.archive("hunter2")).raw("allocs")
+    extractor = Extractor(b"key", ["allocs"], {})
+    extractor.take(byte, [record])
+    _, streams = extractor.finish()
+    stored = str(pa.ipc.open_stream(streams["allocs"]).read_all().to_pylist())
+    assert "could not be found" in stored
+    assert "hunter2" not in stored
+
+
+@pytest.mark.essential
+def test_the_default_key_differs_in_each_process() -> None:
+    first, second = (runpy.run_path(masker.__code__.co_filename)["masker"]() for _ in range(2))
+    assert first(b"hunter2") != second(b"hunter2")
+
+
+@pytest.mark.essential
+def test_nobody_can_compute_the_id_of_a_stored_record_without_the_key() -> None:
+    def record_id(key: bytes) -> int:
+        extractor = Extractor(key, ["nodes"], {})
+        extractor.take(BY_TABLE["nodes"].byte, [memoryview(forge.pack({"ID": "n", "SecretID": "hunter2"}))])
+        ids, _ = extractor.finish()
+        return int(ids["nodes"][0])
+
+    assert record_id(b"key") == record_id(b"key") != record_id(b"other")
+
+
+@pytest.mark.essential
+def test_a_password_in_free_text_is_masked(open_: Open) -> None:
+    url = "https://me:hunter2@host/"
+    alloc = {"ID": "a", "ClientDescription": "wrong password: hunter2"}
+    snap = open_(samples.archive({"allocs": [alloc], "nodes": [{"ID": "n", "Name": url}]}))
+    assert "hunter2" not in snap.allocs.to_csv()
+    with pytest.raises(SnapshotError):  # A name would confirm a guess.
+        snap.find("nodes", url)
+
+
+@pytest.mark.essential
+def test_the_store_of_a_fleet_loses_no_record_silently() -> None:
+    extractor = Extractor(b"key", ["nodes"], {})
+    extractor.take(BY_TABLE["nodes"].byte, [memoryview(forge.pack({"ID": "n", "CreateIndex": "text"}))])
+    with pytest.raises(RecordError):
+        extractor.finish()
+
+
 # -- fingerprints
 
 
@@ -281,6 +362,7 @@ def fingerprints(source: bytes, **kwargs: Any) -> list[str]:
         return list(snap.nodes.SecretID)
 
 
+@pytest.mark.essential
 def test_equal_secrets_have_equal_fingerprints_with_the_same_key() -> None:
     source = samples.archive(
         {"nodes": [{"ID": i, "SecretID": s} for i, s in [("a", "one"), ("b", "one"), ("c", "two")]]}
@@ -294,6 +376,7 @@ def test_equal_secrets_have_equal_fingerprints_with_the_same_key() -> None:
     assert len({a, *kept[1:], *fingerprints(source, key="other")[1:]}) == 5, "under other keys all differ"
 
 
+@pytest.mark.essential
 def test_a_fingerprint_is_the_same_in_tables_objects_searches_and_arrow(snap: snapkit.Snapshot) -> None:
     shown = snap.acl_tokens.SecretID.iloc[0]
     assert snap.get("acl_tokens", "text-x")["SecretID"] == shown
@@ -358,6 +441,7 @@ def test_equal_text_and_bytes_have_the_same_fingerprint(open_: Open) -> None:
     assert MASKED.fullmatch(snap.nodes.SecretID.iloc[0])
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("key", ["", b""])
 def test_an_empty_key_is_refused(key: str | bytes) -> None:
     with pytest.raises(SnapshotError, match="is empty"):

@@ -16,6 +16,7 @@ from snapkit.investigate.report.handout import handout
 from snapkit.snapshot import compressed, enter_series, series
 from tests.cli import run
 from tests.conftest import path_of
+from tests.support import forge
 
 WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
 
@@ -95,3 +96,22 @@ def test_a_state_that_must_stay_in_memory_is_compressed_there(monkeypatch):
         first, _ = enter_series(stack, [io.BytesIO(path.read_bytes()) for path in WEEK[:2]], spill=False)
         assert first._whole is None
         assert first.records("jobs")
+
+
+@pytest.mark.essential
+def test_a_state_that_must_stay_in_memory_is_expanded_there(monkeypatch):
+    make_large(monkeypatch)
+    monkeypatch.setattr("snapkit.archive.spool.IN_MEMORY", 0)
+    monkeypatch.delattr(tempfile, "TemporaryFile")
+    with ExitStack() as stack:
+        first, _ = enter_series(stack, WEEK[:2], spill=False)
+        assert b"".join(first.chunks()) == forge.state_of(WEEK[0].read_bytes())
+
+
+@pytest.mark.essential
+def test_a_compressed_state_has_no_file_name(monkeypatch, tmp_path):
+    make_large(monkeypatch)
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    with ExitStack() as stack:
+        enter_series(stack, WEEK[:2])
+        assert list(tmp_path.iterdir()) == []

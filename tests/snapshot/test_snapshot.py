@@ -16,7 +16,7 @@ import pytest
 
 import snapkit
 from snapkit._internal.schema.types import TYPES, record_type
-from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
+from snapkit.errors import LimitError, NotInSnapshotError, RecordError, SnapshotError
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
 from tests.support import forge, samples
@@ -213,6 +213,7 @@ def test_a_missing_object_is_an_error_with_suggestions(open_: Open) -> None:
         assert str(no_such(partial(snap.get, table, *key))) == message
 
 
+@pytest.mark.essential
 def test_get_returns_the_last_of_several_records_with_one_key(open_: Open) -> None:
     rows = [{"ID": "a", "Name": name} for name in ("first", "second", "last")]
     snap = open_(samples.archive({"nodes": [*rows, {"ID": "b", "Name": "other"}]}))
@@ -276,6 +277,7 @@ def test_the_sizes_of_records_add_up_to_the_state(archive: str, open_: Open) -> 
     assert snap.tables.Bytes.sum() == snap.meta.size
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_header_records_and_chunks_equal_state_bin(archive: str, open_: Open) -> None:
     state = forge.untar(path_of(archive).read_bytes())[1][1]
@@ -495,3 +497,9 @@ def test_at_returns_the_object_of_a_row(archive: str, opened: Callable[[str], sn
         for position in (-1, len(frame)):
             with pytest.raises(NotInSnapshotError, match="has no row"):
                 snapshot.at(table, position)
+
+
+@pytest.mark.essential
+def test_the_limit_on_records_applies() -> None:
+    with pytest.raises(LimitError):
+        snapkit.open(forge.LITTLE, limits=snapkit.Limits(records=2))

@@ -296,6 +296,7 @@ def test_a_record_without_a_key_is_still_a_row(row: dict[str, Any], open_: Open)
 # -- values of the wrong type
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("table", "name", "value"),
     [
@@ -424,6 +425,7 @@ def test_a_record_that_is_not_a_map_is_an_error_that_names_its_type(byte: int, v
         assert snap.tables.Type.iloc[0] in caught.value.place
 
 
+@pytest.mark.essential
 def test_a_table_with_too_many_fields_is_refused(open_: Open) -> None:
     snap = open_(samples.archive({"nodes": [{f"{i}-{j}": 0 for j in range(600)} for i in range(2)]}))
     with pytest.raises(LimitError, match="1,000 fields"):
