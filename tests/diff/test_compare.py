@@ -67,6 +67,7 @@ def values(changes: Changes, table: str, *key: Any) -> dict[str, tuple[Any, Any]
 # -- compared with the API
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(("a", "b"), PAIRS)
 def test_added_removed_and_changed_objects_match_the_api(a: str, b: str) -> None:
     objects = compare(path_of(a), path_of(b)).objects
@@ -304,6 +305,7 @@ def packed(snapshot: snapkit.Snapshot, state: bytes, **meta: Any) -> bytes:
 # -- how the two snapshots are related
 
 
+@pytest.mark.essential
 def test_snapshots_of_different_clusters_are_reported() -> None:
     changes = compare(path_of("v1.8.4/monday"), day("monday"))
     assert changes.finding_list[0].check == "compare.other-cluster"
@@ -431,6 +433,7 @@ def test_objects_from_a_restore_are_not_reported_as_written() -> None:
     assert "older than the first snapshot (Raft index 230)" in found.message
 
 
+@pytest.mark.essential
 def test_a_salvaged_snapshot_is_reported() -> None:
     whole = day("friday").read_bytes()
     with snapkit.open(whole[: len(whole) * 2 // 3], salvage=True) as rest:
@@ -455,11 +458,13 @@ def test_a_comparison_can_be_limited_to_tables() -> None:
         compare(day("monday"), day("tuesday"), tables=["job"])
 
 
+@pytest.mark.essential
 def test_a_damaged_source_is_an_error() -> None:
     with pytest.raises(ArchiveError):
         compare(day("monday"), day("tuesday").read_bytes()[:5000])
 
 
+@pytest.mark.essential
 def test_secrets_are_compared_but_masked() -> None:
     path = 'TaskGroups["front"].Tasks["server"].Env.IMAGE'
     changes = compare(day("monday"), day("tuesday"), key="a key")
@@ -477,6 +482,7 @@ def test_secrets_are_compared_but_masked() -> None:
         assert values(compare(monday, day("tuesday")), "jobs", "shop", "web")[path] == (before, after)
 
 
+@pytest.mark.essential
 def test_secrets_of_tokens_are_never_shown() -> None:
     with snapkit.open(day("wednesday")) as snapshot:
         secrets = set(snapshot.table("acl_tokens", ["SecretID"], reveal=True)["SecretID"])
@@ -551,6 +557,7 @@ def test_empty_fields_of_another_release_are_no_change() -> None:
 # -- job sources
 
 
+@pytest.mark.essential
 def test_submitted_job_files_are_compared_as_text() -> None:
     changes = compare(day("monday"), day("tuesday"), reveal=True)
     [row] = changes.sources.to_dict("records")

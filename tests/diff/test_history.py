@@ -59,6 +59,7 @@ def test_reveal_shows_what_a_new_job_runs() -> None:
         assert any(address in summary for summary in snapkit.actions(*WEEK, reveal=reveal)["Summary"]) is reveal
 
 
+@pytest.mark.essential
 def test_items_of_variables_are_masked_by_default() -> None:
     name = "variables/shop/nomad/jobs/web"
     assert "correct horse" not in str(versions(name, *WEEK))

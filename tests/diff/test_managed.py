@@ -1,5 +1,7 @@
 """In a notebook, a comparison starts with what users changed."""
 
+import pytest
+
 import snapkit
 from tests.conftest import DATA
 from tests.support import samples
@@ -37,3 +39,16 @@ def test_many_jobs_hide_neither_a_variable_nor_a_node_that_went_down():
 def test_the_records_are_open_if_they_were_asked_for():
     for options in ({"tables": ["allocs"]}, {"noise": True}):
         assert "<details open>" in snapkit.compare(MONDAY, THURSDAY, **options)._repr_html_()
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("fields", "tag", "is_managed"),
+    [({"Status": "running"}, None, True), ({"Stop": True}, {"Name": "golden"}, True), ({"Stop": True}, None, False)],
+    ids=["running", "tagged", "stopped"],
+)
+def test_only_a_dead_job_without_a_tag_counts_as_collected(fields, tag, is_managed):
+    job = {"Namespace": "shop", "ID": "web", "Type": "service", "Version": 0, **fields}
+    before = samples.archive({"jobs": [job], "job_versions": [job | {"VersionTag": tag}]})
+    changes = snapkit.compare(before, samples.archive({}), tables=["jobs"])
+    assert len(changes.managed) == is_managed

@@ -103,7 +103,6 @@ def expected_values(job):
                 yield name, telling_part(value, other)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("display", WHOLE)
 def test_a_display_has_each_value_of_nomad_s_diff(revealed, display):
     for job in DIFFS:
@@ -129,7 +128,6 @@ def test_no_line_has_equal_sides_nanoseconds_or_empty_defaults(revealed, masked,
     assert [line for line in lines if re.search(r'\b\d{1,5}0{9}\b|=(null|false|"")', line)] == []
 
 
-@pytest.mark.essential
 def test_no_masked_display_has_a_secret(masked):
     with snapkit.serve(AFTER) as cluster:
         client = snapkit.Client(cluster.address, token=cluster.token)
