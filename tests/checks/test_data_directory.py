@@ -293,6 +293,7 @@ def test_real_servers_elect_a_leader_with_the_written_peers_json(three: list[Pat
 # -- files that people bring by mistake
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("command", ["inspect", "verify", "sizes"])
 def test_other_files_of_nomad_are_named(command: str, tmp_path: Path) -> None:
     bundle = tmp_path / "nomad-debug-2026-12-25-203242Z"

@@ -23,7 +23,6 @@ def test_a_cell_folds_the_notes():
     assert "state.deletion" in folded
 
 
-@pytest.mark.essential
 def test_a_copy_does_not_look_like_a_healthy_backup(tmp_path):
     snapkit.redact_snapshot(path_of("v2.0.5/thursday"), tmp_path / "copy.snap")
     visible = snapkit.verify(tmp_path / "copy.snap")._repr_html_().partition("<details>")[0]

@@ -94,6 +94,7 @@ EXPECTED_FINDINGS: dict[str, dict[str, set[str]]] = {
 }
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("archive", EXPECTED_FINDINGS)
 def test_a_real_archive_is_ok_and_each_finding_has_an_explanation(archive: str, private: Callable[[str], Path]) -> None:
     report = verify(private(archive))
@@ -214,6 +215,7 @@ def test_capabilities_that_the_target_does_not_know_are_a_warning() -> None:
         assert "target.unknown-capability" not in {f.check for f in verify(data, target).finding_list}
 
 
+@pytest.mark.essential
 def test_a_digest_is_checked(private: Callable[[str], Path]) -> None:
     path = private("v2.0.5/monday")
     right = hashlib.sha256(path.read_bytes())
@@ -234,6 +236,7 @@ def test_a_server_restores_no_bare_state_but_the_archive_that_snapkit_writes_of_
     assert {f.severity for f in verify(tmp_path / "new.snap").finding_list} == {"note"}
 
 
+@pytest.mark.essential
 def test_against_detects_another_cluster_and_an_older_state() -> None:
     friday, monday = FRIDAY, path_of("v2.0.5/monday")
     assert "archive.against" not in {f.check for f in verify(friday, against=monday).finding_list}
@@ -256,6 +259,7 @@ def test_the_age_is_reported_on_request(private: Callable[[str], Path]) -> None:
     assert (finding.check, finding.severity, finding.message) == ("archive.age", "note", "The snapshot is 3.0 days old")
 
 
+@pytest.mark.essential
 def test_a_file_that_others_can_read_is_reported(private: Callable[[str], Path], public_path: Path) -> None:
     path = Path(shutil.copy(private("v2.0.5/monday"), public_path))
     assert verify(path).finding_list == ()
@@ -405,6 +409,7 @@ def test_verify_restores_thread_and_garbage_collector_settings() -> None:
 EXTENSION = b"\xc7\x03\xff\1\2\3"  # a timestamp of three bytes, which msgpack does not have
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("record", "check"),
     [

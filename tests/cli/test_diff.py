@@ -51,6 +51,7 @@ def test_diff_names_the_changes_that_left_no_difference() -> None:
     assert 'has token "svc-backup" or job default/metrics-agent.' in text
 
 
+@pytest.mark.essential
 def test_equal_snapshots_have_exit_status_0() -> None:
     lines = output_of("diff", TUESDAY, TUESDAY).splitlines()
     assert lines[0].startswith("No changes by users"), "a rotation of root keys leaves no sign of a person"
@@ -58,6 +59,7 @@ def test_equal_snapshots_have_exit_status_0() -> None:
     assert json.loads(output_of("diff", "--json", TUESDAY, TUESDAY))["same"] is True
 
 
+@pytest.mark.essential
 def test_differences_have_exit_status_1() -> None:
     lines = differs("--all", TUESDAY, WEDNESDAY).splitlines()
     assert lines[0] == f"--- {TUESDAY}: 2026-11-23 22:08:54 UTC, index 136"
@@ -136,6 +138,7 @@ def test_diff_can_select_tables_and_include_routine_updates() -> None:
     )
 
 
+@pytest.mark.essential(cases=1)
 def test_secrets_are_masked_by_default() -> None:
     monday = path_of("v2.0.5/monday")
     assert "shop/web:1." not in differs("--all", monday, TUESDAY) + differs("--json", monday, TUESDAY)
@@ -188,7 +191,6 @@ def test_the_summary_warns_of_another_cluster_and_of_the_wrong_order(options: li
 THURSDAY, FRIDAY = path_of("v2.0.5/thursday"), path_of("v2.0.5/friday")
 
 
-@pytest.mark.essential
 def test_json_and_html_have_the_actions_in_between() -> None:
     ran = run("diff", TUESDAY, WEDNESDAY, THURSDAY, "--json")
     document = json.loads(ran.out)
@@ -198,14 +200,12 @@ def test_json_and_html_have_the_actions_in_between() -> None:
     assert "svc-backup&quot; was created" in run("diff", TUESDAY, WEDNESDAY, THURSDAY, "--format", "html").out
 
 
-@pytest.mark.essential
 def test_a_file_that_is_not_used_is_named() -> None:
     ran = run("diff", TUESDAY, WEDNESDAY, THURSDAY, "--table", "acl_tokens")
     assert ran.status == 0
     assert f"Not used: {WEDNESDAY}" in " ".join(ran.err.split())
 
 
-@pytest.mark.essential
 def test_three_files_are_sorted_and_two_are_not() -> None:
     def ends(*files: Path) -> list[str]:
         lines = run("diff", *files, "--table", "jobs").out.splitlines()

@@ -14,8 +14,6 @@ from tests.conftest import DATA, path_of
 
 from . import failed, run
 
-pytestmark = pytest.mark.essential
-
 LOCAL = ["a.snap", "latest", "months", "months/may", "months/*/*", "all.tar", "server", "-", "a.snap latest"]
 NAMED = ["typo.snap", "s3://ours/prod", "memory://ours/prod/", "https://ours.invalid/a.snap?key=1"]
 URLS = ["https://x.invalid/x.sh", "http://x.invalid/cdn.snapshots/", "ftp://x.invalid/x", "stratum+tcp://x.invalid:1"]
@@ -39,6 +37,7 @@ def split(*words):
     return files_and_text(list(words), has_log=False)
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("source", LOCAL + NAMED)
 def test_a_url_is_the_text_if_it_is_last_and_is_refused_if_it_is_first(source):
     files = source.split()

@@ -55,7 +55,6 @@ def as_text(value):
     return value.to_csv() if isinstance(value, pd.DataFrame) else repr(value)
 
 
-@pytest.mark.essential(cases=2)
 @pytest.mark.parametrize("expression", ANSWERS)
 def test_changing_an_answer_changes_no_later_one(expression, names):
     scope = {**names, "result": eval(expression, names)}

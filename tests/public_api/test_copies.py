@@ -14,8 +14,6 @@ from snapkit.restore.objects.sources import CopyWarning
 from tests.cli import output_of, run
 from tests.conftest import DATA
 
-pytestmark = pytest.mark.essential
-
 COPY = "b/a-copy-for-support.snap"  # the first by name, and as new as the newest
 ORIGINALS = ["b/monday.snap", "b/friday.snap"]
 VARIABLE = "variables/shop/payments/psp"
@@ -47,7 +45,6 @@ def cluster(monkeypatch):
         yield client
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("source", ["b", "b/*.snap"])
 @pytest.mark.parametrize(
     "command",
@@ -86,6 +83,7 @@ def test_the_report_leaves_out_the_copy(source, tmp_path):
     assert page.count(Path(COPY).name) == 1
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("source", ["b", "b/*.snap"])
 def test_the_notebooks_and_the_runbooks_choose_the_originals(source):
     with snapkit.Backups(source) as chosen:
@@ -116,6 +114,7 @@ def test_fleet_counts_and_queries_only_the_originals():
     assert set(snapkit.Catalog(["b", COPY]).sql("SELECT File FROM jobs").File) == {COPY, *ORIGINALS}
 
 
+@pytest.mark.essential
 def test_recover_writes_the_real_secret(cluster):
     with snapkit.serve(ORIGINALS[1]) as friday:
         original = snapkit.Client(friday.address, token=friday.token)
@@ -138,6 +137,7 @@ def test_copies_count_if_there_is_no_original(tmp_path):
         assert len(chosen.snapshots) == 1
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("source", ["b", "b/*.snap", COPY])
 def test_verify_checks_the_copy_and_says_what_it_is(source):
     ran = run("verify", source)
@@ -145,6 +145,7 @@ def test_verify_checks_the_copy_and_says_what_it_is(source):
     assert ran.out.count("This is a redacted copy") == 1
 
 
+@pytest.mark.essential
 def test_a_plan_says_that_the_file_is_a_copy(cluster):
     plan = snapkit.plan_restore(cluster, COPY)
     assert "redacted copy" in plan.to_text()
@@ -152,6 +153,7 @@ def test_a_plan_says_that_the_file_is_a_copy(cluster):
     assert "redacted copy" not in snapkit.plan_restore(cluster, ORIGINALS[1]).to_text()
 
 
+@pytest.mark.essential
 def test_recover_warns_before_it_writes_from_a_copy(cluster):
     preview = snapkit.recover(cluster, COPY, VARIABLE, dry_run=True)
     assert "redacted copy" in preview.steps.Note[0]

@@ -229,7 +229,6 @@ def test_backups_name_what_they_skip_and_their_report_names_the_older_ones():
         assert "Not read: d/1.snap." in backups.handout().to_html().partition("</header>")[0]
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("form", FORMS)
 def test_the_law_holds_for_one_quick_command(form, parsed):
     check_law(partial(notes_of_command, "search FORM no-such-text"), form, parsed, uses_log=True)
@@ -381,7 +380,6 @@ def test_the_subdirectories_of_a_bucket_are_named_and_not_listed(monkeypatch):
     assert {path.strip("/") for path in listed} == {"b"}
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("paths", [("d/1.snap", "d/2/"), ("d/",), ("d/", "d/2.snap"), ("d/1/",), ("d/1.snap",)])
 def test_few_of_the_other_files_are_opened_and_each_once_for_the_note(paths, monkeypatch):
     days(*paths)

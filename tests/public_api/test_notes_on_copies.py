@@ -67,7 +67,6 @@ def warnings_of(function, *arguments):
     return "\n".join(str(warning.message) for warning in caught)
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("command", COMMANDS)
 def test_a_command_begins_with_the_note(command, series):
     (a, b), expected = series
@@ -76,7 +75,6 @@ def test_a_command_begins_with_the_note(command, series):
     assert sentences_in(ran.err) == expected
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("function", FUNCTIONS)
 def test_a_function_warns_once(function, series):
     files, expected = series
