@@ -107,6 +107,8 @@ def encrypted(file: IO[bytes], recipients: Iterable[Recipient] | Recipient) -> I
             pyrage.encrypt_io(source, sink, keys)
         except Exception as error:
             raise sink.error or source.error or error from error
+        if sink.error:  # pyrage ignores a failure of its last write.
+            raise sink.error
 
     with Consumer(encrypt, "snapkit-encrypt") as consumer:
         yield consumer.write

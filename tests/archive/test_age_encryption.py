@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import io
 import os
 import random
@@ -506,3 +507,16 @@ def test_verify_ignores_the_file_mode_of_an_encrypted_snapshot(tmp_path: Path) -
 def test_a_plugin_recipient_is_called_unsupported(plugin: str) -> None:
     with pytest.raises(age_encryption.RecipientError, match=r"not supported.*snapkit save - \| age"):
         age_encryption.parse_recipients(f"age1{plugin}1{'q' * 58}")
+
+
+@pytest.mark.essential
+def test_a_failure_of_the_last_write_is_no_complete_file() -> None:
+    class NearlyFull(io.BytesIO):
+        def write(self, data):
+            if self.tell() + len(data) > 68_000:
+                raise OSError(errno.ENOSPC, "No space left")
+            return super().write(data)
+
+    recipient = pyrage.x25519.Identity.generate().to_public()
+    with pytest.raises(OSError, match="No space"), age_encryption.encrypted(NearlyFull(), str(recipient)) as write:
+        write(bytes(70_000))
