@@ -1,27 +1,31 @@
 """snapkit's checks of the saved disks, on a mock: before the upload, before a restart, and afterwards."""
 
 import math
+from dataclasses import replace
 
+import msgspec
 import pytest
 
 import snapkit
+from snapkit.client.cluster_errors import ServerError
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.job_effect import JobEffect, StickyDisk
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.restore import PlanChangedError
 from snapkit.restore.state.removed_allocations import RemovedAllocations
+from snapkit.restore.sticky.arrival import Arrival
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk, read_list
 from snapkit.restore.sticky.markers import SAVED, with_saves
-from snapkit.restore.sticky.save_check import check_restore, require_no_move
+from snapkit.restore.sticky.save_check import check_restore, check_rollback, require_no_move
+from snapkit.restore.sticky.script import StickyScript
 from snapkit.restore.sticky.tracking import DATA_FIRST, check_disks, retire_lists
-from snapkit.restore.sticky.undo_disks import undo_effects
+from snapkit.restore.sticky.undo_disks import inherited_record, undo_effects
 from tests.restore.node_states import DB, alloc, state
 from tests.restore.recovery import FOLLOWS
 
-pytestmark = pytest.mark.essential
-
 TARGET = "00000000-db"
 DISK = SavedDisk("default", "db.g[0]", "n1", "new", "n0", TARGET)
+OTHER = SavedDisk("default", "db.g[1]", "n1", "other")
 MARKER = f".snapkit_new_{TARGET}"
 
 
@@ -48,6 +52,7 @@ def severities(recovery):
     return {place.removeprefix("job default/"): finding.severity for place, finding in findings.items()}
 
 
+@pytest.mark.essential
 def test_only_a_saved_replica_is_held_back_and_only_until_its_data_is_in_place(saved):
     script = saved.session.sticky_script
     steps = saved.check(FOLLOWS)
@@ -62,6 +67,7 @@ def test_only_a_saved_replica_is_held_back_and_only_until_its_data_is_in_place(s
     assert script.listed() == saved.session.disk_record.pending == []
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("lost", ["alloc/data", "t/local"])
 def test_a_part_that_the_running_allocation_lacks_is_an_error_with_the_path_of_the_copy(saved, lost):
     put_back(saved.cluster)
@@ -73,18 +79,21 @@ def test_a_part_that_the_running_allocation_lacks_is_an_error_with_the_path_of_t
     assert (saved.checked.report.ok, saved.checked.report.state_ok) == (False, True)
 
 
+@pytest.mark.essential
 def test_a_restart_by_name_goes_without_the_data_and_stays_a_warning(saved):
     saved.check(FOLLOWS, named=["default/db"])
     assert "db" in saved.restarted
     assert (saved.check(), severities(saved)) == ([], {"db": "warning"})
 
 
+@pytest.mark.essential
 def test_the_data_is_put_back_before_any_agent_is_restarted(saved):
     saved.lose("ingress", kind="system", port=443)
     saved.upload()
     assert [step.kind for step in saved.check(FOLLOWS)] == ["put data back", "caveat", "restart agents", "repair"]
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("check", ["check.client-asleep", "check.client-not-probed"])
 def test_a_finding_that_advises_an_agent_restart_puts_the_data_first(saved, check):
     saved.check()
@@ -115,6 +124,7 @@ def forget(cluster, allocation):
     cluster.allocs[allocation]["TaskStates"]["t"]["Events"].append({"Type": "Received", "Time": 3})
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("named", [[], ["default/db"]], ids=["lost", "named"])
 @pytest.mark.parametrize("collects", [True, False])
 def test_a_forgotten_allocation_is_not_stopped_on_a_client_that_collects_at_once(saved, collects, named):
@@ -138,6 +148,7 @@ def test_the_outcome_names_the_batch_job_that_the_agent_restart_starts_too(saved
     assert any("also start billing.g[0] on n0" in step.text for step in saved.check(FOLLOWS))
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("is_put_back", [True, False])
 def test_a_disk_that_is_put_back_ends_the_wait_for_a_node_without_a_probe(saved, is_put_back):
     (source,) = [key for (key,) in saved.session.states["before"].records("allocs") if "db" in key and key != TARGET]
@@ -151,6 +162,7 @@ def test_a_disk_that_is_put_back_ends_the_wait_for_a_node_without_a_probe(saved,
     assert list(deadlines.values()) == ([] if is_put_back else [math.inf])
 
 
+@pytest.mark.essential
 def test_on_new_servers_a_save_after_the_upload_holds_its_replica_too(recovery):
     recovery.lose("db", sticky=True)
     recovery.upload()
@@ -159,6 +171,7 @@ def test_on_new_servers_a_save_after_the_upload_holds_its_replica_too(recovery):
     assert (recovery.restarted, recovery.session.disk_record.disks) == (set(), (DISK,))
 
 
+@pytest.mark.essential
 def test_a_sticky_job_that_is_pending_in_the_backup_is_never_told_to_stop(recovery):
     (pending,) = recovery.cluster.add_job("db", ["n0"], sticky=True)
     recovery.cluster.allocs[pending]["ClientStatus"] = "pending"
@@ -166,6 +179,7 @@ def test_a_sticky_job_that_is_pending_in_the_backup_is_never_told_to_stop(recove
     assert not any("job stop" in step.text for step in recovery.check())
 
 
+@pytest.mark.essential
 def test_the_clients_show_which_disks_are_saved(recovery):
     cluster = recovery.cluster
     allocations = cluster.add_job("db", ["n0", "n0", "n0", "n0", "n1"], sticky=True)
@@ -179,6 +193,7 @@ def test_the_clients_show_which_disks_are_saved(recovery):
     assert [disk.save for disk in job.disks] == ["saved", "unsaved", "gone", "unsaved", "unknown"]
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("at_beginning", "now", "is_refused"),
     [((), (), True), ([DATA_LOST], (), False), ((), [DATA_LOST], False)],
@@ -196,6 +211,7 @@ def test_an_unsaved_disk_stops_the_upload_unless_its_loss_was_accepted(saved, at
     assert [disk.source for disk in session.sticky_script.listed()] == ([] if is_refused else ["a"])
 
 
+@pytest.mark.essential
 def test_a_stale_list_holds_no_replica_that_has_run_since(saved):
     session = saved.session
     session.sticky_script.assign([DISK])
@@ -203,6 +219,7 @@ def test_a_stale_list_holds_no_replica_that_has_run_since(saved):
     assert (session.disk_record.disks, session.sticky_script.listed()) == ((), [DISK.without_target()])
 
 
+@pytest.mark.essential
 def test_a_reschedule_during_the_upload_aborts_it(saved):
     require_no_move(saved.session)
     saved.journal.path.with_name("before.snap").write_bytes(state([alloc("newer", DB, PreviousAllocation="new")]))
@@ -211,6 +228,7 @@ def test_a_reschedule_during_the_upload_aborts_it(saved):
         require_no_move(saved.session)
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("runs", "has_data", "waived", "source"),
     [(False, True, (), "new"), (True, False, (), "new"), (True, True, (), TARGET), (True, False, ["new"], TARGET)],
@@ -228,6 +246,7 @@ def test_an_undo_gives_a_replica_the_disk_that_continues_its_data(saved, runs, h
     assert bool(job.unsaved_disks) is runs
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(("is_canary", "targets"), [(True, ["new"]), (False, ["new", "other"])])
 def test_an_undo_gives_a_disk_without_a_target_back_unless_it_is_that_of_a_canary(saved, is_canary, targets):
     other = alloc("other", DB, DeploymentStatus={"Canary": is_canary})
@@ -237,6 +256,7 @@ def test_an_undo_gives_a_disk_without_a_target_back_unless_it_is_that_of_a_canar
     assert [disk.to_allocation for disk in job.disks] == targets
 
 
+@pytest.mark.essential
 def test_a_list_opens_as_an_editor_saves_it_and_a_damaged_one_is_an_error(tmp_path):
     path = tmp_path / "list"
     path.write_bytes("\t".join(DISK).encode("utf-8-sig") + b"\r\n\r\na\tb\tc\td\r\n")
@@ -244,3 +264,222 @@ def test_a_list_opens_as_an_editor_saves_it_and_a_damaged_one_is_an_error(tmp_pa
     path.write_text(" ".join(DISK))
     with pytest.raises(snapkit.SnapshotError, match="line 1"):
         read_list(path)
+
+
+# -- before the upload
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(("is_in_plan", "is_resumed"), [(True, False), (False, True)])
+def test_a_person_uploads_to_new_servers_only_after_a_finished_save(saved, is_in_plan, is_resumed):
+    session = saved.session
+    jobs = [msgspec.structs.replace(job, possible_disks=(StickyDisk("g", TARGET, "n0"),)) for job in with_disks()]
+    session.run.plan.has_new_servers = True
+    session.run.plan.jobs, jobs = (jobs, ()) if is_in_plan else ((), jobs)
+    session.dialog.was_prompted = not is_resumed
+    live = session.states["before"]
+    saved.journal.write("begin", "done", prompted=is_resumed)
+    assert [error.check for error in check_restore(session, jobs, live)] == [DATA_LOST]
+    session.sticky_script.assign([DISK, OTHER])
+    assert check_restore(session, jobs, live) == []
+    assert [disk.source for disk in session.disk_record.disks] == ["new", "other"]
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(("save", "disks"), [("unknown", (DISK,)), ("unsaved", ())])
+def test_the_list_stands_in_for_a_marker_only_if_the_client_is_silent(saved, save, disks):
+    session = saved.session
+    session.run.accepts = [DATA_LOST]
+    session.sticky_script.assign([DISK])
+    jobs = with_disks(StickyDisk("g", "new", "n1", TARGET, "n0", name=DISK.name, save=save))
+    with snapkit.open(state([alloc("new", DB, runs=False)])) as live:
+        check_restore(session, jobs, live)
+    assert session.disk_record.disks == disks
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(("directory", "save"), [("alloc", "unknown"), ("alloc/data", "gone")])
+def test_a_marker_without_data_is_no_save(saved, monkeypatch, directory, save):
+    listings = {"/": ["alloc", "t", SAVED], "alloc": [] if directory == "alloc" else ["logs"]}
+    monkeypatch.setattr(saved.cluster, "_list", lambda _, path: [{"Name": name} for name in listings[path]])
+    (job,) = with_saves(saved.cluster, with_disks(StickyDisk("g", TARGET, "n0")))
+    assert job.disks[0].save == save
+
+
+# -- before a rollback
+
+OLD = SavedDisk("default", "db.g[0]", "n0", TARGET, "n1", "new")
+
+
+@pytest.fixture
+def undo(recovery):
+    """A rollback to a state in which `TARGET` runs."""
+    recovery.release("db", sticky=True)
+    recovery.is_rollback = True
+    recovery.upload()
+    return recovery
+
+
+def restored_with(recovery, *disks, finished=True):
+    recovery.journal.write("saved-disks", "done", disks=[list(disk) for disk in disks], finished=finished)
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("reason", ["prompt", "saved for the restore", "in the list", "none", "accepted"])
+def test_an_unsaved_disk_stops_a_rollback_at_a_prompt_or_if_it_was_saved_once(undo, reason):
+    session = undo.session
+    session.run.begun.accepted = [DATA_LOST]  # That was about the disks of the restore.
+    session.run.accepts = [DATA_LOST] if reason == "accepted" else ()
+    current = undo.cluster._place("db", DISK.name, "n0")
+    if reason == "saved for the restore":
+        restored_with(undo, OLD)
+    elif reason == "in the list":
+        session.sticky_script.assign([DISK])
+    with snapkit.open(state([alloc(current, DB)])) as live:
+        errors = check_rollback(session, live, is_prompted=reason in ("prompt", "accepted"))
+    assert [error.check for error in errors] == ([] if reason in ("none", "accepted") else [DATA_LOST])
+
+
+@pytest.mark.essential
+def test_a_rollback_records_the_current_disk_and_gives_the_waived_one_to_nobody(undo):
+    current = undo.cluster._place("db", DISK.name, "n0")
+    undo.cluster.files[current]["/"] = [SAVED]
+    undo.journal.write("saved-disks", "done", disks=[list(OLD)], waived=[TARGET])
+    with snapkit.open(state([alloc(current, DB)])) as live:
+        assert check_rollback(undo.session, live, is_prompted=True) == []
+    assert {disk.source: disk.target for disk in undo.session.disk_record.disks} == {current: TARGET, TARGET: ""}
+
+
+@pytest.mark.essential
+def test_a_rollback_of_an_unreadable_state_returns_the_saved_disks_unless_they_are_stale(undo):
+    restored_with(undo, OLD, OTHER)
+    check_rollback(undo.session, None, is_prompted=True)
+    assert undo.session.disk_record.disks == (OLD._replace(to_node="n0", target=TARGET),)
+    undo.journal.end("rolled back", "")
+    assert inherited_record(undo.journal.entries, undo.session.sent) == DiskRecord()
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("case", ["has run before", "silent client", "has just exited"])
+def test_an_undo_prefers_the_current_disk_if_it_may_have_newer_data(saved, monkeypatch, case):
+    cluster = saved.cluster
+    cluster.silent = {"n0"} if case == "silent client" else set()
+    if case == "has just exited":
+        put_back(cluster)
+        monkeypatch.setattr("time.sleep", lambda _: cluster.allocs[TARGET].update(ModifyIndex=2))
+    record = DiskRecord((DISK,), is_finished=case == "has run before")
+    with snapkit.open(state([alloc("new", DB)])) as before:
+        (job,) = undo_effects(cluster, with_disks(StickyDisk("g", TARGET, "n0", "new")), record, before)
+    assert [disk.allocation for disk in job.disks if disk.to_allocation == "new"] == [TARGET]
+
+
+@pytest.mark.essential
+def test_a_rollback_retires_the_list_of_its_restore(undo):
+    script = StickyScript.of_restore(undo.session.run.plan, undo.journal.path)
+    script.assign([OLD])
+    undo.session.record_disks(DiskRecord((DISK,)))
+    undo.check()
+    retire_lists(undo.session, undo.checked, has_steps=True)
+    assert script.listed() == []
+
+
+# -- after the upload
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(("progress", "has_steps"), [("arrived", True), ("missing", False)])
+def test_a_disk_stays_pending_until_it_has_arrived_and_no_step_is_left(saved, progress, has_steps):
+    saved.check()
+    checked = replace(saved.checked, arrivals=[Arrival(DISK, ("default", "db"), progress, "n0")])
+    retire_lists(saved.session, checked, has_steps=has_steps)
+    assert saved.session.disk_record.pending == [DISK]
+
+
+@pytest.mark.essential
+def test_a_restart_by_name_gives_up_no_disk_of_another_job(saved):
+    saved.check(FOLLOWS, named=["cache"])
+    assert (saved.restarted, saved.session.disk_record.pending) == ({"cache"}, [DISK])
+
+
+@pytest.mark.essential
+def test_a_replica_whose_files_cannot_be_read_is_held_back(saved, monkeypatch):
+    listing = saved.cluster._list
+
+    def failing(allocation, directory):
+        if directory == "/":
+            raise ServerError("", status=500, body="too many open files")
+        return listing(allocation, directory)
+
+    monkeypatch.setattr(saved.cluster, "_list", failing)
+    saved.check(FOLLOWS)
+    assert saved.restarted == {"cache"}
+
+
+@pytest.mark.essential
+def test_a_failed_replica_without_its_data_holds_the_others_of_its_job_back(recovery):
+    recovery.release("db", ["n0", "n1"], sticky=True)
+    recovery.upload()
+    recovery.cluster.allocs[TARGET]["ClientStatus"] = "failed"
+    recovery.session.record_disks(DiskRecord((DISK,)))
+    recovery.check(FOLLOWS)
+    assert recovery.cluster.writes == []
+
+
+@pytest.mark.essential
+def test_data_that_the_probe_of_the_collectors_has_deleted_holds_its_replica_back(saved, monkeypatch):
+    def probe(cluster, _, nodes):
+        cluster.files.clear()
+        return nodes
+
+    monkeypatch.setattr("snapkit.restore.sticky.hand_over.nodes_that_keep_directories", probe)
+    put_back(saved.cluster)
+    saved.check(FOLLOWS)
+    assert saved.restarted == {"cache"}
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("is_signalled", [False, True])
+def test_an_allocation_that_stays_in_place_is_signalled_once(saved, is_signalled):
+    cluster = saved.cluster
+    forget(cluster, TARGET)
+    if is_signalled:
+        cluster.allocs[TARGET]["TaskStates"]["t"]["Events"].append({"Type": "Restart Signaled", "Time": 4})
+    cluster.collecting = {"n0"}
+    put_back(cluster)
+    saved.check(FOLLOWS)
+    assert (("PUT", f"/v1/client/allocation/{TARGET}/restart") in cluster.writes) is not is_signalled
+
+
+@pytest.mark.essential
+def test_a_disk_of_an_allocation_that_started_after_the_upload_is_not_put_back(recovery):
+    recovery.lose("db", sticky=True)
+    recovery.upload()
+    recovery.session.sticky_script.assign([DISK._replace(source=recovery.cluster._place("db", DISK.name, "n1"))])
+    recovery.check()
+    assert recovery.session.disk_record is None
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("case", "progress"),
+    [
+        ("own", "missing"),
+        ("own link", "arrived"),
+        ("other link", "missing"),
+        ("pending", "unknown"),
+        ("system", "missing"),
+    ],
+)
+def test_only_its_own_marker_shows_that_a_running_replica_has_its_data(recovery, case, progress):
+    cluster = recovery.cluster
+    cluster.add_job("db", ["n0"], sticky=True, kind="system" if case == "system" else "service")
+    recovery.upload()
+    recovery.session.record_disks(DiskRecord((DISK._replace(source=TARGET) if "own" in case else DISK,)))
+    cluster.files[TARGET]["/"] = [SAVED] if "link" in case else []
+    if case == "pending":
+        cluster.allocs[TARGET]["ClientStatus"] = "pending"
+        put_back(cluster)
+    if case == "system":
+        put_back(cluster, cluster._place("db", DISK.name, "n1"))
+    recovery.check()
+    assert [arrival.progress for arrival in recovery.checked.arrivals] == [progress]
