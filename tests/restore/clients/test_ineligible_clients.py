@@ -4,8 +4,6 @@ import pytest
 
 from tests.restore.recovery import shown
 
-pytestmark = pytest.mark.essential
-
 
 def drained(recovery, *, ran=True, eligible=(), silent=(), is_first=False):
     """Return the steps on new servers, after the clients have drained themselves."""
@@ -24,6 +22,7 @@ def drained(recovery, *, ran=True, eligible=(), silent=(), is_first=False):
     return recovery.check()
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("facts", "is_ok"),
     [

@@ -13,6 +13,7 @@ from snapkit.restore.clients.dead_addresses import address_findings, dead_addres
 from snapkit.restore.clients.job_goals import Goals
 from snapkit.restore.clients.job_watch import JobWatch
 from snapkit.restore.clients.last_reports import LastReports, client_work, last_reports
+from snapkit.restore.clients.liveness import has_data_directory
 from snapkit.restore.journal import Journal
 from tests.restore.mock_cluster import ADDRESS, MockCluster, simulate_clock
 from tests.support import samples
@@ -91,6 +92,7 @@ def test_a_node_is_gone_only_if_the_same_cluster_no_longer_had_it(cluster_id, go
         assert last_reports(None, replaced, restored).gone == gone
 
 
+@pytest.mark.essential
 def test_a_job_that_may_run_elsewhere_is_unknown_and_only_restarted_by_name():
     cluster = MockCluster()
     for name in ("single", "web"):
@@ -102,6 +104,63 @@ def test_a_job_that_may_run_elsewhere_is_unknown_and_only_restarted_by_name():
     assert (states, workloads.down) == ({"single": "unknown", "web": "lost", "alive": "running"}, (("default", "web"),))
     assert [allocation.job[1] for allocation in workloads.to_restart()] == ["web"]
     assert [allocation.job[1] for allocation in workloads.to_restart(["single"])] == ["single", "web"]
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("case", ["restarted agent", "error", "macOS", "stuck statistics", "batch"])
+def test_a_doubtful_sign_of_an_end_restarts_nothing(case, monkeypatch):
+    cluster = MockCluster()
+    tasks = {"t": "running", "other": "running"} if case == "batch" else None
+    (alloc,) = cluster.add_job("db", ["n0"], kind="batch" if case == "batch" else "service", tasks=tasks)
+    cluster.ended.add(alloc)  # It has no socket.
+    listing = cluster._list
+
+    def failing(alloc, directory):
+        if case == "error" or directory.startswith("other/"):
+            raise ServerError("", status=500, body="too many open files")
+        return listing(alloc, directory)
+
+    monkeypatch.setattr(cluster, "_list", failing)
+    if case == "restarted agent":
+        monkeypatch.setattr("time.sleep", lambda _: cluster.ended.clear())
+    elif case == "macOS":
+        cluster.node_stubs["n0"]["Attributes"] = {"os.name": "darwin"}
+        cluster.data_dir = "/" + "d" * 42  # The path of the socket has 105 bytes.
+    elif case == "stuck statistics":
+        cluster.node_stubs["n0"]["Version"] = "1.4.9"
+        cluster.statistics[alloc] = lambda: {"Timestamp": 1}
+        monkeypatch.setattr("time.sleep", lambda _: None)
+    (allocation,) = JobWatch(cluster, cluster.goals()).read().allocations
+    assert allocation.state in ("running", "unknown")
+    assert has_data_directory(cluster, alloc)
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("case", ["lost", "rescheduled", "ended in the backup", "scaled down", "still stopping"])
+def test_an_allocation_that_nomad_deals_with_is_left_alone(case):
+    cluster = MockCluster()
+    (alloc,) = cluster.add_job("web", ["n0"])
+    goals = cluster.goals()
+    cluster.allocs[alloc]["ClientStatus"] = "failed"
+    if case == "rescheduled":
+        cluster.allocs[alloc]["FollowupEvalID"] = "e"
+    elif case == "ended in the backup":
+        goals.ended = {alloc}
+    elif case == "scaled down":
+        cluster._place("web", "web.g[1]", "n0")
+    elif case == "still stopping":
+        cluster.allocs[alloc] |= {"ClientStatus": "running", "DesiredStatus": "stop"}
+    workloads = JobWatch(cluster, goals).read()
+    assert (len(workloads.to_restart()), workloads.leftovers) == (int(case == "lost"), ())
+
+
+@pytest.mark.essential
+def test_a_batch_job_is_restarted_only_by_name_and_a_running_allocation_never():
+    cluster = MockCluster()
+    dead, _ = cluster.add_job("billing", ["n0", "n1"], kind="batch")
+    cluster.ended.add(dead)
+    workloads = JobWatch(cluster, cluster.goals()).read()
+    assert (workloads.to_restart(), [each.id for each in workloads.to_restart(["billing"])]) == ([], [dead])
 
 
 # -- checks

@@ -163,6 +163,13 @@ def test_no_address_is_deleted_if_no_allocation_is_listed(monkeypatch):
     assert dead_addresses(cluster, []) == []
 
 
+@pytest.mark.parametrize("field", ["ID", "AllocID"])
+def test_an_address_without_an_id_is_not_deleted(field):
+    cluster = OddCluster(without(field), "/v1/service/")
+    cluster.allocs[cluster.dead]["DesiredStatus"] = "stop"
+    assert dead_addresses(cluster, []) == []
+
+
 @pytest.mark.parametrize("listing", [None, [{}]])
 def test_an_unreadable_directory_is_no_proof_that_sticky_data_is_gone(listing, monkeypatch):
     cluster = OddCluster(unchanged)

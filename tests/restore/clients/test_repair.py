@@ -9,8 +9,11 @@ import pytest
 from snapkit._internal import progress
 from snapkit._internal.model.allocated_resources import AllocatedResources
 from snapkit._internal.model.json_values import from_api
+from snapkit.client.cluster_errors import ClusterError
 from snapkit.findings import Report
 from snapkit.restore.clients.client_probe import probe_clients
+from snapkit.restore.clients.dead_allocations import collect, read_dead_allocations
+from snapkit.restore.clients.eligibility import excluding_nodes, restore_eligibility
 from snapkit.restore.clients.held_resources import claimed
 from snapkit.restore.clients.job_findings import crowded_jobs, job_findings
 from snapkit.restore.clients.job_watch import JobWatch
@@ -18,10 +21,12 @@ from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.operator_steps import operator_steps
 from snapkit.restore.clients.repair import Repair, Repairer
 from snapkit.restore.clients.restarted_agents import wait_for_reports
+from snapkit.restore.clients.running_jobs import Allocation
 from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.journal import Journal
 from snapkit.restore.procedure import check_goal
 from snapkit.restore.state.check_result import CheckResult
+from snapkit.restore.sticky.hand_over import HandOver
 from tests.restore.mock_cluster import MockCluster, large_cluster, simulate_clock
 from tests.restore.recovery import repairer
 
@@ -67,6 +72,7 @@ def in_place(cluster):
 # -- looking
 
 
+@pytest.mark.essential
 def test_a_check_only_lists_files_and_reads_checks():
     cluster = MockCluster()
     cluster.add_job("alive", ["n0"])
@@ -127,6 +133,7 @@ def test_without_a_socket_other_evidence_decides_or_none():
     assert states(cluster, reports) == expected
 
 
+@pytest.mark.essential
 def test_clients_before_the_socket_are_judged_by_the_age_of_their_statistics():
     cluster = MockCluster(1)
     cluster.node_stubs["n0"]["Version"] = "1.4.9"
@@ -172,6 +179,7 @@ def test_a_check_that_never_passed_in_a_deployment_is_only_a_warning():
 # -- repairing
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("port", [None, 0], ids=["no port", "dynamic port"])
 def test_each_replacement_starts_on_the_node_of_its_dead_allocation(journal, port):
     cluster = MockCluster(4)
@@ -193,6 +201,7 @@ def test_a_static_port_moves_to_another_node_or_waits_for_one_restart(journal):
     assert [step.restart_nodes for step in workloads.steps] == [("n0", "n1")]
 
 
+@pytest.mark.essential
 def test_sticky_data_is_collected_only_after_it_has_moved(journal):
     cluster = MockCluster()
     (cache,) = cluster.add_job("cache", ["n1"], sticky=True)
@@ -204,6 +213,7 @@ def test_sticky_data_is_collected_only_after_it_has_moved(journal):
     assert (cluster.nodes_of("cache"), cluster.nodes_of("report")) == (["n1"], ["n1"])
 
 
+@pytest.mark.essential
 def test_a_sticky_job_waits_for_its_node_to_accept_the_replacement(journal):
     cluster = MockCluster()
     (db,) = cluster.add_job("db", ["n1"], sticky=True, port=5432)
@@ -223,6 +233,7 @@ def test_a_repair_waits_until_a_restarted_agent_has_reported(monkeypatch):
     assert cluster.allocs[dead]["ClientStatus"] == "complete"
 
 
+@pytest.mark.essential
 def test_sticky_jobs_with_static_ports_are_handed_over_one_at_a_time(journal):
     cluster = MockCluster()
     dead_allocs = [cluster.add_job(name, ["n0"], sticky=True, port=port)[0] for name, port in (("a", 1), ("b", 2))]
@@ -267,6 +278,7 @@ def test_a_version_whose_deployment_has_failed_replaces_no_older_one(journal):
     assert time.monotonic() - started < 30
 
 
+@pytest.mark.essential
 def test_a_failed_version_replaces_no_allocation_that_its_client_has_forgotten(journal, monkeypatch):
     cluster = MockCluster(1)
     (dead,) = cluster.add_job("web", ["n0"])
@@ -281,6 +293,7 @@ def test_a_failed_version_replaces_no_allocation_that_its_client_has_forgotten(j
     assert list(cluster.allocs) == [dead]
 
 
+@pytest.mark.essential
 def test_a_client_that_ignores_the_scheduler_gets_no_shared_port_and_is_not_waited_for(journal, monkeypatch):
     cluster = MockCluster(1)
     cluster.ended.update(cluster.add_job("db", ["n0"], port=5432))
@@ -291,6 +304,7 @@ def test_a_client_that_ignores_the_scheduler_gets_no_shared_port_and_is_not_wait
     assert time.monotonic() < 10
 
 
+@pytest.mark.essential
 def test_replicas_that_the_repair_has_gathered_on_one_node_are_reported(journal):
     cluster = MockCluster()
     cluster.ended.update([*cluster.add_job("pinned", ["n0", "n0"]), *cluster.add_job("web", ["n0", "n1"])])
@@ -303,6 +317,7 @@ def test_replicas_that_the_repair_has_gathered_on_one_node_are_reported(journal)
     assert cluster.node_stubs["n1"]["SchedulingEligibility"] == "ineligible"
 
 
+@pytest.mark.essential
 def test_a_disk_that_only_migrates_is_sticky_too(journal):
     cluster = MockCluster(1)
     (db,) = cluster.add_job("db", ["n0"], port=5432)
@@ -349,6 +364,7 @@ def test_a_job_of_all_pools_is_kept_on_its_node_too(journal):
     assert cluster.nodes_of("web") == ["n2"]
 
 
+@pytest.mark.essential
 def test_a_job_whose_replacements_keep_ending_is_given_up(journal):
     cluster = MockCluster(1)
     cluster.ended.update(cluster.add_job("web", ["n0"]))
@@ -389,3 +405,139 @@ def test_a_large_cluster_needs_few_writes_and_one_timeout_for_each_check(journal
     assert len(results) <= 2
     long_steps = {"Waiting for clients to connect", "Querying the clients", "Replacing allocations"}
     assert bars >= {*long_steps, "Reading the service addresses", "Collecting allocations without a process"}
+
+
+# -- what a repair leaves alone
+
+
+def confirming(cluster, journal, confirm, disks=None):
+    no_newer_tasks = NewerTasks(cluster, lambda _: {}, 0, print)
+    return Repairer(cluster, journal, JobWatch(cluster, cluster.goals()), no_newer_tasks, confirm, print, disks)
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("status", ["running", "complete"], ids=["a job", "only an address"])
+def test_a_refused_repair_writes_nothing(journal, status):
+    def refuse(*_):
+        raise PermissionError
+
+    cluster = MockCluster()
+    (dead,) = cluster.add_job("web", ["n0"], port=0, kind="service" if status == "running" else "batch")
+    cluster.ended.add(dead)
+    cluster.allocs[dead]["ClientStatus"] = status
+    with pytest.raises(PermissionError):
+        confirming(cluster, journal, refuse).run((), 0)
+    assert cluster.writes == []
+
+
+@pytest.mark.essential
+def test_a_job_that_ends_during_the_repair_needs_its_own_confirmation(journal):
+    cluster = MockCluster()
+    cluster.ended.update(cluster.add_job("first", ["n0"]))
+    (later,) = cluster.add_job("later", ["n0"])
+    confirmed = []
+
+    def confirm(due, _):
+        confirmed.extend(allocation.job[1] for allocation in due)
+        cluster.ended.add(later)
+        cluster.allocs[later]["ModifyIndex"] += 1
+
+    confirming(cluster, journal, confirm).run((), 0)
+    assert confirmed == ["first", "later"]
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("change", ["none", "alive", "silent", "no status", "data deleted"])
+def test_a_sticky_allocation_is_looked_at_again_before_it_is_handed_over(journal, monkeypatch, change):
+    cluster = MockCluster()
+    (db,) = cluster.add_job("db", ["n0"], sticky=True, port=5432)
+    cluster.ended.add(db)
+    disks = HandOver(cluster, journal)
+    hand_over = Repairer._hand_over
+
+    def after_a_change(self, excluded):
+        cluster.allocs[db]["ModifyIndex"] += 1
+        if change == "alive":
+            cluster.ended.clear()
+        elif change == "silent":
+            cluster.silent = {"n0"}
+        elif change == "no status":
+            cluster.allocs[db]["ClientStatus"] = ""
+        disks.lacks_data = lambda _: change == "data deleted"
+        return hand_over(self, excluded)
+
+    monkeypatch.setattr(Repairer, "_hand_over", after_a_change)
+    confirming(cluster, journal, print, disks).run((), 0, hands_over=True)
+    assert bool(cluster.stop_times) is (change == "none")
+
+
+@pytest.mark.essential
+def test_while_a_client_ignores_the_scheduler_no_singleton_and_no_data_is_moved(journal):
+    cluster = MockCluster()
+    cluster.ended.update(cluster.add_job("single", ["n0"]))
+    cluster.ended.update(cluster.add_job("db", ["n0"], sticky=True, port=5432))
+    confirming(cluster, journal, print).run(["db"], 0, {"n1"}, hands_over=True)
+    assert cluster.stop_times == []
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("obstacle", ["ineligible", "draining", "full", "no plan"])
+def test_sticky_data_is_not_left_behind_on_a_node_that_takes_no_replacement(journal, monkeypatch, obstacle):
+    cluster = MockCluster()
+    cluster.ended.update(cluster.add_job("db", ["n0"], sticky=True))
+    changes = {"ineligible": {"SchedulingEligibility": "ineligible"}, "draining": {"Drain": True}}
+    cluster.node_stubs["n0"] |= changes.get(obstacle, {})
+    if obstacle not in changes:
+        put = cluster.put
+        plan = SimpleNamespace(value={"FailedTGAllocs": {"docker": {}}} if obstacle == "full" else None)
+        monkeypatch.setattr(cluster, "put", lambda path, *a, **k: plan if "/plan" in path else put(path, *a, **k))
+    confirming(cluster, journal, print).run((), 0)
+    assert cluster.writes == []
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("sign", ["silent", "forgotten"])
+def test_no_directory_is_collected_on_a_guess(sign):
+    cluster = MockCluster()
+    allocations = []
+    for name, sticky in ("web", False), ("db", True):
+        (dead,) = cluster.add_job(name, ["n0"], sticky=sticky)
+        allocations.append(Allocation(dead, ("default", name), "service", "unknown", "n0", "g", sign=sign))
+    cluster.with_data.clear()
+    web, db = read_dead_allocations(cluster, allocations)
+    collect(cluster, [web, db])
+    assert (cluster.writes, db.must_stay) == ([], sign == "silent")
+
+
+@pytest.mark.essential
+def test_only_the_nodes_that_a_job_may_use_become_ineligible(journal):
+    cluster = MockCluster(4, pools=2)
+    cluster.ended.update(cluster.add_job("web", ["n0"]))
+    repaired(cluster, journal)
+    assert {path for _, path in cluster.writes if "/node/" in path} == {"/v1/node/n2/eligibility"}
+
+
+@pytest.mark.essential
+def test_an_error_leaves_no_node_ineligible_except_one_that_is_drained_since(journal):
+    cluster = MockCluster()
+
+    def interrupted():
+        with excluding_nodes(cluster, journal, ["n0", "n1"]) as exclude:
+            exclude({"n0", "n1"})
+            cluster.node_stubs["n1"]["Drain"] = True
+            raise ClusterError("No cluster leader")
+
+    with pytest.raises(ClusterError):
+        interrupted()
+    assert [node["SchedulingEligibility"] for node in cluster.nodes()] == ["eligible", "ineligible"]
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("later_step", ["ineligible", "rollback-upload"])
+def test_a_node_that_somebody_else_made_ineligible_stays_so(journal, later_step):
+    cluster = MockCluster()
+    cluster.node_stubs["n0"]["SchedulingEligibility"] = "ineligible"
+    journal.write("ineligible", "begun", nodes=["n0"])
+    journal.write(later_step, "done", nodes=["n0"])
+    restore_eligibility(cluster, journal)
+    assert cluster.writes == []

@@ -73,6 +73,7 @@ def test_no_outcome_names_a_saved_copy_without_a_list(recovery):
     assert ("keep" in warning.message.lower(), "knows of no saved disk" in warning.message) == (False, True)
 
 
+@pytest.mark.essential
 def test_a_script_gets_the_command_for_a_sticky_job_with_a_static_port_in_the_file(recovery):
     recovery.has_new_servers = False
     recovery.lose("db", sticky=True, port=5432)
@@ -158,7 +159,6 @@ def test_a_quoted_command_is_never_broken():
     assert "  `nomad job stop -detach db`" in lines
 
 
-@pytest.mark.essential
 def test_the_restart_that_frees_stopped_allocations_is_due_before_a_drain(recovery):
     recovery.has_new_servers = False
     recovery.lose("web")
@@ -169,7 +169,6 @@ def test_the_restart_that_frees_stopped_allocations_is_due_before_a_drain(recove
     assert "before the node's next drain" in " ".join(lines)
 
 
-@pytest.mark.essential
 def test_only_a_job_that_was_down_in_the_backup_is_described_so(recovery):
     recovery.has_new_servers = False
     cluster = recovery.cluster
@@ -190,7 +189,6 @@ def test_only_a_job_that_was_down_in_the_backup_is_described_so(recovery):
     assert "Already down in the backup: was-down." in lines
 
 
-@pytest.mark.essential
 def test_a_job_that_is_pending_on_a_replaced_node_waits_for_the_purge(recovery):
     cluster = recovery.cluster
     (pending,) = cluster.add_job("report", ["n0"], kind="batch")
@@ -219,7 +217,6 @@ def test_each_check_reaches_the_last_screen(recovery):
             assert any("MESSAGE" in line or "still reserves" in line for line in set(lines) - set(without)), name
 
 
-@pytest.mark.essential
 def test_only_the_command_of_a_finding_stands_alone():
     finding = CHECKS["check.blocked"].finding("job `nomad job stop db`", "Blocked.", "See `nomad job status` for more")
     lines = finding_lines([replace(finding, command="nomad job status")])
