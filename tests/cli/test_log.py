@@ -70,7 +70,6 @@ def test_the_output_file_has_the_fields_of_timesketch(tmp_path: Path) -> None:
     assert line["timestamp_desc"] == "Event Time"
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("disk", "expected"), [("1.9.7-restored", "A snapshot was restored"), ("1.11.3-raised", "raised the index")]
 )

@@ -137,3 +137,15 @@ def test_the_documentation_mentions_only_existing_options() -> None:
     page = (ROOT / "docs" / "redaction.md").read_text(encoding="utf-8")
     text = output_of("redact", "--help")
     assert all(option in text for option in re.findall(r"`(--[a-z]+)", page) if option != "--salvage")
+
+
+@pytest.mark.essential
+def test_it_replaces_neither_its_input_nor_a_file_unasked(tmp_path: Path) -> None:
+    original, other = tmp_path / "original.snap", tmp_path / "other.snap"
+    for path in original, other:
+        path.write_bytes(FRIDAY.read_bytes())
+    failed(run("redact", "--overwrite", original, original))
+    failed(run("redact", original, other))
+    with pytest.raises(snapkit.SnapshotError):
+        redact(original, other)
+    assert original.read_bytes() == other.read_bytes() == FRIDAY.read_bytes()

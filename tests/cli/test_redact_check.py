@@ -11,7 +11,6 @@ import snapkit
 from tests.cli import run
 from tests.conftest import DATA
 
-pytestmark = pytest.mark.essential
 MONDAY, FRIDAY = (DATA / "nightly/intrusion" / name for name in ("monday.snap", "friday.snap"))
 
 

@@ -23,15 +23,14 @@ from tests.cli import command, environment
 from tests.histories.series import NAMES, series_named
 
 SLACK = pd.Timedelta(seconds=2)  # between two records of one action
-SMALL = ("task-writes-1.11.3", "self-drain-1.11.3")
 WITH_LOGS = [name for name in NAMES if name not in ("v2.0.5", "nightly/outage", "upgrades", "without-acls-1.9.7")]
 #: The laws about commands take seconds for each series. These have an intrusion, outages, and two kinds of logs.
 FOR_COMMANDS = ("v2.0.5", "nightly/outage", "server-v1.8.4", "self-drain-1.11.3")
 
 
-def on(names, quick=()):
-    """Check a law on some series. `make test` checks it on the quick ones."""
-    cases = [pytest.param(name, marks=pytest.mark.essential if name in quick else pytest.mark.slow) for name in names]
+def on(names):
+    """Check a law on some series."""
+    cases = [pytest.param(name, marks=pytest.mark.slow) for name in names]
     return pytest.mark.parametrize("series", cases, indirect=True)
 
 
@@ -66,7 +65,7 @@ def assert_nothing_is_hidden(added, less, more):
         assert found, f"{added}: {action.Summary}"
 
 
-@on(NAMES, quick=SMALL)
+@on(NAMES)
 def test_more_evidence_hides_no_action(series):
     for added, less, more in series.less_and_more(snapkit.actions):
         assert_nothing_is_hidden(added, less, more)
@@ -82,7 +81,7 @@ def test_no_part_of_a_log_hides_an_action(series):
         assert_nothing_is_hidden(f"the log from {part[0].index} to {part[-1].index}", less, more)
 
 
-@on(NAMES, quick=SMALL)
+@on(NAMES)
 def test_more_evidence_widens_no_time_and_changes_no_author(series):
     identity = ["Table", "KeyText", "Index", "Action"]
     for added, less, more in series.less_and_more(snapkit.actions):
@@ -95,7 +94,7 @@ def test_more_evidence_widens_no_time_and_changes_no_author(series):
             assert not action.TimeLatestAfter > action.TimeLatest + SLACK, label
 
 
-@on(NAMES, quick=SMALL[:1])
+@on(NAMES)
 def test_more_evidence_hides_no_error_of_triage(series):
     for added, less, more in series.less_and_more(snapkit.triage):
         errors = more.findings.query("Severity == 'error'")
@@ -105,7 +104,7 @@ def test_more_evidence_hides_no_error_of_triage(series):
         assert less.ok or not more.ok, added
 
 
-@on(NAMES, quick=SMALL[1:])
+@on(NAMES)
 def test_more_evidence_hides_no_cause(series):
     for job in series.jobs_in_trouble:
         for added, less, more in series.less_and_more(snapkit.why, job):
@@ -129,7 +128,7 @@ def what_to_rotate(*snapshots):
     return snapkit.rotation_list(*snapshots).drop(columns=["Why", "When"], errors="ignore")
 
 
-@on(NAMES, quick=SMALL[:1])
+@on(NAMES)
 def test_the_order_of_snapshots_and_a_copy_change_nothing(series, tmp_path):
     with snapkit.open(shutil.copy(series.files[-1], tmp_path / "copy.snap")) as copy:
         for function in (snapkit.actions, verdicts_of_triage, what_to_rotate):
@@ -138,7 +137,7 @@ def test_the_order_of_snapshots_and_a_copy_change_nothing(series, tmp_path):
             assert rows(function(*series.snapshots, copy)) == expected
 
 
-@on(WITH_LOGS, quick=SMALL[:1])
+@on(WITH_LOGS)
 def test_the_form_of_a_log_changes_nothing(series):
     with snapkit.open_log(series.server) as without_snapshots:
         for function in (snapkit.actions, verdicts_of_triage):
@@ -160,7 +159,7 @@ def test_files_a_directory_and_a_pattern_give_the_same_output(series, name):
         assert answer(*form) == answer(*series.files), form
 
 
-@on(NAMES, quick=SMALL[:1])
+@on(NAMES)
 def test_revealing_secrets_changes_no_row(series):
     def both(function, *arguments):
         masked = series.ask(function, *arguments, *series.snapshots, log=series.log)
@@ -180,7 +179,7 @@ def test_revealing_secrets_changes_no_row(series):
     assert rows(masked, "Table", "KeyText", "Change") == rows(revealed, "Table", "KeyText", "Change")
 
 
-@on(NAMES, quick=SMALL[:1])
+@on(NAMES)
 def test_a_comparison_is_reflexive_and_symmetric(series):
     def changes(a, b):
         objects = snapkit.compare(a, b).objects
@@ -206,7 +205,7 @@ def test_the_time_zone_the_locale_and_the_hash_seed_change_nothing(series, argum
 # -- views that must agree
 
 
-@on(NAMES, quick=SMALL[:1])
+@on(NAMES)
 def test_the_timeline_and_the_histories_have_every_action(series):
     columns = ("Action", "Index", "Accessor", "Author", "TimeEarliest", "TimeLatest")
     for log in series.logs:
@@ -220,7 +219,7 @@ def test_the_timeline_and_the_histories_have_every_action(series):
             assert set(rows(expected, *columns)) <= set(rows(history, *columns)), name
 
 
-@on(NAMES, quick=SMALL[1:])
+@on(NAMES)
 def test_every_cause_is_an_action(series):
     columns = ("Table", "KeyText", "Index", "Accessor")
     actions = series.ask(snapkit.actions, *series.snapshots, log=series.log)
@@ -244,7 +243,7 @@ def test_all_views_agree_on_the_health_of_jobs(series):
             assert not series.ask(snapkit.why, job, *series.snapshots, log=log).works
 
 
-@on(NAMES, quick=SMALL[:1])
+@on(NAMES)
 def test_who_did_it_could_do_it_and_is_its_author(series):
     actions = series.ask(snapkit.actions, *series.snapshots, log=series.log)
     authors = {(row.Key, row.Index): row.Accessor for row in actions.itertuples(index=False) if row.Accessor}
@@ -294,7 +293,7 @@ def test_a_served_snapshot_is_saved_unchanged(series, tmp_path):
     assert gzip.decompress(Path(saved).read_bytes()) == gzip.decompress(series.files[-1].read_bytes())
 
 
-@on(NAMES, quick=SMALL[1:])
+@on(NAMES)
 def test_nothing_after_a_period_is_counted_in_it(series):
     first, second = series.snapshots[:2]
     heading = series.run("diff", *series.files[:2], *series.log_option).out.partition("\n\n")[0]

@@ -18,8 +18,6 @@ from snapkit.snapshot.series_arguments import SeriesWarning
 from tests.cli import failed, run
 from tests.conftest import DATA
 
-pytestmark = pytest.mark.essential
-
 SERVER = DATA / "who-did-it/server"
 FILES = [f"week/{day}.snap" for day in ("monday", "wednesday", "friday")]
 

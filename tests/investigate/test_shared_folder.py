@@ -52,7 +52,6 @@ def test_the_live_backups_are_kept(files, names, expected):
     assert discarded_names(files(names)) == expected
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("names", "shells"),
     [
@@ -125,7 +124,6 @@ def test_an_unreadable_left_out_backup_is_a_warning_and_no_refusal(files, monkey
     assert (ran.status, "p4.snap could not be examined" in ran.err) == (0, True)
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("names", ["n8 n9", "n7 n8 n9"])
 def test_a_revived_management_token_is_a_warning(files, names):
     found = snapkit.triage(files(names))

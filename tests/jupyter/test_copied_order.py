@@ -19,7 +19,6 @@ def sort_by(grid, name):
     grid._receive(None, {"ask": "sort", "column": grid.columns.index(name)}, None)
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("table", "filter", "names"),
     [

@@ -24,7 +24,6 @@ ROOM = {
 }
 
 
-@pytest.mark.essential
 def test_a_service_moves_only_to_a_datacenter_of_its_job(shell):
     nodes = []
     for name, memory in MEMORY.items():

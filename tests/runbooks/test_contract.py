@@ -104,6 +104,7 @@ def test_practice_contacts_no_cluster_and_leaves_no_file(tmp_path: Path) -> None
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("confirm", ["", "f806eeaf"])
 def test_nothing_is_written_without_a_confirmation(cluster: ServedCluster, confirm: str) -> None:
     run = planned_restore(cluster, confirm=confirm)
@@ -211,3 +212,20 @@ def test_a_team_tests_its_copies_on_a_redacted_backup(tmp_path: Path) -> None:
         [sys.executable, "-m", "pytest", "--nbval-lax", "."], capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stdout
+
+
+@pytest.mark.essential
+def test_a_wrong_answer_neither_rolls_back_nor_repeats_an_upload(
+    cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda _: "yes")
+    restore = planned_restore(cluster, confirm=CONFIRM)
+    restore.restore()
+    undo = snapkit.UndoRestore(address=cluster.address, timeout=0)
+    undo.connect(), undo.plan()
+    with pytest.raises(StepFailedError, match="does not match"):
+        undo.roll_back()
+    restore._confirm = ""
+    monkeypatch.setattr("snapkit.runbooks.restore_cluster.state_of", lambda _: "uploading")
+    with pytest.raises(SnapshotError, match="does not match"):
+        restore._resume(restore.journal, {})

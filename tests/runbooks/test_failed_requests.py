@@ -16,7 +16,6 @@ def client(operator, monkeypatch):
         yield client_of(cluster)
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("response", FAILURES)
 def test_lost_token_fails_if_it_could_not_look_for_a_reset_file(client, monkeypatch, response):
     fail_requests(monkeypatch, "PUT /v1/acl/bootstrap", response)
@@ -31,7 +30,6 @@ def set_regions(monkeypatch, regions):
         fail_requests(monkeypatch, "GET /v1/agent/self")
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("regions", "is_global", "is_partial"),
     [("several", True, True), ("unknown", True, True), ("several", False, False), ("one", True, False)],

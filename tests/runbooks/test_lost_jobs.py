@@ -17,7 +17,7 @@ from tests.restore.node_states import alloc, job, state
 from tests.runbooks.leaderless import without_leader
 from tests.support import samples
 
-pytestmark = [pytest.mark.usefixtures("operator"), pytest.mark.essential]
+pytestmark = pytest.mark.usefixtures("operator")
 
 WEB, DB, BATCH = "00000000-web", "00000001-db", "00000002-export"
 

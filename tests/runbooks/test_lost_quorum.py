@@ -44,3 +44,13 @@ def test_the_recovered_cluster_must_have_the_saved_state(monkeypatch, tmp_path, 
     monkeypatch.setattr(run, "_state_after_join", lambda: snapkit.open(state(cluster_id, jobs_index)))
     with nullcontext() if has_state else pytest.raises(StepFailedError, match="lost the saved state"):
         assert "It has the saved state." in run.check().text
+
+
+@pytest.mark.essential
+def test_peers_json_needs_a_confirmation(monkeypatch):
+    run = without_leader(monkeypatch, 3, 1)
+    run.find_survivors()
+    run.verdicts["Save the state"] = run.ok("Saved.")
+    with pytest.raises(StepFailedError, match="nothing was written"):
+        run.write_peers()
+    assert not (run.work / "peers.json").exists()

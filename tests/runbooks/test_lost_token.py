@@ -151,7 +151,6 @@ def test_the_run_is_ok_only_if_somebody_says_that_nothing_has_leaked(monkeypatch
             assert run_cells("lost-token", address=cluster.address, leaked=answer).finish().status == "ok"
 
 
-@pytest.mark.essential
 def test_a_name_that_an_earlier_release_has_revoked_is_not_revoked_again(tmp_path: Path) -> None:
     entry = {"id": "1", "time": "2026-12-26 11:06:27", "runbook": "lost-token", "step": "Revoke the leaked token"}
     entry |= {"schema": "snapkit.timeline/1", "status": "ok", "text": 'Deleted the token "intern" (902c49bc).'}
@@ -162,3 +161,17 @@ def test_a_name_that_an_earlier_release_has_revoked_is_not_revoked_again(tmp_pat
         tokens = Client(cluster.address, token=cluster.token).get("/v1/acl/tokens").value
     assert run.verdicts["Revoke the leaked token"].status == "warning"
     assert "intern" in {token["Name"] for token in tokens}
+
+
+@pytest.mark.essential
+def test_no_token_is_created_or_revoked_without_a_confirmation(monkeypatch: pytest.MonkeyPatch) -> None:
+    with snapkit.serve(THURSDAY) as cluster:
+        run = snapkit.LostToken(address=cluster.address, backup=THURSDAY)
+        run.regain_access(), run.list_secrets("intern")
+        with pytest.raises(StepFailedError, match="nothing was written"):
+            run.create_token()
+        run.verdicts["Create your own token"] = run.ok("Created.")
+        monkeypatch.setattr(run, "_uses_leaked", lambda: False)
+        with pytest.raises(StepFailedError, match="nothing was written"):
+            run.revoke_token()
+        assert cluster.changes == 0

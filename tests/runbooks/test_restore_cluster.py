@@ -323,7 +323,6 @@ def after_total_loss(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterato
         yield run
 
 
-@pytest.mark.essential
 def test_no_rollback_to_new_servers_is_offered_although_their_state_was_saved(
     after_total_loss: snapkit.RestoreCluster,
 ) -> None:
@@ -333,7 +332,6 @@ def test_no_rollback_to_new_servers_is_offered_although_their_state_was_saved(
     assert not outcome.can_roll_back
 
 
-@pytest.mark.essential
 def test_only_the_first_repair_on_new_servers_waits_for_sticky_data(
     after_total_loss: snapkit.RestoreCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -151,3 +151,11 @@ def test_the_runbook_leads_from_a_panic_to_a_running_server(
         assert client.get("/v1/var/app/db").value["Items"] == {"password": variable}
     assert token not in first.file + second.file
     assert files_of(disk / "server.damaged" / "raft") == before
+
+
+@pytest.mark.essential
+def test_no_directory_is_prepared_without_a_confirmation(tmp_path: Path) -> None:
+    disk, work = damaged_disk("1.11.3", "state-cut", tmp_path / "disk"), tmp_path / "work"
+    with pytest.raises(StepFailedError, match="nothing was written"):
+        run_cells(NAME, data_dir=disk, work=work, address=closed_address(), timeout=0)
+    assert not (work / "server").exists()

@@ -53,7 +53,6 @@ def execute(monkeypatch):
     return execute
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("notebook", "name", "value", "advice"),
     [
@@ -93,7 +92,6 @@ def test_a_request_for_another_run_is_refused_before_any_request(execute, notebo
     assert advice in caught.value.advice
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("notebook", "passed"),
     [

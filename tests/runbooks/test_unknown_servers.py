@@ -14,7 +14,6 @@ from tests import cli
 from tests._internal.raftlog.disks import unpacked
 from tests.restore.accidents import RELEASES, live, night
 
-pytestmark = pytest.mark.essential
 WARNING = "drill-old.snap is from other servers than"
 VARIABLE = "variables/default/app/db"
 

@@ -138,7 +138,6 @@ def test_each_notebook_has_the_questions_of_its_exercise(copy: Path) -> None:
         assert headings[0].startswith(f"# {plan.number}. {plan.title}")
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("prepare", [training.prepare_training, prepare_lab])
 def test_a_new_copy_has_all_notebooks_no_answers_and_no_dead_link(tmp_path, prepare):
     prepare(tmp_path)

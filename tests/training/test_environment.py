@@ -37,7 +37,6 @@ def settings(environment=os.environ):
     return {name: environment[name] for name in REAL if name in environment}
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(("options", "expected"), [(["--training"], NO_CLUSTER), ([], REAL)])
 def test_only_the_lab_of_the_course_leaves_the_cluster(options, expected, tmp_path, monkeypatch):
     started = {}
@@ -46,7 +45,6 @@ def test_only_the_lab_of_the_course_leaves_the_cluster(options, expected, tmp_pa
     assert settings(started) == expected
 
 
-@pytest.mark.essential
 def test_a_real_kernel_leaves_the_cluster(tmp_path):
     code = "import os\nfrom snapkit import training\ntraining.course()\nprint(os.environ['NOMAD_ADDR'])"
     notebook = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(code)])

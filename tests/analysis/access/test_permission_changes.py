@@ -180,7 +180,6 @@ def test_each_direction_agrees_with_rights_changes(common, removed, added):
     assert sum(line.startswith("No longer allowed") or " narrowed from " in line for line in lines) == len(change.lost)
 
 
-@pytest.mark.essential
 @settings(max_examples=80)
 @given(RULES, RULES, RULES)
 def test_each_variable_gains_and_loses_what_a_server_decides(common, removed, added):

@@ -2,14 +2,10 @@
 
 from itertools import combinations
 
-import pytest
-
 import snapkit
 from tests.cli import output_of
 from tests.histories.series import series_named
 from tests.support.indexed_archives import archive
-
-pytestmark = pytest.mark.essential
 
 
 def test_an_upgrade_is_no_restore():

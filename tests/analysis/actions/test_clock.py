@@ -66,7 +66,6 @@ def shares(*names: str) -> dict[str, Share]:
             snapshot.close()
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("names", [(name,) for name in REAL] + [tuple(WEEK)], ids="+".join)
 def test_known_times_are_in_the_windows_that_other_tables_give(names: Sequence[str]) -> None:
     found = shares(*names)

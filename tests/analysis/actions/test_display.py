@@ -41,7 +41,6 @@ def two_tasks(image):
     return group(Tasks=[{"Name": "app", "Config": {"image": image}}, {"Name": "proxy"}])
 
 
-@pytest.mark.essential
 def test_the_text_that_rules_match_is_frozen():
     """A rule such as `Detail ~ 'Count'` silently stops matching if this text changes. Reword `display.py` instead."""
     lines = set()

@@ -105,7 +105,6 @@ def test_a_node_is_the_author_of_its_drain_but_not_of_its_reports():
     assert merged(nodes, nodes, requests, columns=("Summary", "Author")) == [('drained node c1: "spot"', "node c1")]
 
 
-@pytest.mark.essential
 def test_the_job_of_a_task_is_in_every_view_with_its_author(tmp_path):
     series = series_named("task-writes-1.11.3")
     author = "task of default/deployer"
@@ -117,7 +116,6 @@ def test_the_job_of_a_task_is_in_every_view_with_its_author(tmp_path):
     assert f"{author}  registered default/second" in output_of("log", tmp_path / "audit.jsonl")
 
 
-@pytest.mark.essential
 def test_the_purge_of_a_run_and_a_drain_are_the_same_with_and_without_the_log():
     series = series_named("self-drain-1.11.3")
     for log in series.logs:

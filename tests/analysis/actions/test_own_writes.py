@@ -84,7 +84,6 @@ def test_triage_does_not_report_a_rollback():
         assert "rolled back" not in [action.action for action in finding.actions]
 
 
-@pytest.mark.essential
 def test_triage_does_not_count_a_rollback_among_the_actions_of_users():
     with snapkit.open(BEFORE) as before, snapkit.open(AFTER) as after:
         cluster = ClusterActions([before, after], log=None, reveal=False)

@@ -133,7 +133,6 @@ def plain(frame: pd.DataFrame) -> dict[Any, int]:
     return dict(zip(keys, frame.Bytes.tolist(), strict=True))
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_records_are_grouped_by_namespace_job_and_version(archive: str, opened: Open) -> None:
     snap = opened(archive)
@@ -165,7 +164,6 @@ def test_task_groups_count_their_allocations_and_their_part_of_the_job(archive: 
     assert plain(sizes(snap, "group")) == expected
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_the_object_grouping_has_one_row_for_each_record(archive: str, opened: Open) -> None:
     snap = opened(archive)
@@ -216,7 +214,6 @@ def measured(snap: snapkit.Snapshot) -> dict[tuple[str, str], list[int]]:
     return rows
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("archive", ["v2.0.5/monday", "v0.12.12/tuesday", "every-table/every-table"])
 def test_sizes_of_fields_equal_a_slow_calculation(archive: str, opened: Open) -> None:
     snap = opened(archive)

@@ -109,7 +109,6 @@ def key_of(table: str, item: dict[str, Any]) -> tuple[Any, ...]:
 # -- columns
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("name", ARCHIVES)
 def test_the_timeline_has_the_documented_columns(name: str) -> None:
     frame = of(name)
@@ -146,7 +145,6 @@ def test_times_are_inside_their_windows_and_in_order(names: tuple[str, ...]) -> 
 # -- compared with the API
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("name", REAL)
 def test_created_objects_match_the_api(name: str) -> None:
     frame = of(name)
@@ -168,7 +166,6 @@ def test_created_objects_match_the_api(name: str) -> None:
     assert told > 30
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("name", REAL)
 def test_changed_objects_have_the_index_of_the_api(name: str) -> None:
     frame = of(name)

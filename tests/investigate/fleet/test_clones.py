@@ -45,6 +45,7 @@ def test_an_address_is_no_server_id():
     assert server_ids([{"ID": "10.0.0.1:4647", "Address": "10.0.0.1:4647"}, {"ID": "a", "Address": "b"}]) == {"a"}
 
 
+@pytest.mark.essential
 def test_a_standby_in_the_same_folder_has_its_own_row_and_retention(tmp_path):
     for number in range(3):
         save(tmp_path, f"prod-{number}", 2 * number, "abc")
@@ -54,6 +55,7 @@ def test_a_standby_in_the_same_folder_has_its_own_row_and_retention(tmp_path):
     assert [cluster.name.partition(" ")[2] for cluster in result.clusters] == ["(server a)", "(server x)"]
 
 
+@pytest.mark.essential
 def test_the_first_backups_of_other_servers_do_not_replace_the_newest_one(tmp_path):
     for number in range(3):
         save(tmp_path, f"prod-{number}", 24 * number, "abc")
@@ -62,6 +64,7 @@ def test_the_first_backups_of_other_servers_do_not_replace_the_newest_one(tmp_pa
     assert pruned(tmp_path, last=1)[1] == ["new-50", "prod-2"]
 
 
+@pytest.mark.essential
 def test_servers_that_follow_each_other_are_one_cluster(tmp_path):
     for number, servers in enumerate(["abc", "bcd", "def", "xyz", "xyz"]):
         save(tmp_path, str(number), 24 * number, servers)

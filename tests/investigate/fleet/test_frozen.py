@@ -128,6 +128,7 @@ def test_saves_within_minutes_and_copies_of_a_file_are_not_frozen(tmp_path):
     assert (result.status, result.clusters[0].age) == (0, timedelta(hours=5, minutes=51))
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("keep", [{"last": 1}, {"daily": 2}])
 def test_pruning_never_makes_a_frozen_state_look_fresh(keep, tmp_path):
     for night, index in enumerate([10, 20, 30, 30, 30, 30, 30, 40, 50]):
@@ -140,6 +141,7 @@ def test_pruning_never_makes_a_frozen_state_look_fresh(keep, tmp_path):
             assert (tmp_path / "20261101.snap").exists(), "a repeat has displaced a real backup"
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("stuck_at", [20, 25], ids=["a saved index", "between two saves"])
 def test_pruning_keeps_the_real_backups_beside_frozen_ones(stuck_at, tmp_path):
     for night in range(6):

@@ -56,7 +56,6 @@ def share(request, tmp_path, monkeypatch):
     return listed
 
 
-@pytest.mark.essential(cases=2)
 @pytest.mark.parametrize("share", ["disk", "memory", "s3"], indirect=True)
 def test_recycle_bins_and_snapshots_are_listed_only_by_name(share):
     assert {source: share(source) for source in LISTED} == LISTED
@@ -75,7 +74,6 @@ def fail_listing(monkeypatch, folder):
     monkeypatch.setattr(s3fs.S3FileSystem, "_lsdir", failing(s3fs.S3FileSystem._lsdir))
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("share", "sources"),
     [("memory", ["*/*.snap", "**/*.snap", ""]), ("s3", ["*/*.snap", "e*/*.snap", "*/old/*", "eu/*", "eu/**"])],

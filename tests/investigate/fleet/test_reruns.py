@@ -25,7 +25,6 @@ QUERIES = {
 }
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("query", QUERIES.values(), ids=QUERIES)
 def test_a_deleted_store_is_an_error(query):
     catalog = Catalog(MONDAY)

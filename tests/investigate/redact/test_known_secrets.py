@@ -9,8 +9,6 @@ import re2
 from snapkit.investigate.redact import literals
 from snapkit.investigate.redact.known_secrets import KnownSecrets
 
-pytestmark = pytest.mark.essential
-
 
 def plain_search(secrets, data):
     """Return the start and the end of each leftmost, longest match."""

@@ -125,6 +125,7 @@ def test_tokens_are_reported_until_the_snapshot_is_redacted(tmp_path: Path) -> N
             assert frame.empty, (path, profile, frame.to_string())
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("profile", PROFILES)
 def test_copies_of_secrets_are_replaced_everywhere(profile: Profile, tmp_path: Path) -> None:
     token = forge.record(12, {"AccessorID": "a", "SecretID": SECRET, "Type": "management"})

@@ -259,6 +259,7 @@ def test_the_share_profile_keeps_exactly_the_listed_fields(tmp_path: Path) -> No
     assert "Allocation.SignedIdentities" not in found - {"Allocation.SignedIdentities"}
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("profile", PROFILES)
 def test_every_profile_replaces_all_secrets(profile: Profile, tmp_path: Path) -> None:
     archive, places = state_with_canaries()

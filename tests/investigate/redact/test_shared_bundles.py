@@ -61,7 +61,6 @@ def check(bundle):
     return run("redact", "--check", "bundle")
 
 
-@pytest.mark.essential(cases=2)
 @pytest.mark.parametrize("form", SECRET)
 def test_a_bundle_with_another_state_never_passes(form, clean):
     copy, others = {"clean.snap": clean}, SECRET[form](clean)

@@ -86,7 +86,6 @@ def test_operator_write_gives_snapshots_only_in_new_releases(release, expected):
 # -- exposures
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("later", "severity", "tense"),
     [

@@ -268,7 +268,6 @@ def test_each_action_after_the_first_snapshot_is_listed_or_counted_once(name: st
     assert expected - Counter((action.action, action.table, action.key) for action in listed) == Counter()
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("name", ORDINARY)
 def test_ordinary_work_is_not_among_the_first_findings(name: str) -> None:
     first = acts_in_findings(name, 10)

@@ -20,7 +20,6 @@ esac
 """
 
 
-@pytest.mark.essential
 @each_shell
 @pytest.mark.parametrize(("save", "deletes"), [("touch", True), ("false", False)])
 def test_tokens_are_deleted_only_after_the_evidence_is_saved(tmp_path, save, deletes, shell):

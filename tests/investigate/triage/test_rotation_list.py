@@ -109,7 +109,6 @@ def test_only_a_token_that_could_read_others_needs_the_lock_out(leaked, expected
     assert ("lock out" in set(listed["Step"])) == expected
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("series", [WEEK, WEEK[-1:]])
 def test_a_client_token_yields_no_deletion_of_other_tokens(series):
     listed = snapkit.rotation_list(*series, token="intern")

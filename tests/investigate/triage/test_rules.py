@@ -219,7 +219,6 @@ def severities_of_one_job(name, was, *values):
     return [finding.severity for finding in findings([env("other", **{name: was}), env(**{name: was})], *steps)]
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("name", "was", "now"),
     [

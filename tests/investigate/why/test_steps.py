@@ -159,7 +159,6 @@ def test_a_version_that_awaited_rescheduling_is_not_started_again():
         ("cache-user", "nomad job history -p -namespace=default cache", "other jobs may rely"),
     ],
 )
-@pytest.mark.essential
 def test_what_others_depend_on_is_not_written(recorded, job, arguments, fact):
     explanation = snapkit.why(job, *recorded)
     assert explanation.command.endswith(arguments)

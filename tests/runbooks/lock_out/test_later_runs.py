@@ -27,7 +27,7 @@ from tests.runbooks.lock_out.responder import (
 )
 from tests.runbooks.running import run_cells
 
-pytestmark = [pytest.mark.essential, pytest.mark.usefixtures("operator")]
+pytestmark = pytest.mark.usefixtures("operator")
 BASELINE = "baseline.snap"
 LIST = "List what to rotate"
 SAVES = 'operator { capabilities = ["snapshot-save"] }'
@@ -181,7 +181,6 @@ def test_tokens_are_reviewed_only_if_the_leaked_one_may_have_created_them(admin)
     assert to_review(run_all(admin, leaked="demoted")) == ["demoted", "newer"]
 
 
-@pytest.mark.essential(cases=2)
 @pytest.mark.parametrize("event", ["nothing", "role", "policy", "no role", "no policy", "no token"])
 def test_tokens_are_reviewed_if_the_leaked_one_may_have_had_other_permissions(admin, event):
     put_policy(admin, "nodes", READS_NODES)
@@ -214,7 +213,6 @@ def test_only_a_chosen_baseline_vouches_for_an_earlier_change(admin, baseline):
     assert reviews_newer_token(admin, baseline) == (not baseline)
 
 
-@pytest.mark.essential(cases=2)
 @pytest.mark.parametrize(
     ("rules", "is_reviewed"),
     [

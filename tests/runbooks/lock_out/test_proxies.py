@@ -28,7 +28,6 @@ def proxy(cluster):
         yield proxy
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_lost_rotation_fails_the_lock_out(cluster, proxy, fault):
     run = before_lock_out(proxy.address, cluster.token, "work")
@@ -37,7 +36,6 @@ def test_a_lost_rotation_fails_the_lock_out(cluster, proxy, fault):
         run.lock_out()
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("path", ["/v1/acl/binding-rules", "/v1/operator/keyring/keys"])
 def test_a_list_that_a_proxy_hides_is_not_empty(cluster, proxy, path):
     run = before_lock_out(proxy.address, cluster.token, "work")
@@ -96,7 +94,6 @@ def test_the_next_run_rotates_the_key(tmp_path, monkeypatch):
         assert active.KeyID != leaked.KeyID
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("is_served", [True, False])
 def test_the_check_doubts_a_record_that_a_real_server_cannot_rotate(cluster, monkeypatch, is_served):
     run = before_lock_out(cluster.address, cluster.token, "work")

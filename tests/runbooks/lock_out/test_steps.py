@@ -7,6 +7,7 @@ import pytest
 
 import snapkit
 from snapkit import Client
+from snapkit.analysis.access.lock_out_tokens import token_name
 from snapkit.runbooks.lock_out import procedure
 from snapkit.runbooks.lock_out.leftovers import OldAllocations
 from snapkit.runbooks.lock_out.work_files import read_record, token_file_lock, write_record
@@ -27,7 +28,7 @@ from tests.runbooks.lock_out.responder import (
 )
 from tests.runbooks.running import RELEASED, run_cells
 
-pytestmark = [pytest.mark.essential, pytest.mark.usefixtures("operator")]
+pytestmark = pytest.mark.usefixtures("operator")
 
 
 @pytest.fixture
@@ -43,6 +44,7 @@ def run(cluster, monkeypatch):
     return before_lock_out(cluster.address, cluster.token, "work")
 
 
+@pytest.mark.essential
 def test_neither_confirm_nor_an_old_copy_nor_a_client_token_locks_out(cluster, monkeypatch):
     given = {"address": cluster.address, "confirm": CONFIRM}
     assert run_cells("lost-token", **given, leaked="management").finish().status == "warning"
@@ -54,6 +56,7 @@ def test_neither_confirm_nor_an_old_copy_nor_a_client_token_locks_out(cluster, m
     assert cluster.changes == 1
 
 
+@pytest.mark.essential
 def test_nothing_is_written_without_the_phrase_the_lock_or_the_evidence(cluster, run, monkeypatch):
     with token_file_lock(run.work), pytest.raises(StepFailedError, match="Another notebook"):
         run.lock_out()
@@ -98,7 +101,6 @@ def test_the_name_of_a_token_does_not_prove_a_lock_out(run):
     assert run.lock_out().status == run.check_lock_out(THURSDAY).status == "warning"
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("name", "error"), [("again", "5 rounds"), ("lock-out 0123abcd (running)", "Another lock-out")]
 )
@@ -269,3 +271,25 @@ def test_a_stopped_system_allocation_is_replaced():
 def test_a_backup_without_management_tokens_serves_for_practice(monkeypatch):
     monkeypatch.setattr("snapkit.runbooks.lost_token.management_tokens", lambda *_: [])
     assert run_cells("lost-token").finish().text.startswith("The practice run is complete.")
+
+
+@pytest.mark.essential
+def test_no_token_is_deleted_before_the_new_one_is_accepted(cluster, run, monkeypatch):
+    monkeypatch.setattr("snapkit.runbooks.lock_out.procedure.has_management_rights", lambda _: False)
+    monkeypatch.setattr("snapkit.runbooks.lock_out.procedure.REPLICATION_TIMEOUT", 0)
+    with pytest.raises(StepFailedError, match="does not accept the new token"):
+        run.lock_out()
+    assert cluster.changes == 1
+
+
+@pytest.mark.essential
+def test_the_token_of_a_lock_out_that_began_during_the_prompt_stays(cluster, run, monkeypatch):
+    def answer(prompt):
+        token = {"Name": token_name("0123abcd", done=False), "Type": "management"}
+        snapkit.Client(cluster.address, token=cluster.token).put("/v1/acl/token", token)
+        return obey(prompt)
+
+    answer_with(monkeypatch, answer)
+    with pytest.raises(StepFailedError, match="Another lock-out has begun"):
+        run.lock_out()
+    assert cluster.changes == 2

@@ -32,7 +32,7 @@ from tests.runbooks.lock_out.responder import (
     way_back,
 )
 
-pytestmark = [pytest.mark.essential, pytest.mark.usefixtures("operator")]
+pytestmark = pytest.mark.usefixtures("operator")
 FULL = f"{READS_VARIABLES}\n{READS_NODES}"
 BASELINE = "baseline.snap"
 
@@ -174,6 +174,7 @@ def test_a_token_that_has_lost_a_policy_and_the_leaked_one_need_acceptance(incid
     assert not {"limited", "stolen"} & set(token_names(run.client))
 
 
+@pytest.mark.essential
 def test_only_tokens_with_less_than_a_day_left_are_omitted(incident, monkeypatch):
     now = datetime.now(UTC)
     expiry = {"Bootstrap Token": now + timedelta(hours=23), "break glass": now + timedelta(hours=25)}
@@ -216,7 +217,6 @@ def test_a_token_that_only_looks_like_one_of_the_way_back_is_listed(incident):
     assert [row[0] for row in rows_of(run.verdicts["Check the lock-out"], "Tokens created since")] == ["planted"]
 
 
-@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     "guard", ['namespace "payments" { policy = "deny" }', 'namespace "payments" { policy = "read" }']
 )
