@@ -92,6 +92,7 @@ def test_decryption_restores_the_data(size: int) -> None:
         assert len(secret) < 64 or secret not in sealed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("armored", [False, True])
 @pytest.mark.parametrize("name", ["v0.12.12/monday", "v2.0.5/friday", "every-table/every-table"])
 def test_an_encrypted_archive_opens_like_the_plain_one(name: str, armored: bool, tmp_path: Path) -> None:
@@ -127,6 +128,7 @@ def test_progress_counts_bytes_of_the_encrypted_file(tmp_path: Path) -> None:
     assert told[-1] == (len(SEALED_LARGE), len(SEALED_LARGE))
 
 
+@pytest.mark.slow
 def test_limits_apply_to_the_decrypted_content() -> None:
     bomb = encrypt(forge.archive(forge.state(forge.record(0, {"ID": "n", "Name": "x" * (80 << 20)}))))
     with pytest.raises(LimitError):
@@ -150,6 +152,7 @@ def test_each_recipient_can_open_it(tmp_path: Path) -> None:
     assert decrypt(sealed, f"{pyrage.x25519.Identity.generate()}\n{THEIRS}\n") == SMALL, "one of several identities"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("make", [Ed25519PrivateKey.generate, lambda: generate_private_key(65537, 2048)])
 def test_ssh_keys_are_recipients_and_identities(make: Callable[[], Any], tmp_path: Path) -> None:
     private = make()
@@ -206,6 +209,7 @@ def test_a_wrong_identity_is_an_error() -> None:
         assert "does not decrypt it" in error.message
 
 
+@pytest.mark.slow
 def test_a_snapshot_encrypted_with_a_passphrase_is_an_error() -> None:
     sealed = pyrage.passphrase.encrypt(SMALL, "correct horse")
     assert "passphrase" in fails(WrongIdentityError, lambda: snapkit.open(sealed, identity=MINE)).message
@@ -294,12 +298,14 @@ def refused(data: bytes) -> SnapshotError:
     return error
 
 
+@pytest.mark.slow
 def test_a_flipped_bit_anywhere_is_refused() -> None:
     chosen = random.Random(1)
     for at in range(len(SEALED)):
         refused(SEALED[:at] + bytes([SEALED[at] ^ 1 << chosen.randrange(8)]) + SEALED[at + 1 :])
 
 
+@pytest.mark.slow
 @settings(max_examples=50)
 @given(st.integers(0, len(SEALED_LARGE) - 1), st.integers(1, 255))
 def test_an_altered_byte_in_a_long_file_is_refused(at: int, change: int) -> None:

@@ -47,6 +47,7 @@ def test_a_script_s_failed_save_fails(folder, command):
     assert "--salvage" not in ran.out or folder != "failed-curl"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("others", OTHERS)
 @pytest.mark.parametrize("form", ["plain", "gzip", "xz", "bzip2", "zstd", "zip"])
 def test_a_snapshot_is_found_behind_other_files(form, others, tmp_path):
@@ -131,6 +132,7 @@ def test_the_archives_of_a_client_are_no_failed_saves(tmp_path):
     assert run("verify", tmp_path).status == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["2026-11-0{}/nomad.tgz", "2026/11/0{}/nomad.snap"])
 def test_a_failed_night_in_its_own_directory_belongs_to_the_cluster(path, tmp_path):
     folder = tmp_path / "prod"
@@ -172,6 +174,7 @@ def test_a_snapshot_with_unusual_metadata_is_no_bundle():
     assert not checks & {"archive.wrapped", "archive.bundle", "archive.limit"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("others", "suffix", "pattern"),
     [

@@ -57,6 +57,7 @@ def test_each_directory_is_listed_once_and_by_its_own_name(tmp_path):
     assert run("verify", root).out.endswith("2 files: 2 OK\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("depth", "status"), [(1100, 0), (2100, 2)])
 def test_a_deep_tree_ends_in_a_result_or_one_error(depth, status, tmp_path, monkeypatch):
     written(tmp_path / "b", "1.snap", day(1))

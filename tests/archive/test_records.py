@@ -23,6 +23,7 @@ def frame(data: bytes, step: int = 1 << 20, limits: Limits = DEFAULT_LIMITS) -> 
     return framer
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(0, 255), TREES), max_size=8), st.integers(1, 50))
 def test_records_are_found_for_any_chunk_size(records: list[tuple[int, Any]], step: int) -> None:
     packed = [(byte, forge.pack(value)) for byte, value in records]

@@ -114,6 +114,7 @@ def test_a_truncated_archive_gives_every_record_before_the_cut() -> None:
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("share", [0.25, 0.5, 0.75])
 @pytest.mark.parametrize("name", ARCHIVES)
 def test_half_an_archive_gives_half_of_the_records_and_names_the_lost_tables(name: str, share: float) -> None:
@@ -193,6 +194,8 @@ def test_a_damaged_archive_gives_no_altered_record(
     assert given > 5, "more than a tenth of all"
 
 
+@pytest.mark.repeats(after=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_a_state_with_a_wrong_checksum_gives_no_altered_record(
     damage: Callable[[bytearray, random.Random], None], tmp_path: Path
@@ -494,6 +497,7 @@ def test_a_folder_with_unreadable_files_is_an_error(tmp_path: Path) -> None:
             open_snapshot(longest, salvage=salvage_)
 
 
+@pytest.mark.slow
 def test_limits_stop_decompression_bombs() -> None:
     bomb = forge.gzipped(forge.tar([("state.bin", bytes(100 << 20))]))[:-8]
     with pytest.raises(LimitError):
@@ -551,6 +555,7 @@ CUT_MEANWHILE = """
 """
 
 
+@pytest.mark.slow
 def test_truncating_a_file_while_it_is_read_does_not_kill_the_process() -> None:
     """A memory-mapped file would raise SIGBUS."""
     assert capped.run(CUT_MEANWHILE) == "True True\n"

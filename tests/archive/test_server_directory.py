@@ -83,6 +83,7 @@ def test_a_server_without_a_snapshot_has_its_state_only_in_the_log(tmp_path: Pat
         snapkit.open(tmp_path / "young")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["inspect", "verify", "save"])
 def test_errors_do_not_show_credentials_in_a_url(command: str) -> None:
     pytest.importorskip("s3fs")

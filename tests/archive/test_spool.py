@@ -103,6 +103,7 @@ def test_close_releases_the_file(temporary: Path, monkeypatch: pytest.MonkeyPatc
     assert open_files() == []
 
 
+@pytest.mark.slow
 def test_a_snapshot_is_the_same_in_a_file_and_in_memory(monkeypatch: pytest.MonkeyPatch, temporary: Path) -> None:
     path = path_of("every-table/every-table")
     with snapkit.open(path) as in_memory:

@@ -77,6 +77,7 @@ def with_essential(names, *essential):
 # -- the laws
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", with_essential(FORMS, "unpacked", "state.bin of Raft"))
 def test_damage_that_a_checksum_proves_never_passes(form):
     for damage in DAMAGES:
@@ -91,6 +92,8 @@ def test_without_a_checksum_the_verdict_says_so(form):
     assert accepting(write_form("b", form, "no sums"), unless_it_says="no checksum") == {}
 
 
+@pytest.mark.repeats(after=4)
+@pytest.mark.slow
 @pytest.mark.parametrize("neighbour", NEIGHBOURS)
 @pytest.mark.parametrize("place", ["b", "b/prod"])
 def test_a_neighbour_hides_no_damage(neighbour, place):
@@ -103,6 +106,7 @@ def test_a_neighbour_hides_no_damage(neighbour, place):
         shutil.rmtree("b")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bundle", with_essential(BUNDLES, "dates"))
 def test_an_older_member_of_a_bundle_hides_no_newer_one(bundle):
     for damage in ("intact", *DAMAGES):
@@ -110,6 +114,7 @@ def test_an_older_member_of_a_bundle_hides_no_newer_one(bundle):
         assert run("verify", damage, "--level", "archive").status == 1, damage
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", FORMS)
 def test_the_intact_form_passes(form):
     expected = set(ENTRIES)

@@ -28,6 +28,7 @@ def address(tmp_path):
         server.shutdown()
 
 
+@pytest.mark.slow
 def test_a_file_can_be_larger_than_one_request_to_a_bucket(address, tmp_path):
     content = bytes(range(256)) * (REQUEST_BYTES // 100)
     (tmp_path / "large").write_bytes(content)

@@ -76,6 +76,7 @@ def files_of(folder: Path) -> dict[Path, bytes]:
     return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("disk", "damage"), EXPECTED)
 def test_the_verdict_on_each_damage(disk: str, damage: str, tmp_path: Path) -> None:
     before = files_of(damaged_disk(disk, damage, tmp_path))
@@ -121,6 +122,7 @@ def test_real_nomad_panics_on_an_entry_of_a_newer_release(release: str, starts: 
     assert nomad_starts(folder, release) == (starts == "yes")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", SERVERS)
 def test_intact_directories_with_clients_or_a_wal_will_start(server: str) -> None:
     report = snapkit.verify(data_directory(server))

@@ -211,6 +211,7 @@ TAMPERED: dict[str, tuple[Callable[[Path], object], list[str]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", TAMPERED)
 def test_altered_evidence_is_detected(what: str, five: Path) -> None:
     tamper, expected = TAMPERED[what]
@@ -219,6 +220,7 @@ def test_altered_evidence_is_detected(what: str, five: Path) -> None:
     assert {problem.severity for problem in check(five)[0]} == {"error"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", ["one in the middle altered", "the newest altered", "the newest removed"])
 def test_nothing_is_added_to_altered_evidence(what: str, five: Path, snap: Path) -> None:
     TAMPERED[what][0](five)
@@ -364,6 +366,7 @@ def write_some(job: tuple[str, str, int]) -> list[int]:
     return [add(Path(log), report_of(Path(snap)), number=100 * writer + n).number for n in range(4)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("processes", [False, True], ids=["threads", "processes"])
 def test_several_writers_create_a_single_chain(log: Path, snap: Path, processes: bool) -> None:
     jobs = [(str(log), str(snap), writer) for writer in range(4)]

@@ -395,6 +395,7 @@ def test_on_records_gets_all_records_without_record_checks() -> None:
         assert counts == Counter(snap.type_bytes)
 
 
+@pytest.mark.slow
 def test_verify_restores_thread_and_garbage_collector_settings() -> None:
     before = sys.getswitchinterval()
     with ThreadPoolExecutor(4) as pool:

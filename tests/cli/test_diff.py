@@ -170,12 +170,14 @@ def test_diff_compares_with_a_live_cluster(monkeypatch: pytest.MonkeyPatch) -> N
         assert "no differences" in output_of("diff", WEDNESDAY, "--live", "--stale").splitlines()[-1]
 
 
+@pytest.mark.slow
 def test_a_separate_process_has_the_same_exit_status() -> None:
     assert run("diff", TUESDAY, TUESDAY).status == 0
     ran = spawn("diff", TUESDAY, WEDNESDAY)
     assert (ran.status, ran.err) == (1, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("options", "stream"), [([], "out"), (["--json"], "err")])
 def test_the_summary_warns_of_another_cluster_and_of_the_wrong_order(options: list[str], stream: str) -> None:
     def warnings_of(a: Path, b: Path) -> str:
@@ -191,6 +193,7 @@ def test_the_summary_warns_of_another_cluster_and_of_the_wrong_order(options: li
 THURSDAY, FRIDAY = path_of("v2.0.5/thursday"), path_of("v2.0.5/friday")
 
 
+@pytest.mark.slow
 def test_json_and_html_have_the_actions_in_between() -> None:
     ran = run("diff", TUESDAY, WEDNESDAY, THURSDAY, "--json")
     document = json.loads(ran.out)

@@ -300,6 +300,7 @@ def test_output_writes_a_private_file_and_prints_one_line_per_source(form: str, 
     assert list(tmp_path.iterdir()) == [path]
 
 
+@pytest.mark.slow
 def test_a_terminal_with_ascii_only_gets_replacement_characters(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -476,6 +477,7 @@ def test_all_real_archives_can_be_checked_at_once() -> None:
     assert text[-1] == f"{len(ARCHIVES)} files: {len(ARCHIVES)} OK"
 
 
+@pytest.mark.slow
 def test_verify_reads_raft_directories_and_standard_input() -> None:
     directory = DATA / RAFT_DIRECTORIES[0]
     for source, stdin in ((directory, b""), (directory.parent, b""), ("-", MONDAY.read_bytes())):
@@ -522,6 +524,7 @@ def test_the_error_for_a_url_does_not_show_its_credentials() -> None:
     assert "hunter2" not in failed(run("verify", "nosuch://user:hunter2@host/x.snap?sig=hunter2"))
 
 
+@pytest.mark.slow
 def test_a_separate_process_has_the_same_exit_status(snap: Path, cut: Path) -> None:
     assert spawn("verify", snap).status == 0
     ran = spawn("verify", snap, cut)
@@ -550,6 +553,7 @@ def test_a_file_that_changes_during_the_check_is_not_recorded_as_evidence(
 # -- repeated findings and rehearsals
 
 
+@pytest.mark.slow
 def test_repeated_findings_are_combined_unless_all_are_requested(tmp_path: Path) -> None:
     record = forge.record(1, {"Namespace": "default", "ID": 7})
     path = tmp_path / "odd.snap"

@@ -153,6 +153,7 @@ def test_a_failed_restore_leaves_the_state_unchanged(
     assert Client(cluster.address, token=cluster.token).jobs() == before
 
 
+@pytest.mark.slow
 def test_a_simulated_interruption_logs_no_traceback(
     faulty: Callable[..., Client], tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

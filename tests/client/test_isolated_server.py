@@ -211,6 +211,7 @@ def owner(tmp_path):
         process.kill()
 
 
+@pytest.mark.slow
 def test_a_kill_leaves_no_server_and_no_files(owner, tmp_path):
     """Until then, the folder has the cluster's whole state."""
     temporary = tmp_path / "temporary"

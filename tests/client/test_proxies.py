@@ -75,6 +75,7 @@ def test_only_a_404_without_nomads_text_costs_further_requests(proxy, client):
     assert len(proxy.seen) == 1 + 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", [b"<html>Sorry</html>", b""])
 def test_a_deleted_object_comes_back_through_a_proxy_with_error_pages(admin, proxy, client, backup, page):
     proxy.error_page = page

@@ -22,6 +22,7 @@ def test_a_typed_method_refuses_other_json(method, body):
         getattr(snapkit.Client(proxy.address), method)()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("body", [*BODIES, b"{}", b"[]", b'"ok"'])
 def test_a_plan_behind_such_a_proxy_is_one_error(body, monkeypatch):
     with listening(*[http(body)] * 30, leader=None) as proxy:

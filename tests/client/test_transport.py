@@ -102,6 +102,7 @@ def assert_works(client: Client, folder: Path) -> None:
 # -- server certificates
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by", [{"ca_cert": "ca.pem"}, {"ca_path": "ca-folder"}], ids=["file", "folder"])
 def test_a_private_ca_works(by: dict[str, str], served: Any, pem: Callable[[str], Path], tmp_path: Path) -> None:
     cluster = served(tls_cert=pem("server.pem"))
@@ -147,6 +148,7 @@ def test_a_certificate_for_another_name_needs_tls_server_name(
         assert "NOMAD_TLS_SERVER_NAME" in error.advice
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["server.pem", "named.pem"])
 def test_skip_verify_accepts_any_certificate(
     name: str, served: Any, pem: Callable[[str], Path], tmp_path: Path
@@ -212,6 +214,7 @@ def test_a_given_ca_is_the_only_one_that_is_trusted(
 # -- client certificates
 
 
+@pytest.mark.slow
 def test_a_client_certificate_works(served: Any, pem: Callable[[str], Path], tmp_path: Path) -> None:
     cluster = served(tls_cert=pem("server.pem"), tls_client_ca=pem("ca.pem"))
     common: dict[str, Any] = {"token": cluster.token, "ca_cert": pem("ca.pem")}
@@ -233,6 +236,7 @@ def test_a_missing_or_wrong_client_certificate_is_an_error(
         assert "certificate" in str(caught.value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 @pytest.mark.parametrize("cert", [None, "other-client.pem"])
 def test_a_tls_alert_about_the_client_certificate_is_explained(
@@ -342,6 +346,7 @@ def test_an_invalid_unix_socket_is_an_error(tmp_path: Path) -> None:
 # -- logins of a proxy
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("login", ["operator:p:ss w\u00f6rd", ("operator", "p:ss w\u00f6rd")])
 def test_an_http_login_works(login: Any, served: Any, tmp_path: Path) -> None:
     cluster = served(http_auth="operator:p:ss w\u00f6rd")
@@ -456,6 +461,7 @@ def test_serving_beyond_loopback_needs_consent_and_tls() -> None:
         require_consent(host, True, "a.pem")
 
 
+@pytest.mark.slow
 def test_close_releases_everything_and_can_be_repeated(tmp_path: Path) -> None:
     """This needs a process of its own, because the threads of earlier tests can open files meanwhile."""
     with ProcessPoolExecutor(1, get_context("spawn")) as process:
@@ -484,6 +490,7 @@ def test_repr_shows_address_and_source_but_no_token() -> None:
         assert cluster.token not in repr(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", [MONDAY, str(MONDAY), f"file://{MONDAY}", MONDAY.read_bytes()], ids=type)
 def test_a_damaged_archive_is_not_served(source: Any, tmp_path: Path) -> None:
     snapkit.serve(source).close()

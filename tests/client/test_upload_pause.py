@@ -67,6 +67,7 @@ def pausing_server(scheme, seconds, folder):
             server.shutdown()
 
 
+@pytest.mark.slow
 @each_scheme
 def test_an_upload_survives_a_pause_that_exceeds_the_timeout_for_connecting(scheme, archive, tmp_path, monkeypatch):
     monkeypatch.setattr("snapkit.client.client.CONNECT_TIMEOUT", 3)
@@ -75,6 +76,7 @@ def test_an_upload_survives_a_pause_that_exceeds_the_timeout_for_connecting(sche
     assert uploads == [len(archive)]
 
 
+@pytest.mark.slow
 @each_scheme
 def test_a_longer_pause_is_called_a_timeout(scheme, archive, tmp_path, monkeypatch):
     monkeypatch.setattr("snapkit.client.client.CHUNK_TIMEOUT", 2)

@@ -103,6 +103,7 @@ def expected_values(job):
                 yield name, telling_part(value, other)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("display", WHOLE)
 def test_a_display_has_each_value_of_nomad_s_diff(revealed, display):
     for job in DIFFS:
@@ -128,6 +129,7 @@ def test_no_line_has_equal_sides_nanoseconds_or_empty_defaults(revealed, masked,
     assert [line for line in lines if re.search(r'\b\d{1,5}0{9}\b|=(null|false|"")', line)] == []
 
 
+@pytest.mark.slow
 def test_no_masked_display_has_a_secret(masked):
     with snapkit.serve(AFTER) as cluster:
         client = snapkit.Client(cluster.address, token=cluster.token)
@@ -143,6 +145,7 @@ def test_no_masked_display_has_a_secret(masked):
         assert "snapkit diff FILE --live --all --reveal" in text
 
 
+@pytest.mark.slow
 def test_a_masked_display_says_how_to_see_the_values():
     for reveal in (False, True):
         changes = snapkit.compare(BEFORE, AFTER, reveal=reveal)

@@ -29,8 +29,8 @@ FOR_COMMANDS = ("v2.0.5", "nightly/outage", "server-v1.8.4", "self-drain-1.11.3"
 
 
 def on(names):
-    """Check a law on some series."""
-    cases = [pytest.param(name, marks=pytest.mark.slow) for name in names]
+    """Check a law on some series. All but the first four are repetition."""
+    cases = [*names[:4], *(pytest.param(name, marks=pytest.mark.exhaustive) for name in names[4:])]
     return pytest.mark.parametrize("series", cases, indirect=True)
 
 

@@ -50,6 +50,7 @@ def buttons(widget: Any) -> dict[str, Any]:
     return found
 
 
+@pytest.mark.repeats(after=3)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_a_valid_snapshot_opens_in_the_explorer(archive: str) -> None:
     browser = show(str(path_of(archive)))
@@ -106,6 +107,7 @@ def test_copied_code_works_in_a_notebook_beside_the_file(folder: Path, monkeypat
         exec(code, {})
 
 
+@pytest.mark.repeats(after=12)
 @pytest.mark.parametrize("damage", DAMAGES[::3], ids=lambda damage: damage.name)
 def test_every_kind_of_damage_is_reported_as_by_verify(damage: Any) -> None:
     Path("x.snap").write_bytes(damaged(damage))

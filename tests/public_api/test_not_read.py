@@ -200,14 +200,16 @@ def check_law(call, form_name, parsed, uses_log):
         assert parts <= parsed
 
 
-@pytest.mark.parametrize("form", FORMS)
+@pytest.mark.repeats(after=3 * len(COMMANDS))
 @pytest.mark.parametrize("command", COMMANDS)
+@pytest.mark.parametrize("form", FORMS)
 def test_a_command_reads_all_or_says_how(command, form, parsed):
     check_law(partial(notes_of_command, command), form, parsed, COMMANDS[command])
 
 
-@pytest.mark.parametrize("form", FORMS)
+@pytest.mark.repeats(after=3 * len(FUNCTIONS))
 @pytest.mark.parametrize("function", FUNCTIONS)
+@pytest.mark.parametrize("form", FORMS)
 def test_a_function_reads_all_or_says_how(function, form, parsed):
     check_law(partial(notes_of_function, FUNCTIONS[function]), form, parsed, uses_log=True)
 

@@ -89,6 +89,7 @@ def local(answer):
     return str(answer).replace(REMOTE, "b")
 
 
+@pytest.mark.repeats(after=4)
 @pytest.mark.parametrize(
     "name", [name if name == "why" else pytest.param(name, marks=pytest.mark.slow) for name in FUNCTIONS]
 )

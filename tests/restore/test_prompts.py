@@ -21,6 +21,7 @@ def interrupt(runs, **options):
         runs.apply(**options)
 
 
+@pytest.mark.slow
 def test_only_the_latest_restore_of_these_servers_counts_as_interrupted(runs):
     new = runs.journal.with_name("new.jsonl")
     new.with_name("events.jsonl").write_text("[1]\n")
@@ -32,6 +33,7 @@ def test_only_the_latest_restore_of_these_servers_counts_as_interrupted(runs):
     assert find_interrupted(runs.client, new) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_person", [True, False])
 def test_the_journal_tells_a_person_from_a_script_with_a_terminal(runs, is_person):
     dialog = TerminalDialog(may_offer=True)

@@ -637,6 +637,7 @@ def test_objects_that_can_not_be_recovered_are_explained(wanted: list[Sequence[s
 WRONG: tuple[Any, ...] = ("gone", None, 3, b"x", [], {}, [3], [None], [{}], {b"a": 3}, {b"a": None}, -1, 1.5, True)
 
 
+@pytest.mark.repeats(after=2)
 @pytest.mark.parametrize("table", TABLES)
 def test_a_malformed_record_is_an_error_and_no_traceback(table: str, tmp_path: Path) -> None:
     with snapkit.open(FRIDAY) as snap:

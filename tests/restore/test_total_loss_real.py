@@ -80,6 +80,7 @@ def test_the_upload_waits_for_a_save_that_has_reached_each_node(site):
     site.wait_for_rows(db="121", queue="121")
 
 
+@pytest.mark.exhaustive
 def test_the_owner_of_a_cache_gets_through_without_the_script(site):
     way_out = re.search(r"add `(--accept \S+)`", refusal(site))[1]
     outcomes = follow(site, confirmed(site, *way_out.split())[1])

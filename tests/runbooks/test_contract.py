@@ -95,6 +95,7 @@ def test_a_real_run_never_takes_the_sample(cluster: ServedCluster) -> None:
     assert cluster.changes == 0
 
 
+@pytest.mark.slow
 def test_practice_contacts_no_cluster_and_leaves_no_file(tmp_path: Path) -> None:
     backup = path_of("v1.8.4/monday")
     parameters = {"address": closed_address(), "backup": backup, "keystore": backup.parent / "keystore"}
@@ -121,6 +122,7 @@ def test_nothing_is_written_without_a_confirmation(cluster: ServedCluster, confi
     assert cluster.changes == 0
 
 
+@pytest.mark.slow
 def test_a_second_run_repeats_neither_the_restore_nor_its_undo(cluster: ServedCluster, tmp_path: Path) -> None:
     client = Client(cluster.address, token=cluster.token)
     (tmp_path / "backups").mkdir()
@@ -141,6 +143,7 @@ def test_a_second_run_repeats_neither_the_restore_nor_its_undo(cluster: ServedCl
     assert client.find("/v1/var/later") is None
 
 
+@pytest.mark.slow
 def test_prompts_ask_for_the_token_once_and_the_record_has_the_confirmation(
     cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -157,6 +160,7 @@ def test_prompts_ask_for_the_token_once_and_the_record_has_the_confirmation(
     assert cluster.token not in repr(run.verdicts)
 
 
+@pytest.mark.slow
 def test_a_token_is_recovered_only_once(cluster: ServedCluster) -> None:
     monday = path_of("v2.0.5/monday")
     with snapkit.open(monday) as backup:

@@ -86,6 +86,7 @@ def test_the_index_is_raised_with_acls_and_mutual_tls(tmp_path: Path) -> None:
         assert "rollback-upload" not in steps(cluster)
 
 
+@pytest.mark.exhaustive
 def test_the_index_is_raised_for_clients_that_know_the_empty_servers(monkeypatch: pytest.MonkeyPatch) -> None:
     with PracticeCluster(installed("1.4.9"), servers=1) as cluster:
         steady = pids(cluster, "logs")

@@ -51,6 +51,7 @@ def test_a_parameter_of_a_real_run_rules_out_the_sample(of: Path, name: str, par
         run_cells(name, of=of, **parameters)
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.parametrize(
     ("of", "parameters", "status"),
     [

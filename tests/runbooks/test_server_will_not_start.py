@@ -120,6 +120,7 @@ def test_a_backup_that_is_newer_than_the_disk_is_rescued_instead(tmp_path: Path)
     assert "the state at entry 170" in run.rescue().text
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.nomad
 @pytest.mark.parametrize(
     ("release", "damage", "variable", "jobs"),

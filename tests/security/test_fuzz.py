@@ -57,6 +57,7 @@ EXTREMES: dict[str, Callable[[Any], Any]] = {
 }
 
 
+@pytest.mark.repeats(after=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("extreme", EXTREMES)
 def test_extreme_values_are_read_or_refused(extreme: str) -> None:

@@ -28,6 +28,7 @@ def caption(frame):
     return " ".join(repr(frame).split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("config", "path", "expected"),
     [

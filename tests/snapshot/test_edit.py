@@ -50,6 +50,7 @@ def test_without_changes_the_state_stays_the_same(archive: str, open_: Open) -> 
     assert b"".join(edited(snap, {"jobs": lambda _: False, "allocs": lambda _: False})) == state
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_records_are_packed_as_go_does(archive: str, open_: Open) -> None:
     """Integers may get a different width, but their values are the same."""

@@ -84,6 +84,8 @@ def expected(snap: snapkit.Snapshot, table: str) -> list[dict[str, str]]:
     ]
 
 
+@pytest.mark.repeats(after=4)
+@pytest.mark.slow
 @each_archive
 @each_format
 def test_every_table_is_exported_as_it_is_shown(archive: str, form: str, opened: Open, tmp_path: Path) -> None:

@@ -295,6 +295,7 @@ def test_a_flipped_bit_anywhere_in_a_variable_is_refused(sealed: Sealed) -> None
                 keyring.open_variable(namespace, path, row["KeyID"], altered)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["WrappedDataEncryptionKey", "WrappedRSAKey", "KeyEncryptionKey"])
 def test_a_flipped_bit_anywhere_in_a_wrapped_key_is_refused(name: str, sealed: Sealed) -> None:
     value = sealed.root_keys.WrappedKeys.iloc[0][0][name]
@@ -314,6 +315,7 @@ LOOSE = re.compile(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", ["v1.4.14", "v1.8.4"])
 def test_a_flipped_bit_anywhere_in_a_keystore_file_is_refused(release: str, tmp_path: Path) -> None:
     (original,) = (DATA / release / "keystore").iterdir()

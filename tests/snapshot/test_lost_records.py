@@ -105,6 +105,7 @@ def test_why_blames_nothing_outside_nomad_on_redacted_copies(tmp_path: Path) -> 
     assert "The cause may be in what was redacted" in answer("why", "checkout", tmp_path)
 
 
+@pytest.mark.slow
 def test_the_first_screen_of_the_report_leaves_the_file_out(cut: Path) -> None:
     assert "Left out of the answers: cut.snap" in handout(WEEK[-2], cut).to_html()
 

@@ -156,6 +156,8 @@ def test_templates_and_job_sources_are_searched(opened: Open) -> None:
 # -- comparison with every value
 
 
+@pytest.mark.repeats(after=1)
+@pytest.mark.slow
 @pytest.mark.parametrize("archive", ["v2.0.5/friday", "v0.12.12/tuesday", "every-table/every-table"])
 def test_each_text_is_found_at_its_path(archive: str, opened: Open) -> None:
     snap = opened(archive)
@@ -194,6 +196,8 @@ PATTERNS = [
 ]
 
 
+@pytest.mark.repeats(after=5)
+@pytest.mark.slow
 @pytest.mark.parametrize("wanted", PATTERNS, ids=repr)
 def test_a_search_finds_the_same_as_a_comparison_with_every_value(wanted: Any, opened: Open) -> None:
     for archive in ("v2.0.5/wednesday", "v1.4.14/tuesday"):
@@ -247,6 +251,7 @@ VALUES = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=150)
 @given(REGEXES, VALUES, st.booleans(), st.sampled_from([0, re.DOTALL, re.ASCII, re.MULTILINE]))
 @example("(?i:K)b(?-i:a)", [b"kba"], False, 0)
@@ -262,6 +267,7 @@ def test_a_regular_expression_matches_each_value_separately(
     compare(source, values, ignore_case, flags)
 
 
+@pytest.mark.slow
 @settings(max_examples=80)
 @given(REGEXES.filter(str.isascii), VALUES, st.booleans(), st.sampled_from([0, re.DOTALL, re.MULTILINE]))
 @example(r"[\x80-\xff]", [b"\xc3"], False, 0)
@@ -288,6 +294,7 @@ def compare(source: Any, values: list[bytes], ignore_case: bool, flags: int) -> 
         assert got == places(snap, matcher(pattern))
 
 
+@pytest.mark.slow
 @settings(max_examples=60)
 @given(RECORDS, st.sampled_from([b"I", b"ID", b"a", b"Meta", b"\xff", b"xxxx", b"Odd", b"\x00", "é".encode()]))
 @example([(4, {b"Job": {b"\xffID": [[b"ID"], {7: b"ID"}], b"ID": {b"ID": b"ID"}}})], b"ID")
@@ -446,6 +453,7 @@ def test_text_that_resembles_a_payload_is_not_decompressed(open_: Open) -> None:
     assert [path for *_, path in found(snap, "xyz xyz xyz")] == ["Payload"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("batch", [1, 3, 50])
 def test_a_state_is_searched_completely_in_batches(batch: int, open_: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "BATCH", batch)

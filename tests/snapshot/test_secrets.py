@@ -202,6 +202,7 @@ def test_secrets_are_masked_in_all_output(snap: snapkit.Snapshot) -> None:
     assert leaks(repr(snap) + snap._repr_html_() + snap.tables.to_string()) == set()
 
 
+@pytest.mark.slow
 def test_reveal_shows_all_secrets(snap: snapkit.Snapshot) -> None:
     shown = everything(snap, reveal=True)
     flat = {place for place in PLACES if not fields(place.rpartition(".")[0])[place.rpartition(".")[2]].type.nested}
@@ -214,6 +215,7 @@ def test_reveal_shows_all_secrets(snap: snapkit.Snapshot) -> None:
     assert not any(MASKED.search(text) for text in shown.values())
 
 
+@pytest.mark.slow
 def test_a_search_finds_secrets_but_masks_them(snap: snapkit.Snapshot) -> None:
     for wanted in ("canary", b"canary-", "Secret", "canary-nodes"):
         found = snap.search(wanted)
@@ -244,6 +246,7 @@ def exported(snap: snapkit.Snapshot, folder: Path, form: str, reveal: bool) -> s
     return "".join(path.read_text(encoding="utf-8") for path in target.iterdir())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["csv", "jsonl", "parquet", "sqlite", "duckdb"])
 def test_an_export_has_secrets_only_with_reveal(form: str, snap: snapkit.Snapshot, tmp_path: Path) -> None:
     shown = exported(snap, tmp_path, form, reveal=False)
@@ -420,6 +423,7 @@ def shown_by_a_process(key: str) -> dict[str, list[str]]:
     return found
 
 
+@pytest.mark.slow
 def test_fingerprints_are_equal_in_one_process_and_between_processes_only_with_a_key() -> None:
     without = [shown_by_a_process("") for _ in range(2)]
     with_key = [shown_by_a_process("mine") for _ in range(2)]
@@ -451,6 +455,7 @@ def test_an_empty_key_is_refused(key: str | bytes) -> None:
 # -- real archives
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_real_archives_show_no_key_and_no_variable(archive: str, open_: Open) -> None:
     snap = open_(path_of(archive))

@@ -28,6 +28,7 @@ def make_large(monkeypatch):
     monkeypatch.setattr(compressed, "CACHED_BYTES", 170_000)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["triage --all", "timeline", "timeline --json", "why shop/web", "diff"])
 def test_a_command_keeps_two_states_and_reads_each_file_once(command, monkeypatch):
     expected = run(*command.split(), *WEEK)
@@ -55,6 +56,7 @@ def test_a_command_keeps_two_states_and_reads_each_file_once(command, monkeypatc
     assert blocks.total() < 12 * len(blocks), "a table is decompressed for each question, not for each finding"
 
 
+@pytest.mark.slow
 def test_a_report_reads_each_file_once(monkeypatch):
     expected = handout(*WEEK[:3], key="k").to_html()
     make_large(monkeypatch)

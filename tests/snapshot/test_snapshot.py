@@ -40,6 +40,7 @@ def no_such(ask: Callable[[], Any]) -> NotInSnapshotError:
 # -- sources
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("archive", ["v0.12.12/monday", FRIDAY])
 def test_every_kind_of_source_gives_the_same_tables(archive: str, open_: Open, tmp_path: Path) -> None:
     path = path_of(archive)
@@ -55,6 +56,7 @@ def test_every_kind_of_source_gives_the_same_tables(archive: str, open_: Open, t
     assert all(tables == first for tables in rest)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("folder", RAFT_DIRECTORIES)
 def test_a_raft_directory_equals_its_state_bin(folder: str, open_: Open) -> None:
     copy, bare = open_(DATA / folder), open_(DATA / folder / "state.bin")
@@ -159,6 +161,8 @@ def test_an_unknown_column_is_an_error_with_a_suggestion(open_: Open) -> None:
     assert list(snap.table("jobs", ["VaultToken"]).VaultToken.isna()), "older releases have it"
 
 
+@pytest.mark.repeats(after=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_all_columns_of_all_tables_can_be_read(archive: str, open_: Open) -> None:
     snap = open_(path_of(archive))
@@ -262,6 +266,8 @@ def test_an_object_that_can_not_be_decoded_is_named(open_: Open) -> None:
 # -- bytes and Arrow
 
 
+@pytest.mark.repeats(after=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_the_sizes_of_records_add_up_to_the_state(archive: str, open_: Open) -> None:
     snap = open_(path_of(archive))
@@ -381,6 +387,7 @@ def test_an_empty_search_text_is_refused(nothing: str | bytes, open_: Open) -> N
         open_(forge.archive(forge.state())).search(nothing)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("archive", WEEK)
 def test_every_job_is_found_by_its_id(archive: str, open_: Open) -> None:
     snap = open_(path_of(archive))
@@ -435,6 +442,7 @@ def test_warnings_are_shown(open_: Open) -> None:
 # -- closing
 
 
+@pytest.mark.slow
 def test_tables_remain_usable_after_close(open_: Open) -> None:
     with snapkit.open(path_of(FRIDAY)) as snap:
         jobs, tables = snap.jobs, snap.tables
@@ -483,6 +491,7 @@ def test_an_empty_table_has_no_record_sizes(open_: Open) -> None:
     assert list(sizes.index.names) == ["Namespace", "ID"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("archive", ["every-table/every-table", "v1.4.14/monday"])
 def test_at_returns_the_object_of_a_row(archive: str, opened: Callable[[str], snapkit.Snapshot]) -> None:
     snapshot = opened(archive)

@@ -249,6 +249,7 @@ def test_the_type_of_an_unknown_field_is_inferred(
     assert [None if value is pd.NA or value is None or value != value else value for value in column] == shown
 
 
+@pytest.mark.slow
 @settings(max_examples=30)
 @given(
     st.lists(
@@ -382,6 +383,8 @@ def assert_same_one_by_one(
     return at_once
 
 
+@pytest.mark.repeats(after=10)
+@pytest.mark.slow
 @pytest.mark.parametrize("odd", ODD_ROWS.values(), ids=ODD_ROWS)
 @pytest.mark.parametrize("at", [0, 700, 1_199])
 def test_an_unusual_record_does_not_change_the_others(
@@ -399,6 +402,7 @@ def test_an_unusual_record_does_not_change_the_others(
         assert list(frame.ModifyIndex) == list(range(1_200))
 
 
+@pytest.mark.slow
 def test_records_with_different_fields_are_read(monkeypatch: pytest.MonkeyPatch) -> None:
     rows = [{"ID": str(i), "Name": f"node-{i}", f"Field{i}": i} for i in range(200)]
     frame = assert_same_one_by_one(samples.archive({"nodes": rows}), ["nodes"], monkeypatch)["nodes", False]
@@ -407,6 +411,7 @@ def test_records_with_different_fields_are_read(monkeypatch: pytest.MonkeyPatch)
     assert all(frame[f"Field{i}"].dropna().to_dict() == {str(i): i} for i in range(200))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "reveal"), [("v0.12.12/tuesday", True), ("v2.0.5/friday", False)])
 def test_a_real_snapshot_gives_the_same_tables_either_way(
     name: str, reveal: bool, monkeypatch: pytest.MonkeyPatch

@@ -101,6 +101,7 @@ def test_a_change_at_an_unknown_place_gives_no_records_but_counts_them(open_: Op
     assert "9 of the records MAY BE ALTERED" in repr(snap)
 
 
+@pytest.mark.slow
 def test_random_damage_gives_unaltered_records_or_an_error() -> None:
     dice = random.Random(3)
     with snapkit.open(PATH) as whole:
@@ -138,6 +139,7 @@ def test_an_exported_folder_has_a_note(cut: snapkit.Snapshot, tmp_path: Path) ->
     assert json.loads(metadata[b"snapkit.salvage"]) == lines
 
 
+@pytest.mark.slow
 def test_an_exported_database_has_a_table_about_the_salvage(cut: snapkit.Snapshot, tmp_path: Path) -> None:
     for form in ("sqlite", "duckdb"):
         export(cut, tmp_path / f"out.{form}")

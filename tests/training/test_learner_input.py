@@ -47,6 +47,7 @@ def spellings(text):
     return found | {text.removesuffix(".snap"), " and ".join(text.rsplit(", ", 1))}
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("number", PLANS)
 def test_each_answer_is_accepted_in_each_spelling_and_no_other_one(number):

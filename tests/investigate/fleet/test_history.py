@@ -323,6 +323,7 @@ def without_fsync() -> Iterator[None]:
         yield
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 @pytest.mark.usefixtures("without_fsync")
 @settings(max_examples=12, deadline=None)

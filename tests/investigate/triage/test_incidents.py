@@ -255,6 +255,7 @@ def test_the_incidents_have_134_acts() -> None:
     assert sum(map(len, [*FOUND.values(), *IN_NO_FINDING.values()])) == 134
 
 
+@pytest.mark.repeats(after=4)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", FOUND)
 def test_each_action_after_the_first_snapshot_is_listed_or_counted_once(name: str) -> None:

@@ -20,6 +20,7 @@ from tests.support.failed_requests import fail_requests
 IDENTITY = "GET /v1/operator/(raft/configuration|snapshot)"  # Either response identifies the servers.
 
 
+@pytest.mark.slow
 def test_a_clone_is_refused_for_a_plan_a_resume_and_a_rollback(runs):
     with snapkit.serve(FRIDAY) as clone:
         with pytest.raises(PlanChangedError, match="another cluster"):
@@ -42,6 +43,7 @@ def accepts(action):
     return True
 
 
+@pytest.mark.slow
 def test_all_front_ends_accept_the_same_confirmations(runs, monkeypatch, tmp_path):
     monkeypatch.setenv("NOMAD_ADDR", runs.cluster.address)
     monkeypatch.setenv("NOMAD_TOKEN", runs.cluster.token)
@@ -62,6 +64,7 @@ def test_all_front_ends_accept_the_same_confirmations(runs, monkeypatch, tmp_pat
         assert decisions == dict.fromkeys(decisions, expected), typed
 
 
+@pytest.mark.slow
 def test_the_plan_warns_about_a_backup_of_a_clone_and_allows_it(runs):
     servers = {"Servers": [{"Suffrage": 0, "ID": "standby", "Address": "10.0.0.9:4647"}]}
     planned = plan(runs.client, build_archive(damage.meta(Configuration=servers), base=THURSDAY))
@@ -93,6 +96,7 @@ def test_a_rollback_sends_nothing_to_servers_that_it_could_not_identify(runs, mo
     assert "unknown whether these are the servers" in caught.value.message
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("failures", "text"), [(2, "other servers"), (4, "live state can't be read")])
 def test_failed_requests_do_not_let_a_plan_restore_a_clone(runs, monkeypatch, failures, text):
     with snapkit.serve(FRIDAY) as clone:
@@ -103,6 +107,7 @@ def test_failed_requests_do_not_let_a_plan_restore_a_clone(runs, monkeypatch, fa
     assert not runs.journal.exists()
 
 
+@pytest.mark.slow
 def test_a_rollback_works_again_when_its_servers_respond(runs, monkeypatch):
     runs.apply()
     with monkeypatch.context() as patch:
@@ -114,6 +119,7 @@ def test_a_rollback_works_again_when_its_servers_respond(runs, monkeypatch):
     assert runs.resume(rollback=True, confirm=CONFIRM).status == "rolled back"
 
 
+@pytest.mark.slow
 def test_a_clone_that_responds_only_from_the_save_on_is_not_rolled_back(runs, monkeypatch):
     runs.apply()
     with snapkit.serve(THURSDAY) as clone:

@@ -166,6 +166,7 @@ def test_a_renewal_by_hand_counts_although_our_request_fails(site):
     assert site.resume().ok
 
 
+@pytest.mark.repeats(after=2)
 @pytest.mark.parametrize("value", [None, {}, {"Claims": {}}, {"Claims": {"iat": "now"}}, []], ids=str)
 def test_a_response_without_the_claim_confirms_nothing(site, value):
     site.heartbeats = False

@@ -64,6 +64,7 @@ def test_a_reschedule_after_the_save_stops_the_upload_and_a_cancel_undoes_the_sa
     assert (site.rows("db"), site.rows("other")) == ("122", "12")
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.parametrize("release", ["1.11.3", "1.4.9"])  # The latter has no `operator client-state`.
 def test_an_undo_takes_the_disk_that_runs_and_not_the_dead_one_beside_it(tmp_path, monkeypatch, release):
     monkeypatch.setenv("NOMAD_BIN", installed(release))
@@ -84,6 +85,7 @@ def test_an_undo_takes_the_disk_that_runs_and_not_the_dead_one_beside_it(tmp_pat
             site.wait_for_rows(db="1212")
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.parametrize("release", ["1.11.3", "1.4.9"])
 def test_the_disks_in_an_alloc_dir_are_missed_aloud_and_saved_through_a_link(tmp_path, monkeypatch, release):
     monkeypatch.setenv("NOMAD_BIN", installed(release))
@@ -106,6 +108,7 @@ def test_the_disks_in_an_alloc_dir_are_missed_aloud_and_saved_through_a_link(tmp
         site.wait_for_rows(db="121")
 
 
+@pytest.mark.exhaustive
 def test_an_undo_does_not_take_an_empty_canary_for_a_replica_without_its_data(site):
     site.live_a_day(db="one")
     site.start_canary("db", 3)

@@ -28,6 +28,7 @@ def proxy(cluster):
         yield proxy
 
 
+@pytest.mark.repeats(after=4)
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_lost_rotation_fails_the_lock_out(cluster, proxy, fault):
     run = before_lock_out(proxy.address, cluster.token, "work")
@@ -76,6 +77,7 @@ def test_only_the_release_shows_that_there_is_no_keyring(build, expected):
     assert is_unsupported(client, ServerError("", status=404), KEYRING_SINCE) == expected
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.nomad
 @pytest.mark.usefixtures("operator", "each_release")
 def test_the_next_run_rotates_the_key(tmp_path, monkeypatch):
