@@ -166,6 +166,7 @@ def test_an_empty_second_member_with_the_same_name_is_a_warning() -> None:
     assert [(o.check, o.place) for o in found.warnings] == [("archive.member-twice", "state.bin")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 511, 512, 513, (1 << 20) - 1024, (1 << 20) - 1, 1 << 20, (1 << 20) + 1, 3 << 20])
 @pytest.mark.parametrize("content", ["zeros", "noise"])
 def test_a_state_of_any_size_is_read(size: int, content: str) -> None:

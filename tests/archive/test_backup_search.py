@@ -56,6 +56,7 @@ def test_no_damage_makes_sniffing_raise():
             assert sniff(bytes(changed)).kind in ("nomad", "foreign", "opaque", "text", "other")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "packing", "others"), LAYOUTS, ids=[layout[0] for layout in LAYOUTS])
 def test_all_front_ends_find_the_same_good_backups(name, packing, others, tmp_path):
     for number in (1, 2):

@@ -340,6 +340,7 @@ def test_a_wrong_size_in_meta_json_does_not_make_a_cut_state_complete() -> None:
     assert (account.evidence, account.bytes_total) == ("cut", len(STATE))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ARCHIVES)
 def test_no_real_record_is_judged_implausible(name: str) -> None:
     _, state, whole = original(name)

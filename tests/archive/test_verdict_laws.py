@@ -87,6 +87,7 @@ def test_damage_that_a_checksum_proves_never_passes(form):
             assert accepting(write_form(damage, form, damage), unless_it_says=skipped) == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", with_essential([form for form in FORMS if "Raft" not in form], "unpacked"))
 def test_without_a_checksum_the_verdict_says_so(form):
     assert accepting(write_form("b", form, "no sums"), unless_it_says="no checksum") == {}

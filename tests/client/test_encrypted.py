@@ -245,6 +245,7 @@ def test_a_file_altered_after_the_check_is_an_error(raw: Callable[..., Raw], tmp
 # -- serve
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not hasattr(os, "memfd_create"), reason="this Python lacks os.memfd_create()")
 def test_an_encrypted_archive_can_be_served(tmp_path: Path) -> None:
     with snapkit.serve(SEALED, identity=MINE) as cluster:

@@ -352,6 +352,7 @@ def test_without_a_leader_a_restore_is_refused(leaderless: Target) -> None:
     assert (answer.status_code, answer.text.strip()) == (500, "No cluster leader")
 
 
+@pytest.mark.slow
 def test_stale_answers_without_a_leader_have_a_header(leaderless: Target) -> None:
     answer = leaderless.ask("GET", "/v1/jobs?stale")
     assert answer.status_code == 200

@@ -322,6 +322,7 @@ def test_a_port_with_another_protocol_is_an_error() -> None:
 # -- unix sockets
 
 
+@pytest.mark.slow
 def test_a_unix_socket_works(tmp_path: Path) -> None:
     path = tmp_path / "a b.sock"
     with snapkit.serve(MONDAY, uds=path) as cluster:

@@ -86,6 +86,7 @@ def test_a_longer_pause_is_called_a_timeout(scheme, archive, tmp_path, monkeypat
     assert "accepted no data for 2 seconds" in error.message
 
 
+@pytest.mark.slow
 def test_a_handshake_that_stalls_has_the_timeout_for_connecting(monkeypatch):
     monkeypatch.setattr("snapkit.client.client.CONNECT_TIMEOUT", 0.2)
     with socket.create_server(("127.0.0.1", 0)) as listener:

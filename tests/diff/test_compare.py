@@ -398,6 +398,7 @@ def test_many_altered_objects_are_counted() -> None:
     assert found[-1] == f"{count - 10} more objects differ although their ModifyIndex is unchanged."
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", ["v0.12.12", "v1.4.14", "v1.8.4", "v2.0.5"])
 def test_archives_of_real_servers_are_never_reported_as_altered(release: str) -> None:
     days = ["monday", "tuesday", *(["wednesday", "thursday", "friday"] if release == "v2.0.5" else [])]

@@ -112,6 +112,7 @@ def test_a_display_has_each_value_of_nomad_s_diff(revealed, display):
         assert [(name, value) for name, value in values if value not in revealed[job][display]] == [], job
 
 
+@pytest.mark.slow
 def test_one_line_has_the_values_or_names_the_command_that_has_them(revealed):
     for job in DIFFS:
         text = revealed[job]["diff"]
@@ -120,6 +121,7 @@ def test_one_line_has_the_values_or_names_the_command_that_has_them(revealed):
         assert bool(missing) == ("(more in `snapkit history`)" in text)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("display", [*WHOLE, *ONE_LINE])
 def test_no_line_has_equal_sides_nanoseconds_or_empty_defaults(revealed, masked, display):
     lines = [line for texts in (revealed, masked) for job in DIFFS for line in texts[job][display].splitlines()]

@@ -70,6 +70,7 @@ def test_all_inputs_are_in_the_first_cell_and_no_cell_names_the_samples(path: Pa
     assert not [word for word in ("payments", "shop", "thursday", "../data") for cell in cells if word in cell.source]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "cluster_id", ["12345678", "01234567", "00000000", "1234e012", "12e45678", "0b010101", "a5fa5329"]
 )

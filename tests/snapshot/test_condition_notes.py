@@ -77,6 +77,7 @@ def test_rows_that_only_lack_a_value_are_counted(filter: str, rows: int, lacking
     assert in_grid(EVENTS, filter) == (rows - lacking, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("table", "where", "expected"),
     [

@@ -114,6 +114,7 @@ def test_every_table_is_exported_as_it_is_shown(archive: str, form: str, opened:
         assert theirs == ours
 
 
+@pytest.mark.slow
 @each_format
 def test_large_numbers_and_times_keep_their_precision(
     form: str, open_: Callable[..., snapkit.Snapshot], tmp_path: Path

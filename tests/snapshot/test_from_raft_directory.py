@@ -46,6 +46,7 @@ def test_while_servers_are_upgraded_one_by_one_each_gets_its_id() -> None:
     assert [peer["id"] for peer in json.loads(peers_json(servers))] == ["10.0.0.5:4647", "7f02"]
 
 
+@pytest.mark.slow
 def test_an_embedded_cluster_restores_it(tmp_path: Path) -> None:
     target = tmp_path / "out.snap"
     with snapkit.open(DATA / "v2.0.5" / "raft-snapshots") as copy:

@@ -518,6 +518,7 @@ def counted(snap: snapkit.Snapshot, table: str, name: str) -> dict[str, int]:
     return {key: named.count(key) for key in set(named) - {""}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_the_report_lists_each_key_and_its_uses(archive: str, open_: Open) -> None:
     snap = open_(path_of(archive))

@@ -53,6 +53,7 @@ def cut(tmp_path: Path) -> Path:
     return salvaged(FRIDAY, tmp_path / "cut.snap", FRIDAY.stat().st_size // 2)
 
 
+@pytest.mark.slow
 def test_lost_tokens_do_not_disable_acls(cut: Path) -> None:
     overview = answer("overview", cut)
     assert "ACLs are disabled" not in overview

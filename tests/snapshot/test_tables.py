@@ -103,6 +103,7 @@ def test_a_table_has_all_fields_with_their_types_and_values(kind: RecordType, op
     assert snap.tables.Count.to_dict() == {kind.table: 1 if kind.table == "time_table" else 3}
 
 
+@pytest.mark.slow
 @each_table
 def test_an_empty_table_has_the_same_types(kind: RecordType, open_: Open) -> None:
     empty = open_(forge.archive(forge.state()))[kind.table]
@@ -219,6 +220,7 @@ def test_an_unknown_record_type_is_listed_and_readable(open_: Open) -> None:
     assert snap.get("unknown_200", reveal=True) == {"Name": "iron", "New": True}, "the last one"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("values", "guessed", "shown"),
     [

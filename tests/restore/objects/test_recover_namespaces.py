@@ -15,8 +15,6 @@ from tests.conftest import path_of
 from tests.restore.restoring import CONFIRM
 from tests.support import samples
 
-pytestmark = pytest.mark.essential
-
 PATHS = {"jobs": "job", "variables": "var"}
 
 
@@ -160,6 +158,7 @@ CASES = [
 ]  # fmt: skip
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(("recover", "source", "objects", "options", "expected"), CASES)
 def test_the_three_laws(cluster, recover, source, objects, options, expected):
     before = cluster.marks()
@@ -177,6 +176,7 @@ def test_the_three_laws(cluster, recover, source, objects, options, expected):
     assert previewed == {each.split(" > ")[-1]: each.split(" > ")[0] for each in expected}
 
 
+@pytest.mark.essential
 def test_a_copy_of_a_policy_replaces_no_other_without_overwrite(cluster):
     cluster.client.put("/v1/acl/policy/admin", {"Name": "admin", "Rules": 'node { policy = "write" }'})
     ran = run("recover", THU, "acl_policies/anonymous", "--changed", "namespaces", "--name", "admin", "--dry-run")
@@ -200,12 +200,14 @@ def test_two_sources_for_one_target_are_no_error_if_neither_would_be_written(clu
     assert run("recover", THU, "variables/*/app/db", "--namespace", "prod", "--dry-run").status == 0
 
 
+@pytest.mark.essential
 def test_two_sources_for_one_file_write_nothing(week, tmp_path):
     with pytest.raises(snapkit.SnapshotError, match="prod/app/db and staging/app/db"):
         write_files(week / THU, ["variables/*/app/db"], tmp_path, namespace="scratch", overwrite=True)
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("name", ["jobs/site", "variables/app/db"])
 def test_an_ambiguous_name_gets_one_error_everywhere(cluster, name):
     choices = ", ".join(name.replace("/", f"/{namespace}/", 1) for namespace in ("prod", "staging"))
