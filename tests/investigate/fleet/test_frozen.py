@@ -141,6 +141,22 @@ def test_pruning_never_makes_a_frozen_state_look_fresh(keep, tmp_path):
             assert (tmp_path / "20261101.snap").exists(), "a repeat has displaced a real backup"
 
 
+@pytest.mark.essential
+def test_the_repeats_of_a_frozen_state_fill_no_rule(tmp_path):
+    for night, index in enumerate([10, 20, 30, 30, 30]):
+        written(tmp_path, f"2026110{night}.snap", made(HERE, START + night * DAY, index))
+    checked(tmp_path, 5, keep={"last": 3}, prune=True)
+    assert (tmp_path / "20261100.snap").exists()
+
+
+@pytest.mark.essential
+def test_the_first_and_the_last_save_of_a_past_freeze_stay(tmp_path):
+    for night, index in enumerate([10, 30, 30, 30, 40]):
+        written(tmp_path, f"2026110{night}.snap", made(HERE, START + night * DAY, index))
+    checked(tmp_path, 5, keep={"last": 1}, prune=True)
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["20261101.snap", "20261103.snap", "20261104.snap"]
+
+
 @pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("stuck_at", [20, 25], ids=["a saved index", "between two saves"])
 def test_pruning_keeps_the_real_backups_beside_frozen_ones(stuck_at, tmp_path):
