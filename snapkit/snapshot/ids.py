@@ -90,8 +90,7 @@ def keys_named(table: str, typed: tuple[str, ...], names: Mapping[Key, Collectio
         return [key]
     if not has_namespace:
         return []
-    text = "/".join(typed)  # `web` for `shop/web`. The ID of a job and the path of a variable can have slashes
-    matches = [key for key, known in names.items() if text in known or _begins(text, "/".join(key[1:]))]
+    matches = namesakes(typed, names)
     return matches if len(matches) == 1 else []
 
 
@@ -105,12 +104,10 @@ def key_named(table: str, typed: tuple[str, ...], names: Mapping[Key, Collection
     return matches[0] if matches else typed
 
 
-def namesakes(typed: Sequence[str], keys: Collection[tuple[Any, ...]]) -> list[Key]:
-    """Return the jobs or variables, of all namespaces, that a name without a namespace can mean. A key means none."""
-    if tuple(typed) in keys:
-        return []
-    name = "/".join(typed)
-    return sorted((key for key in keys if key[1:] == (name,)), key=str)
+def namesakes(typed: tuple[str, ...], names: Mapping[Key, Collection[str]]) -> list[Key]:
+    """Return the keys, in all namespaces, that a name without its namespace can mean. See `keys_named()`."""
+    text = "/".join(typed)  # `web` for `shop/web`. The ID of a job and the path of a variable can have slashes
+    return [key for key, known in names.items() if text in known or _begins(text, "/".join(key[1:]))]
 
 
 def has_names(table: str) -> bool:

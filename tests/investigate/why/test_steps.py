@@ -43,6 +43,11 @@ def play(past):
     return cluster.why()
 
 
+@pytest.mark.parametrize("past", ["good bad", "good stop", "good 0"])
+def test_the_advice_after_an_edit_allows_that_it_was_intended(past):
+    assert play(past).advice.startswith("Unless ")
+
+
 @pytest.mark.parametrize(
     ("past", "command"),
     [

@@ -255,3 +255,9 @@ def test_a_dependency_that_the_snapshot_lacks_too_is_not_advised_for_recovery(cl
     role = samples.archive({"acl_roles": [{"ID": "r", "Name": "ops", "Policies": [{"Name": "gone"}]}]})
     (note,) = snapkit.recover(cluster.client, role, "acl_roles/ops", dry_run=True).steps["Note"]
     assert ("acl_policies/gone" in note, "Recover both" in note) == (True, False)
+
+
+def test_a_display_name_is_as_ambiguous_as_an_id(tmp_path):
+    jobs = [{"Namespace": namespace, "ID": f"{namespace}-1", "Name": "site"} for namespace in ("prod", "staging")]
+    with pytest.raises(AmbiguousError, match="jobs/prod/prod-1, jobs/staging/staging-1"):
+        write_files(samples.archive({"jobs": jobs}), ["jobs/site"], tmp_path)
