@@ -186,7 +186,8 @@ def _draw_rows(canvas: Canvas, allocs: pd.DataFrame, restarts: pd.DataFrame, tak
     details_width = SMALL.widest(map(_details, records), 240)
     status_left = RIGHT - details_width - status_width
     top = canvas.top + NAMES_HEIGHT
-    times = pd.concat([allocs["CreateTime"], allocs["End"], restarts["Time"]])
+    columns = (allocs["CreateTime"], allocs["End"], restarts["Time"])
+    times = pd.concat([column for column in columns if len(column)])  # pandas 2 warns about an empty one.
     last = times.max() if taken is None else max(times.max(), taken)
     area = (LEFT + name_width + 2 * GAP, status_left - GAP, top, top + ROW * len(records) + 4)
     plot = TimePlot(canvas, area, times.min().value, last.value)
