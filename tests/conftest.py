@@ -147,5 +147,5 @@ def _display_options() -> Iterator[None]:
     """Undo the settings of pandas that notebooks make when a test runs their cells in this process."""
     yield
     if pandas := sys.modules.get("pandas"):
-        for name in ("max_colwidth", "max_rows", "max_columns", "width"):
+        for name in ("max_colwidth", "max_rows", "min_rows", "max_columns", "width"):
             pandas.reset_option(f"display.{name}")

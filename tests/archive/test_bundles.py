@@ -174,6 +174,7 @@ def test_a_snapshot_with_unusual_metadata_is_no_bundle():
     assert not checks & {"archive.wrapped", "archive.bundle", "archive.limit"}
 
 
+@pytest.mark.repeats(after=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("others", "suffix", "pattern"),

@@ -55,6 +55,7 @@ FILES = {
 }
 
 
+@pytest.mark.repeats(after=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", FILES)
 def test_too_many_values_are_refused(name):

@@ -55,6 +55,7 @@ def as_text(value):
     return value.to_csv() if isinstance(value, pd.DataFrame) else repr(value)
 
 
+@pytest.mark.repeats(after=6)
 @pytest.mark.parametrize("expression", ANSWERS)
 def test_changing_an_answer_changes_no_later_one(expression, names):
     scope = {**names, "result": eval(expression, names)}

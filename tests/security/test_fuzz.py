@@ -20,6 +20,7 @@ CORPUS = sorted((ROOT / "tests" / "security" / "corpus").iterdir())
 SHARES = 8
 
 
+@pytest.mark.repeats(after=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("share", range(SHARES))
 def test_saved_inputs_are_read_or_refused(share: int) -> None:

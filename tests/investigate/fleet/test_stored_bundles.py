@@ -32,6 +32,7 @@ SCRIPTS = {
 }
 
 
+@pytest.mark.repeats(after=3)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("place", "script", "others"),

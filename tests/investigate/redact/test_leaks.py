@@ -195,6 +195,7 @@ UNITS = (
 )
 
 
+@pytest.mark.repeats(after=8)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", EXPRESSIONS)
 def test_regular_expressions_take_linear_time(name: str) -> None:
