@@ -79,6 +79,7 @@ def test_a_state_of_any_size_can_be_read_again(size: int, tmp_path: Path) -> Non
     assert read(tmp_path / "a.snap")[1] == state
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [0, 1, 512, 1_000_000, 3 << 20])
 def test_a_state_of_unknown_size_gives_the_same_tar(size: int, tmp_path: Path) -> None:
     """It is a single gzip member, with a CRC-32 that is combined from its parts."""

@@ -115,12 +115,14 @@ def test_a_record_above_the_size_limit_is_refused(value: Any, step: int) -> None
     assert caught.value.advice
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", [1, 700, 1 << 20])
 def test_records_below_the_size_limit_are_accepted(step: int) -> None:
     data = forge.state(*(forge.record(0, {"ID": "x" * 1_900}) for _ in range(20)))
     assert frame(data, step, Limits(record=2_000)).tallies[0].count == 20
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=200), st.integers(1, 20))
 @example(b"\x80" + b"\0" * 100, 3)
 def test_random_bytes_give_the_same_records_or_error_for_any_chunk_size(data: bytes, step: int) -> None:

@@ -351,6 +351,7 @@ def test_no_real_record_is_judged_implausible(name: str) -> None:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ARCHIVES)
 def test_each_record_is_found_from_the_one_before(name: str) -> None:
     """A search that starts inside a record finds the start of the next one, and no false start before it."""
@@ -451,6 +452,7 @@ def test_a_record_above_a_limit_is_not_salvaged(limits: Limits) -> None:
 # -- raft directories, streams, and sources without any record
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", RAFT_DIRECTORIES)
 def test_a_raft_directory_without_meta_json_is_read_as_a_state_file(name: str, tmp_path: Path) -> None:
     state = (DATA / name / "state.bin").read_bytes()

@@ -42,7 +42,7 @@ def share(monkeypatch):
     monkeypatch.setattr(Path, "chmod", lambda *_: None)
 
 
-@pytest.mark.essential(cases=8)
+@pytest.mark.essential(cases=5)
 @pytest.mark.usefixtures("friday", "share")
 @pytest.mark.parametrize(
     ("words", "warnings"),
@@ -66,7 +66,6 @@ def test_a_share_that_ignores_modes_gets_one_warning(words, warnings):
     assert (ran.status, " ".join(ran.err.split()).count(WARNING)) == (0, warnings), ran.err
 
 
-@pytest.mark.essential
 @pytest.mark.usefixtures("friday", "share")
 def test_the_warning_about_a_safety_snapshot_has_its_final_name():
     ran = run("restore", THURSDAY, "--confirm", CONFIRM, "--safety", "safety.snap", "--timeout", 0)

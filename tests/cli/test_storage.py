@@ -47,7 +47,6 @@ def rclone_mount(remote):
             rclone.terminate()
 
 
-@pytest.mark.essential
 @pytest.mark.usefixtures("friday")
 def test_files_arrive_whole_behind_an_rclone_mount():
     Path("remote").mkdir()
@@ -110,7 +109,7 @@ def test_a_new_log_is_not_truncated():
     assert "first" in Path("case.jsonl").read_text()
 
 
-@pytest.mark.essential
+@pytest.mark.essential(cases=1)
 @pytest.mark.usefixtures("friday")
 @pytest.mark.parametrize(
     "words",

@@ -177,6 +177,7 @@ def test_a_disk_that_fills_up_during_the_save_is_an_error(raw: Callable[..., Raw
 # -- restore
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("kind", ["path", "bytes", "stream", "url"])
 def test_restore_sends_the_decrypted_archive(kind: str, raw: Callable[..., Raw], tmp_path: Path) -> None:
     sealed = pyrage.encrypt(LARGE, [IDENTITY.to_public()])

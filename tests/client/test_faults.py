@@ -134,6 +134,7 @@ def test_a_stale_save_works_without_a_leader(stale: bool, faulty: Callable[..., 
             client.save(tmp_path / "a.snap")
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("faults", "kind"),
     [

@@ -224,7 +224,6 @@ def test_a_failure_names_the_finished_steps(friday: ServedCluster, monkeypatch: 
     assert "Written: variables payments/psp/credentials. Not tried: jobs shop/web" in str(caught.value)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("by_proxy", [True, False])
 @pytest.mark.parametrize("arrives", [True, False])
 def test_after_a_lost_answer_the_object_is_read_again(
@@ -309,7 +308,6 @@ def test_what_can_not_be_recovered_does_not_stop_the_rest(tmp_path: Path) -> Non
         assert names == ["payments_payments.job.json", "payments_payments.submitted.hcl"]
 
 
-@pytest.mark.essential
 def test_an_object_that_the_cluster_refuses_does_not_stop_the_rest(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -352,7 +352,7 @@ def test_text_in_csv_is_never_a_formula(tmp_path: Path) -> None:
     assert list(pd.read_parquet(tmp_path / "out.parquet")["Description"]) == texts, "as it is"
 
 
-@pytest.mark.essential
+@pytest.mark.essential(cases=1)
 @each_format
 def test_the_size_of_the_batches_does_not_change_an_export(form, open_, tmp_path, monkeypatch):
     """Only the last record shows that a column needs text in SQLite, and which type an unknown field has."""

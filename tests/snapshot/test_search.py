@@ -512,6 +512,7 @@ def test_a_matching_record_that_can_not_be_decoded_is_an_error(open_: Open) -> N
     assert found(snap, "other") == []
 
 
+@pytest.mark.essential(cases=4)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_secrets_stay_masked_for_any_pattern(archive: str, opened: Open) -> None:
     snap = opened(archive)

@@ -86,6 +86,7 @@ def test_an_impossible_creation_time_is_shown_as_unknown(milliseconds: str, open
 # -- tables by name
 
 
+@pytest.mark.slow
 def test_a_table_is_available_as_attribute_and_as_item(open_: Open) -> None:
     snap = open_(path_of(FRIDAY))
     for kind in TYPES:

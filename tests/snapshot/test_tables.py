@@ -123,6 +123,7 @@ def test_nil_becomes_a_missing_value_of_the_same_type(kind: RecordType, open_: O
     assert dtypes(frame) == {name: dtype(kind, name) for name in flat_fields(kind)}
 
 
+@pytest.mark.slow
 @each_table
 def test_nested_columns_contain_dicts_and_lists(kind: RecordType, open_: Open) -> None:
     snap = open_(samples.archive({kind.table: [samples.struct(kind.struct)]}))
@@ -161,6 +162,7 @@ def test_a_time_whose_bytes_are_valid_utf8_is_a_time(open_: Open) -> None:
     ) + pd.Timedelta(0x0101_0101)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("raw", "shown"),
     [

@@ -39,6 +39,7 @@ def account_of(snap: snapkit.Snapshot) -> Salvage:
     return snap.salvage
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ARCHIVES)
 def test_an_intact_archive_opens_as_usual(name: str, opened: Open, open_: Open) -> None:
     whole, snap = opened(name), open_(path_of(name), salvage=True, key=b"k")

@@ -35,6 +35,17 @@ CORE = [
         "tests/runbooks/test_contract.py",
     )
 ]
+#: The files in `CORE` that test queries, advice and rare kinds of changes. Only their essential tests count.
+DETAILS = [
+    ROOT / "tests" / folder / f"test_{name}.py"
+    for folder, names in {
+        "checks": ("downgrades", "job_settings", "rejected_jobs"),
+        "client": ("operator_snapshot",),
+        "diff": ("empty_values", "real_edits", "repeats", "schedules", "zero_values"),
+        "snapshot": ("actors", "condition_notes", "driver_settings", "edit", "flat_tables", "questions", "search"),
+    }.items()
+    for name in names
+]
 
 
 def pytest_configure(config):
@@ -52,7 +63,7 @@ def pytest_ignore_collect(collection_path, config):
 
 @cache
 def _is_in_core(path):
-    return any(map(path.is_relative_to, CORE))
+    return any(map(path.is_relative_to, CORE)) and path not in DETAILS
 
 
 @cache

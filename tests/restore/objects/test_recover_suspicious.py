@@ -31,7 +31,6 @@ def client(tmp_path, monkeypatch):
         yield client
 
 
-@pytest.mark.essential
 def test_the_command_warns_before_it_writes_and_still_writes(client, monkeypatch):
     arguments = ("recover", BACKUP, "--changed", "jobs")
     ran = run(*arguments, "--dry-run")

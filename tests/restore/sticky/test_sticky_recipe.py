@@ -214,7 +214,6 @@ def test_a_copy_that_lacks_an_unreadable_file_is_not_put_in_place(tmp_path, then
     assert [*site.folder.rglob(".snapkit_*"), *site.folder.rglob("*.new")] == []
 
 
-@pytest.mark.essential
 def test_a_save_keeps_all_disks_and_then_fails_if_their_target_lacks_room_for_their_sum(site):
     second = {"Name": "db.g[1]"}
     site.write("last night", [site.old, site.add(THEN, "old 2", "dead", 1, **second)])
