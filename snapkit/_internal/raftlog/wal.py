@@ -141,7 +141,7 @@ def _seek_after_commit(file: BinaryIO, start: int) -> bool:
     """Seek past the next bytes that look like a commit frame. Return False if there are none."""
     file.seek(start)
     while chunk := file.read(_SEARCH_CHUNK):
-        at = chunk.find(_COMMIT_MARK)
+        at = chunk.find(_COMMIT_MARK) if COMMIT in chunk else -1  # The search for the mark is slow among zeros.
         while at >= 0 and at % _FRAME.size:
             at = chunk.find(_COMMIT_MARK, at + 1)
         if at >= 0:
