@@ -52,8 +52,9 @@ hypothesis.settings.register_profile(
 hypothesis.settings.load_profile("snapkit")
 
 
-def pytest_collection_finish() -> None:
-    """Keep the garbage collector from visiting thousands of collected tests again and again."""
+@pytest.fixture(scope="module", autouse=True)
+def _frozen_heap() -> None:
+    """Keep the garbage collector from visiting the collected tests, and what earlier modules left, again and again."""
     gc.collect()
     gc.freeze()
 

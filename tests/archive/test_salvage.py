@@ -174,6 +174,7 @@ def damaged(data: bytes, damage: Callable[[bytearray, random.Random], None], dic
     return bytes(spoilt)
 
 
+@pytest.mark.repeats(after=3)
 @pytest.mark.essential(cases=3)
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_a_damaged_archive_gives_no_altered_record(

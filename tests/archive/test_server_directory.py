@@ -59,6 +59,7 @@ def test_the_name_of_a_raft_folder_can_have_any_characters(folder: Path) -> None
         assert snapshot.archive.kind == "raft directory"
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(("server", "log", "later"), [("v2.0.5", "raft.db", 11), ("v2.0.5-wal", "wal", 26)])
 def test_a_note_counts_the_writes_that_are_only_in_the_log(server: str, log: str, later: int, tmp_path: Path) -> None:

@@ -77,6 +77,7 @@ def with_essential(names, *essential):
 # -- the laws
 
 
+@pytest.mark.repeats(after=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("form", with_essential(FORMS, "unpacked", "state.bin of Raft"))
 def test_damage_that_a_checksum_proves_never_passes(form):
@@ -93,7 +94,7 @@ def test_without_a_checksum_the_verdict_says_so(form):
     assert accepting(write_form("b", form, "no sums"), unless_it_says="no checksum") == {}
 
 
-@pytest.mark.repeats(after=4)
+@pytest.mark.repeats(after=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("neighbour", NEIGHBOURS)
 @pytest.mark.parametrize("place", ["b", "b/prod"])

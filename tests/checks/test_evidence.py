@@ -366,6 +366,7 @@ def write_some(job: tuple[str, str, int]) -> list[int]:
     return [add(Path(log), report_of(Path(snap)), number=100 * writer + n).number for n in range(4)]
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("processes", [False, True], ids=["threads", "processes"])
 def test_several_writers_create_a_single_chain(log: Path, snap: Path, processes: bool) -> None:

@@ -42,6 +42,7 @@ def share(monkeypatch):
     monkeypatch.setattr(Path, "chmod", lambda *_: None)
 
 
+@pytest.mark.repeats(after=5)
 @pytest.mark.essential(cases=5)
 @pytest.mark.usefixtures("friday", "share")
 @pytest.mark.parametrize(

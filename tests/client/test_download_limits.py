@@ -42,6 +42,7 @@ def test_a_backup_with_many_records_is_saved(lower, tmp_path, monkeypatch):
         snapkit.open("save.snap")
 
 
+@pytest.mark.repeats(after=5)
 @pytest.mark.essential(cases=5)
 @pytest.mark.parametrize("limit", ["members", "name", "document", "total", "record", "ratio"])
 def test_another_limit_names_the_command_of_nomad(limit, lower, tmp_path, monkeypatch):

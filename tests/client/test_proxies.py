@@ -83,6 +83,7 @@ def test_a_deleted_object_comes_back_through_a_proxy_with_error_pages(admin, pro
     assert rules_of(admin, "gone") == WIDE
 
 
+@pytest.mark.repeats(after=3)
 @pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("fault", [*SUCCESS, *(name for name in FAULTS if name not in SUCCESS)])
 @pytest.mark.parametrize("turns", ["x" * 9, "x"])

@@ -67,6 +67,7 @@ def pausing_server(scheme, seconds, folder):
             server.shutdown()
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.slow
 @each_scheme
 def test_an_upload_survives_a_pause_that_exceeds_the_timeout_for_connecting(scheme, archive, tmp_path, monkeypatch):
@@ -76,6 +77,7 @@ def test_an_upload_survives_a_pause_that_exceeds_the_timeout_for_connecting(sche
     assert uploads == [len(archive)]
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.slow
 @each_scheme
 def test_a_longer_pause_is_called_a_timeout(scheme, archive, tmp_path, monkeypatch):

@@ -120,6 +120,7 @@ def test_fields_with_their_own_comparison_agree_too(archive: str, served: Callab
     }
 
 
+@pytest.mark.repeats(after=2)
 @pytest.mark.parametrize(
     ("body", "character"), [(b"{}}", "}"), (b"{}xy", "x"), (b"nulx", "x"), (b'{"Job": -', "-"), (b"garbage", "g")]
 )

@@ -19,6 +19,7 @@ def sort_by(grid, name):
     grid._receive(None, {"ask": "sort", "column": grid.columns.index(name)}, None)
 
 
+@pytest.mark.repeats(after=2)
 @pytest.mark.parametrize(
     ("table", "filter", "names"),
     [

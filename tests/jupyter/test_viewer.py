@@ -264,6 +264,7 @@ def test_a_notebook_shows_the_same_and_replaces_nothing(folder: Path) -> None:
     assert len(list(folder.iterdir())) == 2
 
 
+@pytest.mark.repeats(after=2)
 @pytest.mark.parametrize("name", ['it\'s "so".snap', "a\\n.snap", "`x` *y* <b>.SNAP", "žluť.snap", "x\n# y.snap", "x"])
 def test_any_file_name_works_in_a_notebook(name: str) -> None:
     Path(name).write_bytes(FRIDAY.read_bytes())

@@ -146,6 +146,7 @@ def test_one_rebuilt_machine_is_purged_and_the_others_are_restarted(new_servers)
     assert "Restart the agents of node-2, node-3." in step
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.parametrize(("confirm", "wait"), [("", 0), (CONFIRM, 0.01)], ids=["person", "unattended"])
 def test_the_runbook_offers_the_purge_and_counts_the_clients_that_are_left(new_servers, monkeypatch, confirm, wait):
     monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda _: CONFIRM)

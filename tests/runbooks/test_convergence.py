@@ -120,6 +120,7 @@ def test_the_index_is_not_raised_if_that_would_revert_a_write(monkeypatch: pytes
         assert client.get("/v1/var/written/since").value["Items"] == {"a": "b"}
 
 
+@pytest.mark.exhaustive
 def test_without_a_remedy_the_runbook_fails_and_restarted_clients_cure_it(tmp_path: Path) -> None:
     with PracticeCluster(installed("1.11.3"), servers=1) as cluster:
         steady = pids(cluster, "logs")
@@ -149,6 +150,7 @@ run.restart_jobs()
 """
 
 
+@pytest.mark.exhaustive
 def test_a_restore_in_place_survives_a_kill_while_nodes_are_ineligible(tmp_path: Path) -> None:
     """The clients have collected the first version of `web`, so they never report these dead allocations."""
     with PracticeCluster(installed("1.11.3"), servers=1, clients=3) as cluster:

@@ -33,6 +33,7 @@ def test_an_empty_string_is_refused(name: str, empty: str) -> None:
         run_cells(name, practice=True, backup=empty)
 
 
+@pytest.mark.repeats(after=3)
 @pytest.mark.parametrize("of", [RUNBOOKS, RELEASED], ids=["new", "released"])
 @pytest.mark.parametrize(
     ("name", "parameters"),

@@ -225,6 +225,7 @@ def checked(client, backup, objects):
     return " ".join(task for task in tasks if "deploy them again" not in task), summary.text
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.parametrize(
     ("objects", "words", "file"),
     [

@@ -150,6 +150,7 @@ def test_recipients_may_be_files_and_have_commas_between_them(tmp_path: Path, mo
         assert snapkit.RestoreCluster.from_parameters({"practice": True, "encrypt_to": encrypt_to}).practice
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("confirm", ["", CONFIRM], ids=["prompt", "unattended"])
 def test_an_attended_run_stops_once_for_the_disks_to_unpack(cluster, monkeypatch, confirm) -> None:

@@ -84,7 +84,7 @@ def expected(snap: snapkit.Snapshot, table: str) -> list[dict[str, str]]:
     ]
 
 
-@pytest.mark.repeats(after=4)
+@pytest.mark.repeats(after=1)
 @pytest.mark.slow
 @each_archive
 @each_format

@@ -315,6 +315,7 @@ LOOSE = re.compile(
 )
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("release", ["v1.4.14", "v1.8.4"])
 def test_a_flipped_bit_anywhere_in_a_keystore_file_is_refused(release: str, tmp_path: Path) -> None:

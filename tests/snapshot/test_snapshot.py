@@ -40,6 +40,7 @@ def no_such(ask: Callable[[], Any]) -> NotInSnapshotError:
 # -- sources
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("archive", ["v0.12.12/monday", FRIDAY])
 def test_every_kind_of_source_gives_the_same_tables(archive: str, open_: Open, tmp_path: Path) -> None:
@@ -56,6 +57,7 @@ def test_every_kind_of_source_gives_the_same_tables(archive: str, open_: Open, t
     assert all(tables == first for tables in rest)
 
 
+@pytest.mark.repeats(after=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("folder", RAFT_DIRECTORIES)
 def test_a_raft_directory_equals_its_state_bin(folder: str, open_: Open) -> None:

@@ -387,7 +387,7 @@ def assert_same_one_by_one(
     return at_once
 
 
-@pytest.mark.repeats(after=10)
+@pytest.mark.repeats(after=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("odd", ODD_ROWS.values(), ids=ODD_ROWS)
 @pytest.mark.parametrize("at", [0, 700, 1_199])

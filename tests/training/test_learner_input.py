@@ -122,6 +122,7 @@ def code_in_hints(question):
     return [code for hint in question.hints for code in snippets(hint) if not code.startswith("snapkit ")]
 
 
+@pytest.mark.repeats(after=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("number", range(1, 6))
 def test_the_snippets_run_with_only_the_variables_of_the_notebook(number):

@@ -93,7 +93,7 @@ def assert_exportable(frame):
     pd.testing.assert_frame_equal(before, frame)
 
 
-@pytest.mark.repeats(after=15)
+@pytest.mark.repeats(after=3)
 @pytest.mark.parametrize("code", FRAMES)
 def test_a_result_can_be_exported(code, names):
     frame = eval(code, globals() | vars(names))

@@ -503,6 +503,7 @@ def test_changes_are_the_rights_that_only_one_side_has(one: list[str], two: list
 # -- real archives
 
 
+@pytest.mark.repeats(after=3)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_all_rules_of_real_archives_are_valid(archive: str) -> None:
     with snapkit.open(path_of(archive)) as snap:

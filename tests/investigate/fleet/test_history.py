@@ -97,6 +97,7 @@ def test_a_record_without_a_key_has_a_history(week: Catalog) -> None:
     assert told(week.history("scheduler_config")) == [("existed", CREATED["monday"], CREATED["friday"])]
 
 
+@pytest.mark.repeats(after=2)
 @pytest.mark.parametrize("table", ["jobs", "nodes", "variables", "acl_policies", "acl_tokens"])
 def test_the_changes_equal_those_of_compare(week: Catalog, table: str) -> None:
     """Each object has the same changes for each day, without routine updates. Times may be formatted differently."""

@@ -227,6 +227,7 @@ ORDINARY = {
 }
 
 
+@pytest.mark.repeats(after=3)
 @pytest.mark.parametrize("name", FOUND)
 def test_triage_lists_the_intruder_s_actions_first(name: str) -> None:
     first = acts_in_findings(name, FIRST)

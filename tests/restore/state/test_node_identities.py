@@ -106,6 +106,7 @@ def is_open(outcome):
     return is_error
 
 
+@pytest.mark.repeats(after=2)
 @pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("live", "backup", "names"),
@@ -143,6 +144,7 @@ def test_a_served_node_is_not_asked(site):
     assert (outcome.ok, outcome.next_steps, site.asked) == (True, (), [])
 
 
+@pytest.mark.repeats(after=2)
 @pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     "failures", [{}, {"PUT": NO_GATEWAY}, {"GET": (404, "")}, {"GET": NO_PATH}, {"GET": UNLISTED}], ids=str
@@ -200,6 +202,7 @@ def test_a_rollback_names_and_renews_its_own_nodes(site):
     assert site.renewed == site.rotated
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.parametrize(("failure", "needs_step"), [(NO_PATH, False), (NO_GATEWAY, True), (UNLISTED, True)])
 def test_only_an_unreachable_client_is_left_to_the_restart_of_its_agent(site, monkeypatch, failure, needs_step):
     site.serve().failures["GET"] = failure
@@ -210,6 +213,7 @@ def test_only_an_unreachable_client_is_left_to_the_restart_of_its_agent(site, mo
     assert set(site.asked) == site.rotated
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.parametrize(("failure", "needs_step"), [(NO_PATH, False), (UNLISTED, False), (NO_GATEWAY, True)])
 def test_a_node_that_nomad_no_longer_expects_is_a_warning(site, monkeypatch, failure, needs_step):
     site.serve().failures["GET"] = failure

@@ -142,6 +142,7 @@ def test_a_job_that_an_agent_restart_has_started_empty_is_an_error_and_keeps_its
     assert (accepted.status, "warning: check.job-data" in accepted.out) == (0, True), accepted
 
 
+@pytest.mark.exhaustive
 def test_a_held_job_blocks_another_restore_and_gets_its_own_disk_back_in_an_undo(site):
     site.live_a_day(db="one")
     site.plan_and_save()
@@ -172,6 +173,7 @@ def test_on_a_client_above_its_limit_the_allocation_starts_in_place_even_after_a
         assert (run(*RESUME, "--restart-lost").status, site.current("db")["ID"]) == (0, restored)
 
 
+@pytest.mark.exhaustive
 def test_the_disk_that_a_move_without_migrate_has_left_behind_is_named_and_kept(tmp_path, monkeypatch):
     with sticky_site(tmp_path, monkeypatch, "one", "two") as site:
         site.release(1, db="one")

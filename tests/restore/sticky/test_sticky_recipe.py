@@ -301,6 +301,7 @@ def test_a_save_that_failed_does_not_look_like_one_without_disks(site, missing):
     assert "NOT FOUND" in site.run("put-back", status=1)
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("has_new_servers", [False, True])
 def test_a_running_allocation_without_a_directory_is_an_error_until_a_link_leads_to_it(site, has_new_servers):

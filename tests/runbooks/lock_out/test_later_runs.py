@@ -181,6 +181,7 @@ def test_tokens_are_reviewed_only_if_the_leaked_one_may_have_created_them(admin)
     assert to_review(run_all(admin, leaked="demoted")) == ["demoted", "newer"]
 
 
+@pytest.mark.repeats(after=2)
 @pytest.mark.parametrize("event", ["nothing", "role", "policy", "no role", "no policy", "no token"])
 def test_tokens_are_reviewed_if_the_leaked_one_may_have_had_other_permissions(admin, event):
     put_policy(admin, "nodes", READS_NODES)
@@ -213,6 +214,7 @@ def test_only_a_chosen_baseline_vouches_for_an_earlier_change(admin, baseline):
     assert reviews_newer_token(admin, baseline) == (not baseline)
 
 
+@pytest.mark.repeats(after=2)
 @pytest.mark.parametrize(
     ("rules", "is_reviewed"),
     [

@@ -217,6 +217,7 @@ def test_a_token_that_only_looks_like_one_of_the_way_back_is_listed(incident):
     assert [row[0] for row in rows_of(run.verdicts["Check the lock-out"], "Tokens created since")] == ["planted"]
 
 
+@pytest.mark.repeats(after=1)
 @pytest.mark.parametrize(
     "guard", ['namespace "payments" { policy = "deny" }', 'namespace "payments" { policy = "read" }']
 )
