@@ -77,7 +77,6 @@ def with_essential(names, *essential):
 # -- the laws
 
 
-@pytest.mark.repeats(after=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("form", with_essential(FORMS, "unpacked", "state.bin of Raft"))
 def test_damage_that_a_checksum_proves_never_passes(form):

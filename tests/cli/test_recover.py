@@ -92,7 +92,6 @@ def test_without_confirmation_nothing_is_written(friday: ServedCluster) -> None:
     assert "payments" not in jobs(friday)
 
 
-@pytest.mark.repeats(after=1)
 @pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(("typed", "status"), [("http://other:4646", 2), ("", 0)])
 def test_a_terminal_shows_the_plan_and_asks_for_confirmation(friday: ServedCluster, typed: str, status: int) -> None:

@@ -150,7 +150,6 @@ def test_serving_on_loopback_needs_no_consent(host: str) -> None:
 # -- permissions
 
 
-@pytest.mark.repeats(after=3)
 @pytest.mark.parametrize(
     ("headers", "status"),
     [

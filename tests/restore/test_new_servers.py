@@ -43,7 +43,6 @@ def leave_files(client, *suffixes):
         Path(f"sticky-disks-{script.sha256[:8]}{suffix}").touch()
 
 
-@pytest.mark.repeats(after=1)
 @pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     "files",

@@ -97,7 +97,6 @@ def test_every_write_names_its_token(server: str) -> None:
         assert "" not in set(log.writes["Token"][log.writes["Action"] == "scaled"])
 
 
-@pytest.mark.repeats(after=1)
 def test_secrets_are_masked_by_default(server: str) -> None:
     with snapkit.open_log(data_directory(server)) as log:
         shown = log.entries.to_string() + json.dumps([log.get(index) for index in printed(server)])

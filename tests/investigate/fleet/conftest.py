@@ -153,7 +153,7 @@ def new_bucket(storage: Storage) -> str:
     return name
 
 
-@pytest.fixture(scope="module")  # An idle cluster needs a sixth of a core.
+@pytest.fixture(scope="module")  # Even an idle cluster uses CPU time.
 def dask() -> Iterator[Any]:
     """Start a Dask cluster with two processes on loopback."""
     distributed = pytest.importorskip("distributed")

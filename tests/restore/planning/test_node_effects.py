@@ -219,7 +219,6 @@ def test_a_resume_that_has_sent_nothing_needs_the_acceptance_too(runs, monkeypat
     assert "check.data-lost" not in set(outcome.to_frame()["Check"])
 
 
-@pytest.mark.repeats(after=1)
 @pytest.mark.usefixtures("all_sticky")
 @pytest.mark.parametrize("confirm", [CONFIRM, ""], ids=["parameter", "prompt"])
 def test_only_the_parameter_accept_gives_up_a_disk_in_the_runbook(friday, tmp_path, monkeypatch, confirm):
