@@ -61,6 +61,8 @@ class MockCluster(Client):
                 "Drivers": {"docker": {"Healthy": True}},
             }
         self.job_specs = {}
+        self.versions = {}  # by job
+        self.deployments = {}  # the latest one of each job
         self.allocs = {}
         self.addresses = defaultdict(dict)  # by service, then by allocation
         self.ended = set()  # the allocations without a process
@@ -222,6 +224,10 @@ class MockCluster(Client):
                 return list(self.addresses[name].values())
             case ["job", name]:
                 return self.job_specs[name]
+            case ["job", name, "versions"]:
+                return {"Versions": self.versions.get(name)}
+            case ["job", name, "deployment"]:
+                return self.deployments.get(name)
             case ["job", _, "allocations"]:
                 return [{"ID": f"probe-{node}", "NodeID": node, "ClientStatus": "failed"} for node in self._probed]
         return None

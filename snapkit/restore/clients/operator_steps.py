@@ -36,7 +36,7 @@ from snapkit.restore.messages import (
     save_disk_command,
     status_command,
 )
-from snapkit.restore.planning.deployments import UnfinishedDeployment, if_unfinished
+from snapkit.restore.planning.deployments import COLLECTED, UnfinishedDeployment, collected_deployment, if_unfinished
 
 
 def operator_steps(
@@ -62,7 +62,7 @@ def operator_steps(
     """
     deployments = []
     for job in workloads.down:
-        if deployment := _unfinished_deployment(client, job):
+        if deployment := _unfinished_deployment(client, job, is_halted=job in workloads.halted):
             deployments.append(deployment)
     explained = {allocation.job for allocation in (*left, *workloads.leftovers)}
     explained.update(deployment.job for deployment in deployments)
@@ -214,20 +214,24 @@ def _collect_with_copy(client: Client, dead: DeadAllocation) -> Iterator[Operato
         yield OperatorStep(f"If that has worked, make {node} eligible again.", enable)
 
 
-def _unfinished_deployment(client: Client, job: JobKey) -> UnfinishedDeployment | None:
+def _unfinished_deployment(client: Client, job: JobKey, *, is_halted: bool) -> UnfinishedDeployment | None:
+    """Return the deployment that keeps a job down. `is_halted`: that of its version had failed in the snapshot."""
     namespace, name = job
     path = f"/v1/job/{quote(name, safe='')}"
     deployment = find_as(client, f"{path}/deployment", Deployment, namespace=namespace)
-    if deployment is None:
+    if deployment is None and not is_halted:
         return None
     history = find_as(client, f"{path}/versions", JobVersions, namespace=namespace)
     if history is None or not history.Versions:
         return None
     versions = parse_response(client, f"{path}/versions", history.Versions, list[Job])
     current = max(versions, key=lambda version: version.Version)
-    unfinished = if_unfinished(deployment, current, versions, choose_revert(history.Versions))
-    is_progressing = unfinished is not None and unfinished.status == "running" and not unfinished.needs_promotion
-    return None if is_progressing else unfinished
+    revert = choose_revert(history.Versions)
+    unfinished = if_unfinished(deployment or Deployment(), current, versions, revert)
+    if unfinished is not None and (unfinished.status != "running" or unfinished.needs_promotion):
+        return unfinished
+    # A stable version has passed a later deployment.
+    return collected_deployment(current, revert) if is_halted and not current.Stable else None
 
 
 def _end_deployment(deployment: UnfinishedDeployment, restored_index: int) -> OperatorStep:
@@ -236,6 +240,9 @@ def _end_deployment(deployment: UnfinishedDeployment, restored_index: int) -> Op
         command = nomad_command("deployment promote", deployment.id, namespace=deployment.job[0], detach=True)
         return OperatorStep(f"When the canaries of {name} are healthy, promote them.", command, job=deployment.job)
     state = {"running": "waits for a promotion", "failed": "has failed"}.get(deployment.status, "is paused")
-    problem = f"The deployment of version {deployment.version} of {name} {state}, so Nomad does not complete the job."
+    problem = f"{state}, so Nomad does not complete the job"
+    if deployment.status == COLLECTED:
+        problem = "had failed in the snapshot, and the job still has that version"
     action, command = deployment.way_out
-    return OperatorStep(f"{problem} {action}", command, job=deployment.job)
+    text = f"The deployment of version {deployment.version} of {name} {problem}. {action}"
+    return OperatorStep(text, command, job=deployment.job)

@@ -16,6 +16,7 @@ from snapkit.analysis.health.reverts import Revert, choose_revert, stored_versio
 from snapkit.restore.messages import nomad_command
 from snapkit.snapshot import Snapshot
 
+COLLECTED = "collected"  # the status that snapkit gives to a failed deployment that Nomad has deleted
 _FINISHED = ("successful", "cancelled")
 
 
@@ -95,6 +96,26 @@ def if_unfinished(
         auto_revert=any(group.AutoRevert for group in groups),
         has_canaries=bool(unpromoted),
         auto_promote=all(group.AutoPromote for group in unpromoted),
+        revert=revert,
+    )
+
+
+def collected_deployment(job: Job, revert: Revert) -> UnfinishedDeployment:
+    """Stand in for the failed deployment of a job's current version, after Nomad's garbage collection has deleted it.
+
+    That can happen as soon as a repair has stopped its last allocation. Nomad then places the failed version again.
+    Source: deploymentGC in Nomad's nomad/core_sched.go.
+    """
+    return UnfinishedDeployment(
+        id="",
+        job=job.key,
+        index=0,
+        status=COLLECTED,
+        version=job.Version,
+        stable_version=None,
+        auto_revert=False,
+        has_canaries=False,
+        auto_promote=False,
         revert=revert,
     )
 

@@ -278,6 +278,40 @@ def test_a_version_whose_deployment_has_failed_replaces_no_older_one(journal):
     assert time.monotonic() - started < 30
 
 
+REVERT = "nomad job revert -namespace=default -detach web 0"
+
+
+@pytest.mark.parametrize(
+    ("had_failed", "latest", "is_stable", "reason"),
+    [
+        pytest.param(True, (1, "failed"), False, "has failed, so Nomad does not", id="kept"),
+        pytest.param(True, None, False, "had failed in the snapshot", id="collected"),
+        pytest.param(True, (0, "successful"), False, "had failed in the snapshot", id="an-older-one-is-left"),
+        pytest.param(True, (1, "running"), False, "had failed in the snapshot", id="deployed-again"),
+        pytest.param(True, (1, "successful"), True, None, id="passed-since"),
+        pytest.param(False, (1, "running"), False, None, id="progressing"),
+        pytest.param(False, None, False, None, id="never-failed"),
+    ],
+)
+def test_a_failed_version_is_reverted_even_if_nomad_has_collected_its_deployment(had_failed, latest, is_stable, reason):
+    cluster = MockCluster()
+    cluster.add_job("web", ["n0", "n1"])
+    cluster.checks["web"] = "failure"
+    spec = cluster.job_specs["web"]
+    cluster.versions["web"] = [
+        spec | {"Version": 1, "Stable": is_stable, "Meta": {"release": "2"}},
+        spec | {"Version": 0, "Stable": True},
+    ]
+    if latest:
+        cluster.deployments["web"] = {"ID": "d", "JobVersion": latest[0], "Status": latest[1]}
+    goals = cluster.goals()
+    goals.jobs["default", "web"] = replace(goals.jobs["default", "web"], failed_version=1 if had_failed else None)
+    workloads = JobWatch(cluster, goals).read()
+    assert workloads.down == (("default", "web"),)
+    steps = operator_steps(cluster, workloads, [], 0)
+    assert [(reason in step.text, step.command) for step in steps] == ([(True, REVERT)] if reason else [])
+
+
 @pytest.mark.essential
 def test_a_failed_version_replaces_no_allocation_that_its_client_has_forgotten(journal, monkeypatch):
     cluster = MockCluster(1)
