@@ -230,7 +230,7 @@ def _unfinished_deployment(client: Client, job: JobKey, *, is_halted: bool) -> U
     unfinished = if_unfinished(deployment or Deployment(), current, versions, revert)
     if unfinished is not None and (unfinished.status != "running" or unfinished.needs_promotion):
         return unfinished
-    # A stable version has passed a later deployment.
+    # If the version is stable, another deployment of it may have succeeded since the snapshot.
     return collected_deployment(current, revert) if is_halted and not current.Stable else None
 
 
