@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from snapkit._internal.display.text import counted
 from snapkit._internal.model.decoding import read
@@ -69,17 +69,24 @@ def has_jobs_to_offer(session: RestoreSession, checked: CheckResult) -> bool:
     return bool(safe_to_restart(session, checked.workloads))
 
 
-def _offers(session: RestoreSession, jobs: Collection[JobKey]) -> list[RestartOffer]:
-    """Return the questions. The default is yes only for the jobs that were meant to run until the upload."""
+def stopped_jobs(session: RestoreSession, jobs: Iterable[JobKey]) -> list[JobKey] | None:
+    """Return those of some jobs that were not meant to run until the upload. None if that state was not saved."""
     before = session.states.get("before")
     if before is None:
-        return [RestartOffer(tuple(sorted(jobs)), (), default=False)]
+        return None
     wanted = set()
     for job in read(before, "jobs", Job):
         if not job.Stop and any(group.Count for group in job.TaskGroups or ()):
             wanted.add(job.key)
-    down = sorted(wanted.intersection(jobs))
-    stopped = sorted(set(jobs) - wanted)
+    return sorted(set(jobs) - wanted)
+
+
+def _offers(session: RestoreSession, jobs: Collection[JobKey]) -> list[RestartOffer]:
+    """Return the questions. The default is yes only for the jobs that were meant to run until the upload."""
+    stopped = stopped_jobs(session, jobs)
+    if stopped is None:
+        return [RestartOffer(tuple(sorted(jobs)), (), default=False)]
+    down = sorted(set(jobs).difference(stopped))
     offers = [RestartOffer(tuple(down), (), default=True)] if down else []
     if len(stopped) > MAX_QUESTIONS:
         return [*offers, RestartOffer((), tuple(stopped), default=False)]

@@ -154,6 +154,27 @@ def test_a_system_job_is_promised_for_the_restart_only_if_it_was_repaired(recove
     assert promise in next(line for line in lines if line.startswith("ingress"))
 
 
+def test_a_job_that_was_down_in_the_backup_is_not_promised_for_the_restart(recovery):
+    recovery.lose("big")
+    recovery.upload()
+    steps = recovery.check(IGNORES)
+    unplaced = {("default", "big"): "starting"}
+    workloads = replace(recovery.checked.workloads, allocations=(), jobs=unplaced, down_before=frozenset(unplaced))
+    recovery.checked = replace(recovery.checked, workloads=workloads)
+    lines, _ = shown(recovery, steps)
+    assert "already down in the backup" in next(line for line in lines if line.startswith("big"))
+
+
+@pytest.mark.parametrize(("is_rollback", "state"), [(False, "backup"), (True, "safety snapshot")])
+def test_the_repair_names_the_stopped_jobs_that_it_would_start(recovery, is_rollback, state):
+    recovery.is_rollback = is_rollback
+    recovery.release("web")
+    recovery.lose("purged")
+    offered(recovery, answer=False)
+    (repair,) = (step for step in recovery.steps if step.kind == "repair")
+    assert f"also starts jobs that were stopped since the {state}: default/purged." in repair.text
+
+
 def test_a_quoted_command_is_never_broken():
     lines = laid_out([Line("Stop the job with `nomad job stop -detach db` now.")], 24)
     assert "  `nomad job stop -detach db`" in lines
