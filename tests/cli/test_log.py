@@ -81,6 +81,16 @@ def test_append_names_a_restore_once(disk: str, expected: str, tmp_path: Path) -
     assert expected in run("log", server).err
 
 
+def test_append_names_a_gap_once_although_no_user_has_written_since(tmp_path: Path) -> None:
+    audit, log = tmp_path / "audit.jsonl", tmp_path / "raft.db"
+    entries = read_entries(SERVER).entries
+    written = {row["Index"] for row in rows(SERVER)}
+    later = next(entry for entry in entries[100:] if entry.index not in written)
+    write_entries(log, (*entries[:60], later))
+    assert "are missing." in run("log", log, "--append", audit).err
+    assert run("log", log, "--append", audit).err == ""
+
+
 def test_append_names_entries_that_are_missing_since_the_last_run(tmp_path: Path) -> None:
     audit, log = tmp_path / "audit.jsonl", tmp_path / "raft.db"
     entries = read_entries(SERVER).entries
