@@ -118,7 +118,7 @@ def test_one_line_has_the_values_or_names_the_command_that_has_them(revealed):
         text = revealed[job]["diff"]
         missing = [value for _, value in expected_values(job) if value not in text]
         assert bool(missing) == (job in ("orders", "media")), missing  # They have a new task and a new group.
-        assert bool(missing) == ("(more in `snapkit history`)" in text)
+        assert bool(missing) == ("(more in `snapkit history OBJECT FILE…`)" in text)
 
 
 @pytest.mark.slow

@@ -9,7 +9,7 @@ from snapkit.analysis.records.field_labels import change_lines
 from snapkit.analysis.records.field_text import field_text
 
 LONG = "x" * 3_000
-HINT = " … (more in `snapkit history`)"
+HINT = " … (more in `snapkit history OBJECT FILE…`)"
 
 
 @pytest.mark.parametrize(
@@ -38,6 +38,24 @@ def test_the_two_sides_never_look_the_same(before, after):
     change = FieldChange("Field", "changed", pack(before), pack(after), Type("any"), secret=False)
     was, now = change_lines([change], None)[0].removesuffix(HINT).split(": ", 1)[1].split(" → ")
     assert was.strip() != now.strip()
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "brief"),
+    [
+        ("#!/bin/sh\nx=1\nrun\n", "#!/bin/sh\r\nx=2\r\nrun\r\n", r'"x=1" → "x=2"; line endings: "\n" → "\r\n"'),
+        ("a\r\nx=1", "a\nx=2", r'"x=1" → "x=2"; line endings: "\r\n" → "\n"'),
+        ("a\nb\nx=1\n", "a\r\nb\nx=2\n", r'"a" → "a\r\n"; "x=1" → "x=2"'),
+        ("a\nb\nx=1\n", "a\rb\nx=2\n", r'"a" → "a\r"; "x=1" → "x=2"'),
+        ("a\r\nx=1\r\n", "a\r\nx=2\r\n", '"x=1" → "x=2"'),
+    ],
+    ids=["to CRLF", "to LF", "one line", "a lone CR", "both CRLF"],
+)
+def test_an_edit_does_not_hide_changed_line_endings(before, after, brief):
+    text = field_text("Field", before, after)
+    assert text.brief() == brief
+    for shown in ("\n".join(text.text()), text.html()):
+        assert ("\\r" in shown, "\r" in shown) == ("\\r" in brief, False)
 
 
 def test_a_long_value_shows_its_first_and_its_last_difference():
