@@ -47,8 +47,6 @@ def _prepare_code(cells: list[dict[str, Any]], parameters: Mapping[str, object],
         return f"{name} = {json.dumps(parameters[name], ensure_ascii=False)}" if name in parameters else line[0]
 
     code_cells = [cell for cell in cells if cell["cell_type"] == "code"]
-    for cell in code_cells:
-        cell.update(outputs=[], execution_count=None)
     parameter_cell, start_cell = code_cells[:2]
     parameter_cell["source"] = _ASSIGNMENT.sub(fill_in, "".join(parameter_cell["source"]))
     start = "".join(start_cell["source"])
